@@ -1,7 +1,9 @@
 //! Every test of the built binary, in one test program.
 
+mod access;
 mod addresses;
 mod bad_input;
+mod beam;
 mod compaction;
 mod contended;
 mod copies;

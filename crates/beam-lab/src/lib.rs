@@ -1,0 +1,1 @@
+//! Real Erlang nodes for tests, with a network that can be cut.

@@ -1,0 +1,1 @@
+//! Erlang's distribution protocol, and what muster asks of Erlang nodes.

@@ -1,0 +1,8 @@
+//! Logins, TLS, permissions and secrets.
+
+mod audit;
+mod kafka;
+mod roles;
+mod secrets;
+mod sso;
+mod tls;

@@ -1,0 +1,1 @@
+//! Certificates, and logging in from another host.

@@ -1,0 +1,4 @@
+//! Erlang and Elixir clusters.
+
+mod attached;
+mod lab;
