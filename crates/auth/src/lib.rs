@@ -1,1 +1,5 @@
 //! Identities and what they may do: roles, ACLs, SCRAM and tokens.
+
+mod audit;
+
+pub use audit::{AuditEntry, AuditOutcome};
