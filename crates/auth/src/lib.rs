@@ -3,3 +3,6 @@
 mod audit;
 
 pub use audit::{AuditEntry, AuditOutcome};
+mod sealed;
+
+pub use sealed::Sealed;

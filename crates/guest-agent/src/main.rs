@@ -29,6 +29,7 @@ mod port;
 mod power;
 mod program;
 mod root;
+mod secrets;
 mod serve;
 mod setup;
 mod spawn;

@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 
 use crate::spawn::SETUP_FAILED;
 use crate::users::User;
-use crate::{Context, is_init, network, program, root, volumes};
+use crate::{Context, is_init, network, program, root, secrets, volumes};
 
 /// Servers expect more than the kernel's 1,024.
 const OPEN_FILES: Rlimit = Rlimit { current: Some(65_536), maximum: Some(1 << 20) };
@@ -23,7 +23,8 @@ pub fn current() -> Option<&'static Setup> {
 }
 
 /// Only the first call has an effect: each daemon that takes the guest over sends the same again.
-pub fn apply(setup: Setup) {
+pub fn apply(mut setup: Setup) {
+    secrets::add_variables(&mut setup);
     let Some(setup) = SETUP.set(setup).ok().and_then(|()| current()) else { return };
     let prepared = prepare(setup).map_err(|reason| Exit { code: SETUP_FAILED, reason });
     if let Err(exit) = prepared.and_then(|()| program::start(setup)) {
@@ -52,7 +53,7 @@ fn prepare(setup: &Setup) -> Result<(), String> {
             .and_then(|()| fs::set_permissions(&file.path, Permissions::from_mode(file.mode)))
             .cannot(format_args!("write {}", file.path))?;
     }
-    Ok(())
+    secrets::write_files(setup, &user)
 }
 
 /// Also replaces a link, which in an image often leads nowhere.

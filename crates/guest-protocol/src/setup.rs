@@ -26,6 +26,27 @@ pub struct Setup {
     pub stop_grace_ms: u64,
     #[n(8)]
     pub health: Option<HealthCheck>,
+    #[n(20)]
+    pub secrets: Option<Vec<Secret>>,
+}
+
+/// A secret of the program.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Secret {
+    #[n(0)]
+    pub name: String,
+    /// It becomes this environment variable, or else a file in memory.
+    #[n(1)]
+    pub variable: Option<String>,
+    /// Empty wherever the host stores a set-up.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    pub value: Vec<u8>,
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Secret").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 /// Where the root file system comes from.

@@ -109,6 +109,8 @@ impl Metadata {
             Command::ChangeImages { change } => self.change_images(change),
             Command::ChangeVolume { name, change } => self.change_volume(context, name, change),
             Command::FinishVolumeTask { name, task, failure } => self.finish_volume_task(context, name, *task, failure),
+            Command::ChangeSecrets { change } => self.change_secrets(context, change),
+            Command::ChangeWebhook { name, change } => self.change_webhook(context, name, change),
             Command::Once { key, command } => self.apply_once(context, *key, command),
             Command::GrantLease { ttl_ms } => self.grant_lease(context, *ttl_ms),
             Command::EndLease { lease, expired } => self.end_lease(context, *lease, *expired),

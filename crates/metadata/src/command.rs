@@ -428,6 +428,20 @@ pub enum Command {
         #[n(2)]
         failure: Option<(ErrorCode, String)>,
     },
+    /// Changes a secret, or the keys for secrets.
+    #[n(130)]
+    ChangeSecrets {
+        #[n(0)]
+        change: crate::SecretChange,
+    },
+    /// Creates or deletes a webhook, or records its progress.
+    #[n(131)]
+    ChangeWebhook {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        change: crate::WebhookChange,
+    },
     /// Somebody needs coordinators: they are made, unless they are there.
     #[n(44)]
     CreateCoordinators {

@@ -39,6 +39,7 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("volume.restored", "a volume was taken back to a snapshot"),
     ("volume.snapshot_created", "a snapshot is complete"),
     ("volume.snapshot_deleted", "a snapshot is gone"),
+    ("webhook.created", "`muster webhook create`; the new webhook gets this event first"),
 ];
 
 /// Every field that an event can have.
@@ -74,6 +75,7 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("vm_id", "id of the VM"),
     ("vms_stopped", "number of VMs that ran elsewhere, or may have, and are stopped now"),
     ("volume", "name of the volume"),
+    ("webhook", "name of the webhook"),
 ];
 
 /// Whether an event and all its fields are in the tables above.

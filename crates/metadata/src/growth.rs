@@ -84,6 +84,7 @@ impl Command {
                 | Command::GrowAssignedTopic { .. }
                 | Command::CreateVm { .. }
                 | Command::UpdateVm { .. }
+                | Command::ChangeSecrets { change: crate::SecretChange::Put(..) | crate::SecretChange::AddKey(..) }
                 | Command::AdmitNode { .. }
                 | Command::SetQuotas { .. }
                 | Command::ChangeSchemas { change: Change::Register { .. } | Change::Configure { .. }, .. }
@@ -129,6 +130,8 @@ Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),
             Command::FinishVolumeTask { .. } => true,
             // Reports of what has happened: a VM that ended can be deleted, a group that changed its members can shrink.
             Command::ReportVm { .. } | Command::ReplicaVoter { .. } => true,
+            Command::ChangeSecrets { change } => matches!(change, crate::SecretChange::Delete(_)),
+            Command::ChangeWebhook { change, .. } => matches!(change, crate::WebhookChange::Delete),
             Command::AdmitNode { .. }
             | Command::CreateToken { .. }
             | Command::CreateTopic { .. }

@@ -20,6 +20,7 @@ mod events;
 mod growth;
 mod images;
 mod kv;
+pub mod limits;
 mod nodes;
 mod once;
 mod outbox;
@@ -27,6 +28,7 @@ mod partitions;
 mod quotas;
 mod recovered;
 pub mod schemas;
+mod secrets;
 mod sessions;
 mod snapshot;
 mod state;
@@ -37,6 +39,7 @@ mod vm_hosts;
 mod vm_references;
 mod vms;
 mod volumes;
+mod webhooks;
 
 pub use assignment::{Assignment, Reassignment};
 pub use broker_settings::BrokerSettings;
@@ -50,12 +53,14 @@ pub use once::{OnceKey, OnceRecord, OnceTable};
 pub use partitions::ReplicaPlan;
 pub use quotas::{QuotaEntity, QuotaKind, QuotaName, Quotas};
 pub use recovered::{Losses, Survival};
+pub use secrets::{ClusterKey, KeyCopies, SecretChange, SecretRecord, no_secret, secret_purpose};
 pub use snapshot::SnapshotError;
 pub use state::*;
 pub use tokens::token_hash;
 pub use topics::{OwnTopic, check_topic_changes, console_topic, free_topic_name};
 pub use version::CommandError;
 pub use vms::valid_vm_name;
+pub use webhooks::{WEBHOOK_URL_PURPOSE, WebhookChange, WebhookRecord, WebhookTarget, is_event_of};
 
 /// The topic that every transition is published to.
 pub const EVENTS_TOPIC: &str = "muster.events";

@@ -97,6 +97,12 @@ struct Snapshot {
     recovery: Option<RecoveryId>,
     #[n(26)]
     coordinators: Option<BTreeMap<CoordinatorKind, Vec<GroupId>>>,
+    #[n(57)]
+    cluster_keys: Option<BTreeMap<u32, crate::ClusterKey>>,
+    #[n(58)]
+    secrets: Option<BTreeMap<String, crate::SecretRecord>>,
+    #[n(59)]
+    webhooks: Option<BTreeMap<String, crate::WebhookRecord>>,
     #[n(40)]
     images: Option<BTreeMap<String, crate::ImageRecord>>,
     #[n(41)]
@@ -128,6 +134,9 @@ impl Metadata {
             topics,
             partitions,
             coordinators,
+            cluster_keys,
+            secrets,
+            webhooks,
             vms,
             vm_names: _, // Follows from `vms`.
             tokens,
@@ -159,6 +168,9 @@ impl Metadata {
             broker_settings: (!broker_settings.is_empty()).then(|| table(broker_settings)),
             topics: table(topics),
             partitions: table(partitions),
+            cluster_keys: (!cluster_keys.is_empty()).then(|| table(cluster_keys)),
+            secrets: (!secrets.is_empty()).then(|| table(secrets)),
+            webhooks: (!webhooks.is_empty()).then(|| table(webhooks)),
             vms: table(vms),
             tokens: table(tokens),
             quotas: (!quotas.is_empty()).then(|| table(quotas)),
@@ -214,6 +226,9 @@ impl From<Snapshot> for Metadata {
             broker_settings: snapshot.broker_settings.into_iter().flatten().collect(),
             topics: snapshot.topics.into_iter().collect(),
             partitions: snapshot.partitions.into_iter().collect(),
+            cluster_keys: snapshot.cluster_keys.into_iter().flatten().collect(),
+            secrets: snapshot.secrets.into_iter().flatten().collect(),
+            webhooks: snapshot.webhooks.into_iter().flatten().collect(),
             vms: snapshot.vms.into_iter().collect(),
             tokens: snapshot.tokens.into_iter().collect(),
             quotas: snapshot.quotas.into_iter().flatten().collect(),

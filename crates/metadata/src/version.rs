@@ -97,6 +97,8 @@ impl Command {
             | Command::ChangeImages { .. }
             | Command::Reassign { .. }
             | Command::ConfigureBroker { .. }
+            | Command::ChangeSecrets { .. }
+            | Command::ChangeWebhook { .. }
             | Command::CreateAssignedTopic { .. }
             | Command::GrowAssignedTopic { .. }
             | Command::ConfigureTopic { .. }

@@ -28,6 +28,7 @@ impl Metadata {
             );
             return Err(refuse(ErrorCode::FailedPrecondition, message));
         }
+        self.check_secrets(spec.secrets())?;
         self.check_volumes(name, spec)
     }
 }

@@ -122,6 +122,8 @@ fn commands() -> Vec<Command> {
         Command::RemoveNode { node, dead: true, successor: Some(NodeId(7)) },
         Command::NodeLost { node, lost: true },
         Command::ForgetNode { node },
+        Command::ChangeSecrets { change: metadata::SecretChange::Delete(name()) },
+        Command::ChangeWebhook { name: name(), change: metadata::WebhookChange::Delete },
         Command::RemoveReplica { group, replica },
         Command::EvictVm { vm, epoch },
         Command::RetireReplica { group, replica },
@@ -212,6 +214,29 @@ fn image_changes() -> [metadata::ImageChange; 3] {
         metadata::ImageChange::Delete { name: "name".into() },
         metadata::ImageChange::Report { digest: "digest".into(), node: NodeId(2), present: true },
     ]
+}
+
+#[test]
+fn secrets_and_webhooks() {
+    use metadata::{SecretChange, WebhookChange};
+    let sealed = auth::Sealed { key: 1, bytes: vec![2, 3] };
+    let copies = metadata::KeyCopies::from([(base::EndpointId([4; 32]), vec![5].into())]);
+    let key = metadata::ClusterKey { copies: copies.clone(), file_check: Some(vec![6].into()) };
+    let put = SecretChange::Put("name".into(), sealed.clone());
+    let mut fixtures = Fixtures::of(CRATE, "secrets");
+    let changes =
+        [put, SecretChange::Delete("name".into()), SecretChange::AddKey(1, key), SecretChange::ShareKey(1, copies)];
+    fixtures.each(|_| ClusterVersion::V3, &changes);
+    let target = Box::new(metadata::WebhookTarget {
+        url: sealed,
+        origin: "https://host".into(),
+        events: vec!["vm".into()],
+        signing_secret: Some("sign".into()),
+        bearer_secret: Some("token".into()),
+    });
+    let report = WebhookChange::Report { id: 7, sequence: 8, failure: Some("why".into()) };
+    fixtures.each(|_| ClusterVersion::V3, &[WebhookChange::Create(target), WebhookChange::Delete, report]);
+    fixtures.finish();
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, SessionId};
 use engine::{LeaderInfo, Reply, Request, RequestError, Target};
 use kafka::PartitionReader;
-use metadata::Metadata;
+use metadata::{Command, CommandResult, Metadata};
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -204,6 +204,17 @@ impl NodeHandle {
         request: Request,
     ) -> impl Future<Output = Result<Reply, RequestError>> + Send + 'static {
         self.request(target, Clock.now().mono.plus(within), request)
+    }
+
+    /// Has a command applied to the cluster's state. A refusal is an error.
+    pub(crate) async fn commit(&self, deadline: Mono, command: Command) -> Result<CommandResult, RequestError> {
+        let (code, message) =
+            match self.request(Target::Leader(GroupId::META), deadline, Request::Command(command)).await? {
+                Reply::Command { result: CommandResult::Refused { code, message }, .. } => (code, message),
+                Reply::Command { result, .. } => return Ok(result),
+                _ => (ErrorCode::Internal, "the node's core sent an unexpected answer".to_owned()),
+            };
+        Err(RequestError { code, message, leader: None })
     }
 
     /// The cluster's state, as far as this node has applied it: of now, or, where keys changed that no read was answered with,

@@ -37,7 +37,9 @@ mod schema_registry;
 mod services;
 mod start;
 mod tasks;
+mod vault;
 mod vms;
+mod webhooks;
 
 pub use config::*;
 pub use data_dir::lock_dir;

@@ -92,7 +92,7 @@ impl Listeners {
     pub fn serve(
         self,
         handle: NodeHandle,
-        (services, images): (Services, Arc<dyn operations::Images>),
+        (services, images, vault): (Services, Arc<dyn operations::Images>, crate::vault::Vault),
         scraper: Scraper,
         host_names: Vec<String>,
         tree: &Supervisor,
@@ -108,6 +108,7 @@ impl Listeners {
             images,
             random: shared.clone(),
             tasks: shared,
+            vault: Arc::new(vault),
         };
         let pipeline = Pipeline::new(
             Arc::new(operations),

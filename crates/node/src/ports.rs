@@ -17,7 +17,7 @@ use crate::console::partition;
 use crate::handle::NodeHandle;
 
 /// Bytes asked for at once when a console is read.
-const READ_BYTES: u32 = 1 << 20;
+pub(crate) const READ_BYTES: u32 = 1 << 20;
 /// Between two looks at a console whose leader is another node.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -166,7 +166,7 @@ impl ConsoleLog for NodeHandle {
     }
 }
 
-async fn batches(
+pub(crate) async fn batches(
     handle: &NodeHandle,
     group: GroupId,
     offset: i64,

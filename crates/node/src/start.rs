@@ -32,7 +32,8 @@ use crate::metrics::{Scraper, Turns};
 use crate::offload::Offload;
 use crate::services::Services;
 use crate::tasks;
-use crate::vms;
+use crate::vault::Vault;
+use crate::{vms, webhooks};
 
 /// Completions, reports, actions and lines that wait for their taker.
 const QUEUE: usize = 4_096;
@@ -249,6 +250,8 @@ impl Node {
         vmm_config.kernel.clone_from(&config.kernel);
         vmm_config.images = image_dir().unwrap_or(vmm_config.images);
         let vmm = Arc::new(Vmm::new(vmm_config, vm_events)?);
+        let vault = Vault::new(ground.handle.clone(), identity.clone(), config.secrets_key_file.as_deref())?;
+        vmm.set_secret_source(vms::secret_source(vault.clone()));
         let transport_config = TransportConfig {
             identity: identity.clone(),
             listen: config.peer_listen,
@@ -282,7 +285,7 @@ impl Node {
         for vm in &adopted {
             tracing::info!(vm = %vm.id, name = vm.name, "running VM adopted");
         }
-        let node = Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted };
+        let node = Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault };
         node.run(&config, me, record).await
     }
 
@@ -421,11 +424,12 @@ struct Parts {
     vmm: Arc<Vmm>,
     vm_event_queue: mpsc::Receiver<vmm::VmEvent>,
     adopted: Vec<vmm::AdoptedVm>,
+    vault: Vault,
 }
 
 impl Parts {
     async fn run(self, config: &Config, me: Member, record: ClusterRecord) -> Result<Node, NodeError> {
-        let Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted } = self;
+        let Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault } = self;
         let peer = transport.listen_addrs();
         let kafka_advertised = me.address.kafka.clone();
         let (stop_clients, stop_core) = (CancellationToken::new(), CancellationToken::new());
@@ -446,6 +450,8 @@ impl Parts {
         let lines = console::write_when_ready(ground.handle.clone(), record.incarnation, console_queue);
         tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(ground.handle.clone(), join_queue)))?;
+        tasks::start(&tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))?;
+        tasks::start(&tree, "webhooks", ended_by_node(webhooks::run(ground.handle.clone(), vault.clone())))?;
 
         let core_config = core_config(config, me, &record);
         let sinks = Sinks {
@@ -470,7 +476,7 @@ impl Parts {
         let scraper = Scraper::new(handle, ground.registry, supervisor, transport, ground.data.path());
         let clients_gone = listeners.serve(
             ground.handle.clone(),
-            (services, images),
+            (services, images, vault),
             scraper,
             host_names(config),
             &tree,

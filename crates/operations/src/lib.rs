@@ -22,6 +22,7 @@ mod lock;
 mod node;
 mod ports;
 mod schema;
+mod secret;
 mod task;
 #[cfg(test)]
 mod testing;
@@ -29,14 +30,17 @@ mod testing;
 mod tests;
 mod token;
 mod topic;
+mod vault;
 mod vm;
 mod volume;
+mod webhook;
 
 pub use guest::{GuestCommand, ReadConsole, WriteConsole};
 pub use hosts::{HostCall, Hosts, NoHosts, decode_message};
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
 pub use kv::{plain_text, value_too_large};
 pub use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
+pub use vault::{NoVault, Vault};
 pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
 pub use volume::calls::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
 
@@ -107,6 +111,8 @@ pub fn operations() -> Vec<Operation<Ports>> {
         vm::wait::operation(),
     ];
     all.extend(guest::operations());
+    all.extend(secret::operations());
+    all.extend(webhook::operations());
     all.extend(volume::operations());
     all
 }

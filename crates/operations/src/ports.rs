@@ -18,6 +18,7 @@ pub struct Ports {
     pub images: Arc<dyn crate::Images>,
     pub random: Arc<dyn Random>,
     pub tasks: Arc<dyn Tasks>,
+    pub vault: Arc<dyn crate::Vault>,
 }
 
 /// The node's core.

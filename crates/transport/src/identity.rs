@@ -9,7 +9,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use base::EndpointId;
-use ed25519_dalek::SigningKey;
+use ed25519_dalek::{SigningKey, VerifyingKey};
 
 use crate::error::IdentityError;
 
@@ -56,6 +56,13 @@ impl Identity {
     #[must_use]
     pub fn endpoint(&self) -> EndpointId {
         self.endpoint
+    }
+
+    /// The X25519 secret that this identity shares with `other`; none if that is no valid public key.
+    #[must_use]
+    pub fn agree(&self, other: EndpointId) -> Option<[u8; KEY_BYTES]> {
+        let public = VerifyingKey::from_bytes(&other.0).ok().filter(|key| !key.is_weak())?;
+        Some(public.to_montgomery().mul_clamped(SigningKey::from_bytes(&self.secret).to_scalar_bytes()).to_bytes())
     }
 
     pub(crate) fn secret_key(&self) -> iroh::SecretKey {

@@ -61,7 +61,17 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
         Ok((control, console, agent)) => {
             record.process = Some(process.identity().clone());
             let name = record.hypervisor.clone();
-            Ok(Found::Alive(Box::new(Running::new(record, name, true, directory, process, control, console, agent))))
+            Ok(Found::Alive(Box::new(Running::new(
+                record,
+                name,
+                true,
+                directory,
+                process,
+                control,
+                console,
+                agent,
+                host.secrets.clone(),
+            ))))
         }
         Err(reason) => {
             tracing::warn!(pid = process.pid(), reason, "killing a hypervisor that cannot be taken over");

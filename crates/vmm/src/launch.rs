@@ -48,6 +48,7 @@ pub(crate) struct Host {
     pub(crate) hypervisor: HypervisorCheck,
     pub(crate) tsc_khz: OnceCell<u64>,
     pub(crate) leases: Leases,
+    pub(crate) secrets: crate::guest::Secrets,
     pub(crate) guests: crate::guest::Guests,
 }
 
@@ -96,7 +97,7 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
     }
     let directory = &host.directory(spec.id);
     clear(directory).map_err(failed("clear the directory"))?;
-    crate::guest::setup::save(directory, spec, &host.node)?;
+    crate::guest::setup::save(directory, spec, &host.node, &host.secrets).await?;
     let (boot, disks) = prepare(host, spec, progress).await?;
     let guest = Guest {
         directory,
@@ -198,7 +199,17 @@ impl Launch<'_> {
         }
         resume(&control, process).await.map_err(|reason| explain(format!("did not start the machine: {reason}")))?;
         let process = self.process.take().expect("it was stored above");
-        Ok(Running::new(self.record.clone(), name, false, directory.to_owned(), process, control, console, agent))
+        Ok(Running::new(
+            self.record.clone(),
+            name,
+            false,
+            directory.to_owned(),
+            process,
+            control,
+            console,
+            agent,
+            host.secrets.clone(),
+        ))
     }
 }
 

@@ -52,7 +52,7 @@ pub use confinement::{Confinement, Restriction};
 pub use disks::{CopyProgress, VolumeWork};
 pub use error::VmmError;
 pub use event::{Accelerator, AdoptedVm, AgentInfo, ExitReason, Hypervisor, StartVm, VmEvent, VmEventKind};
-pub use guest::{Guest, Terminal};
+pub use guest::{Guest, SecretSource, Terminal};
 pub use image::{IMAGE_MINIMAL, IMAGES, ImageError, check_kernel};
 pub use imported::ImageSource;
 pub use leftover::end_leftovers;

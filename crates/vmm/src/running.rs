@@ -96,10 +96,12 @@ impl Running {
         control: Control,
         console: UnixStream,
         agent: AgentLink,
+        secrets: crate::guest::Secrets,
     ) -> Running {
         let now = Instant::now();
         let (console, keyboard) = console.into_split();
-        let session = Session::start(&directory, agent.calls.clone(), Terminal::new(keyboard), process.pauses());
+        let session =
+            Session::start(&directory, agent.calls.clone(), Terminal::new(keyboard), process.pauses(), secrets);
         Running {
             record,
             hypervisor,

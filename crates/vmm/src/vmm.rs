@@ -98,6 +98,7 @@ impl Vmm {
             hypervisor: HypervisorCheck::default(),
             tsc_khz: OnceCell::new(),
             leases: Leases::default(),
+            secrets: crate::guest::Secrets::default(),
             guests: crate::guest::Guests::default(),
         };
         Ok(Vmm { host: Arc::new(host), events, vms: Mutex::new(BTreeMap::new()), stopping: AtomicBool::new(false) })
@@ -115,6 +116,11 @@ impl Vmm {
     /// Says where the files of imported images come from. Only the first call counts.
     pub fn set_image_source(&self, source: crate::ImageSource) {
         self.host.image_source.get_or_init(|| source);
+    }
+
+    /// The same for the values of secrets.
+    pub fn set_secret_source(&self, source: crate::SecretSource) {
+        self.host.secrets.0.get_or_init(|| source);
     }
 
     /// Builds an image before it is needed. `progress` is told what is being done.

@@ -27,6 +27,32 @@ pub struct Program {
     /// A client starts the program and has its input and output, as with `muster run`.
     #[n(9)]
     pub attached: bool,
+    #[n(10)]
+    pub secrets: Option<Vec<SecretUse>>,
+}
+
+/// A secret that the program gets.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct SecretUse {
+    #[n(0)]
+    pub name: String,
+    /// As this environment variable, or else as a file.
+    #[n(1)]
+    pub variable: Option<String>,
+}
+
+impl std::fmt::Display for SecretUse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.variable.iter().try_for_each(|variable| write!(f, "{variable}="))?;
+        f.write_str(&self.name)
+    }
+}
+
+impl crate::VmSpec {
+    /// The names of its secrets.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        self.options.iter().flat_map(|options| &options.program.secrets).flatten().map(|secret| secret.name.as_str())
+    }
 }
 
 /// A file that is written before the program starts.

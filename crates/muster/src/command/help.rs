@@ -10,7 +10,10 @@ const WIDTH: usize = 100;
 /// The commands of `muster --help`, by what somebody wants to do. What is missing here comes last.
 const SECTIONS: &[(&str, &[&str])] = &[
     ("Start nodes", &["up", "join", "dev", "demo"]),
-    ("Use the cluster", &["status", "run", "vm", "image", "volume", "topic", "group", "schema", "kv", "lock", "lease"]),
+    (
+        "Use the cluster",
+        &["status", "run", "vm", "image", "volume", "secret", "topic", "group", "schema", "kv", "lock", "lease"],
+    ),
     ("Operate the cluster", &["node", "token", "cluster", "recover", "log", "replica", "task", "version"]),
     ("For programs", &["command", "console"]),
 ];
@@ -20,6 +23,8 @@ const GROUPS: &[(&str, &str)] = &[
     ("vm", "Create, watch and delete virtual machines"),
     ("image", "Pull, import and delete the images that VMs boot"),
     ("volume", "Create, snapshot and delete disks that outlive virtual machines"),
+    ("secret", "Store passwords and keys for VMs and webhooks"),
+    ("webhook", "Send the cluster's events to other services"),
     ("command", "Control a command in a VM step by step, as `vm exec` does"),
     ("console", "Read and write a serial console, as `vm console` does"),
     ("topic", "Create, configure, write, read and delete topics"),

@@ -64,6 +64,8 @@ pub struct Config {
     pub relay: Option<String>,
     /// Kernel of the built-in image, instead of one that is fetched on demand.
     pub kernel: Option<PathBuf>,
+    /// Needed besides the data directory to decrypt secrets.
+    pub secrets_key_file: Option<PathBuf>,
     /// While this node leads the cluster: how long another one is silent until its replicas are made anew elsewhere;
     /// [`base::limits::NODE_LOST_AFTER`] if not given.
     pub node_lost_after: Option<Millis>,
@@ -102,6 +104,7 @@ impl Config {
             peers: Vec::new(),
             relay: None,
             kernel: None,
+            secrets_key_file: None,
             node_lost_after: None,
             cluster_version_max: None,
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,

@@ -225,6 +225,18 @@ pub static SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "secrets_key_file",
+        flag: Some("secrets-key-file"),
+        value_name: "FILE",
+        group: Group::Node,
+        help: "Key without which the data directory reveals no secrets; the same on all nodes",
+        range: || "a file".to_owned(),
+        example: "\"/etc/muster/secrets.key\"",
+        default: "",
+        kind: Kind::Path(|config, path| config.secrets_key_file = Some(path)),
+        get: |config| config.secrets_key_file.as_deref().and_then(path),
+    },
+    Setting {
         key: "kernel",
         flag: Some("kernel"),
         value_name: "FILE",

@@ -48,6 +48,19 @@ pub(crate) fn serve(host: &VmHost<'_>) -> Result<Arc<dyn operations::Images>, No
     images::serve(host)
 }
 
+/// Opens the secrets that guests get.
+pub(crate) fn secret_source(vault: crate::vault::Vault) -> vmm::SecretSource {
+    Box::new(move |secret| {
+        let vault = vault.clone();
+        Box::pin(async move {
+            match secret.variable {
+                Some(_) => vault.secret_text(&secret.name).await.map(String::into_bytes),
+                None => vault.secret(&secret.name).await,
+            }
+        })
+    })
+}
+
 /// Refuses a `--kernel` with which every VM would fail.
 pub(crate) fn check_kernel(config: &Config) -> Result<(), NodeError> {
     let Some(kernel) = &config.kernel else { return Ok(()) };

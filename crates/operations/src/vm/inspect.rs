@@ -59,6 +59,7 @@ const LINES: &[Column] = &[
     Column::plain("command", "/settings/command_line"),
     Column::plain("environment", "/settings/env"),
     Column::plain("files", "/settings/files"),
+    Column::plain("secrets", "/settings/secret"),
     Column::plain("user", "/settings/user"),
     Column::plain("workdir", "/settings/workdir"),
     Column::plain("stop signal", "/settings/stop_signal"),

@@ -1,6 +1,7 @@
 //! The settings of a VM's program.
 
-use compute::{GuestFile, HealthCheck, Program};
+use compute::{GuestFile, HealthCheck, Program, SecretUse};
+use metadata::limits::VM_SECRETS_MAX;
 use ops::OpError;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -40,6 +41,8 @@ pub(super) struct ProgramSettings {
     /// Files to write into the guest before the program starts.
     #[schemars(length(max = 64))]
     files: Option<Vec<File>>,
+    /// Secrets for the program: `NAME` becomes the file /run/secrets/NAME, `VARIABLE=NAME` an environment variable.
+    secret: Option<Vec<String>>,
     /// A shell command that succeeds while the program is healthy. An unhealthy program is ended as failed.
     #[schemars(length(min = 1, max = 4_096))]
     health_cmd: Option<String>,
@@ -67,7 +70,7 @@ struct File {
 }
 
 impl ProgramSettings {
-    /// Variables and files are added to those that are there; everything else replaces.
+    /// Variables, files and secrets are added to those that are there; everything else replaces.
     pub fn apply(self, program: &mut Program) -> Result<(), OpError> {
         self.check()?;
         self.apply_health(&mut program.health)?;
@@ -85,6 +88,9 @@ impl ProgramSettings {
         }
         for file in self.files.unwrap_or_default() {
             put(&mut program.files, file.checked()?, |file| &file.path);
+        }
+        for text in self.secret.unwrap_or_default() {
+            add_secret(program.secrets.get_or_insert_default(), &text)?;
         }
         Ok(())
     }
@@ -152,6 +158,22 @@ impl File {
         let mode = mode.ok_or_else(|| must_be("files", "given an octal mode such as 600", given))?;
         Ok(GuestFile { path: self.path, mode, content: bytes_of("files", self.content, self.encoding)?.into() })
     }
+}
+
+fn add_secret(secrets: &mut Vec<SecretUse>, text: &str) -> Result<(), OpError> {
+    let (variable, name) = text.split_once('=').map_or((None, text), |(variable, name)| (Some(variable), name));
+    crate::secret::check_name("secret", name)?;
+    if variable.is_some_and(|variable| variable.is_empty() || variable.contains(char::is_control)) {
+        return Err(OpError::field("secret", "must be NAME or VARIABLE=NAME"));
+    }
+    let new = SecretUse { name: name.to_owned(), variable: variable.map(str::to_owned) };
+    let same_place = |known: &SecretUse| known.variable == new.variable && (variable.is_some() || known.name == name);
+    match secrets.iter().position(same_place) {
+        Some(at) => secrets[at] = new,
+        None if secrets.len() < VM_SECRETS_MAX => secrets.push(new),
+        None => return Err(OpError::field("secret", format!("can name at most {VM_SECRETS_MAX} secrets for one VM"))),
+    }
+    Ok(())
 }
 
 /// Whether it is an absolute path below the root, in its shortest form.

@@ -22,6 +22,8 @@ pub(super) struct SettingsView {
     env: Vec<String>,
     /// Paths only.
     files: Vec<String>,
+    /// Names only.
+    secret: Vec<String>,
     user: Option<String>,
     workdir: Option<String>,
     stop_signal: Option<String>,
@@ -55,6 +57,7 @@ impl SettingsView {
             command: program.command,
             env: program.env.iter().map(|variable| variable_name(variable).to_owned()).collect(),
             files: program.files.into_iter().map(|file| file.path).collect(),
+            secret: program.secrets.iter().flatten().map(ToString::to_string).collect(),
             user: program.user,
             workdir: program.workdir,
             stop_signal: program.stop_signal,

@@ -101,6 +101,8 @@ fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
     match (name.replace('_', "-").as_str(), key) {
         ("env", _) => program.env.retain(|variable| key.is_some_and(|key| key != variable_name(variable))),
         ("file" | "files", _) => program.files.retain(|file| key.is_some_and(|key| key != file.path)),
+        ("secret", None) => program.secrets = None,
+        ("secret", Some(name)) => program.secrets.iter_mut().for_each(|all| all.retain(|secret| secret.name != name)),
         ("command", None) => program.command.clear(),
         ("entrypoint", None) => program.entrypoint = None,
         ("user", None) => program.user = None,

@@ -2,6 +2,7 @@
 
 mod calls;
 mod clock;
+mod secrets;
 mod session;
 pub(crate) mod setup;
 mod terminal;
@@ -15,6 +16,8 @@ use base::{ErrorCode, VmId};
 use guest_protocol::{Action, Answer, Refusal, Request};
 
 pub(crate) use calls::Calls;
+pub use secrets::SecretSource;
+pub(crate) use secrets::Secrets;
 pub(crate) use session::{News, Session};
 pub use terminal::Terminal;
 

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use wire::agent::AgentHello;
 
-use super::{Calls, Guest, Terminal, clock, setup};
+use super::{Calls, Guest, Secrets, Terminal, clock, setup};
 use crate::agent::printable;
 use crate::console::pause_after;
 
@@ -44,10 +44,17 @@ struct Follower {
     directory: PathBuf,
     news: mpsc::Sender<News>,
     told: Status,
+    secrets: Secrets,
 }
 
 impl Session {
-    pub(crate) fn start(directory: &Path, calls: Calls, console: Terminal, paused: watch::Receiver<bool>) -> Session {
+    pub(crate) fn start(
+        directory: &Path,
+        calls: Calls,
+        console: Terminal,
+        paused: watch::Receiver<bool>,
+        secrets: Secrets,
+    ) -> Session {
         let guest = Arc::new(Guest {
             console,
             calls: calls.clone(),
@@ -63,6 +70,7 @@ impl Session {
             directory: directory.to_owned(),
             news: sender,
             told: Status::default(),
+            secrets,
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
@@ -111,9 +119,11 @@ impl Follower {
         clock::set(&calls).await;
         let Some(setup) = setup else { return self.guest.ready.store(true, Ordering::SeqCst) };
         loop {
-            if calls.call(Request::Setup(Box::new(setup.clone()))).await.is_ok() {
-                self.follow().await;
+            // An adopted guest usually has its set-up, and is followed even if this node cannot open its secrets.
+            if let Ok(setup) = self.secrets.fill(setup.clone()).await {
+                let _ = calls.call(Request::Setup(Box::new(setup))).await;
             }
+            self.follow().await;
             sleep(RETRY_PAUSE).await;
         }
     }

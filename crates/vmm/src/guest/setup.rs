@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use compute::{ImageConfig, ImageKind, Program, VmOptions};
-use guest_protocol::{Exit, File, HealthCheck, Process, Root, Setup, Volume, signal_number};
+use guest_protocol::{Exit, File, HealthCheck, Process, Root, Secret, Setup, Volume, signal_number};
 
 use crate::event::StartVm;
 
@@ -15,13 +15,15 @@ const SETUP_FILE: &str = "setup.cbor";
 const EXIT_FILE: &str = "exit.cbor";
 const STOP_GRACE_MS_DEFAULT: u64 = 10_000;
 
-/// Replaces what an earlier start has left.
-pub(crate) fn save(directory: &Path, spec: &StartVm, node: &str) -> Result<(), String> {
+/// Replaces what an earlier start has left. Fails if the guest could not get its secrets.
+pub(crate) async fn save(directory: &Path, spec: &StartVm, node: &str, secrets: &super::Secrets) -> Result<(), String> {
     for name in [SETUP_FILE, EXIT_FILE] {
         let _ = fs::remove_file(directory.join(name));
     }
     let Some(options) = &spec.options else { return Ok(()) };
-    write(&directory.join(SETUP_FILE), &wire::encode(&plan(spec, options, node)?))
+    let setup = plan(spec, options, node)?;
+    secrets.fill(setup.clone()).await?;
+    write(&directory.join(SETUP_FILE), &wire::encode(&setup))
         .map_err(|error| format!("cannot write the set-up of the VM: {error}"))
 }
 
@@ -77,6 +79,9 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, String
             .into_iter()
             .map(|file| File { path: file.path, mode: file.mode, content: file.content })
             .collect(),
+        secrets: program.secrets.map(|secrets| {
+            secrets.into_iter().map(|it| Secret { name: it.name, variable: it.variable, value: Vec::new() }).collect()
+        }),
         attached: program.attached,
         stop_signal,
         stop_grace_ms: program.stop_grace_ms.unwrap_or(STOP_GRACE_MS_DEFAULT),

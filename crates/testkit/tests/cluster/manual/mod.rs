@@ -91,6 +91,11 @@ fn topics_and_clients() -> anyhow::Result<()> {
 }
 
 #[test]
+fn secrets() -> anyhow::Result<()> {
+    try_page("secrets", "docs/guides/secrets.md")
+}
+
+#[test]
 fn vm_disks() -> anyhow::Result<()> {
     try_page("vm_disks", "docs/guides/vm-disks.md")
 }

@@ -1,0 +1,56 @@
+//! One event as an HTTP request.
+
+use std::error::Error;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use metadata::{WEBHOOK_URL_PURPOSE, WebhookTarget};
+use ring::hmac;
+use serde_json::Value;
+
+use crate::vault::Vault;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// It follows no redirects: they would take events to a place that no administrator has named.
+static CLIENT: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| {
+    // It fails if there is one already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let builder = reqwest::Client::builder().user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")));
+    builder.redirect(reqwest::redirect::Policy::none()).timeout(ANSWER_WITHIN).build().map_err(cause)
+});
+
+/// An error holds neither the URL nor anything that the receiver wrote.
+pub(super) async fn post(vault: &Vault, target: &WebhookTarget, event: &Value) -> Result<(), String> {
+    let url = vault.open(WEBHOOK_URL_PURPOSE, &target.url).map_err(|error| error.message)?;
+    let body = body(event);
+    let mut request = CLIENT.clone()?.post(&*String::from_utf8_lossy(&url)).header("Content-Type", "application/json");
+    if let Some(name) = &target.signing_secret {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, vault.secret_text(name).await?.as_bytes());
+        let signature = HEXLOWER.encode(hmac::sign(&key, body.as_bytes()).as_ref());
+        request = request.header("X-Muster-Signature-256", format!("sha256={signature}"));
+    }
+    if let Some(name) = &target.bearer_secret {
+        request = request.bearer_auth(vault.secret_text(name).await?);
+    }
+    let status = request.body(body).send().await.map_err(cause)?.status();
+    if status.is_success() { Ok(()) } else { Err(format!("the receiver answered {status}")) }
+}
+
+/// The event, and a line of `text` for chat services. That has only names: a guest can choose the words of a reason.
+fn body(event: &Value) -> String {
+    let words = ["event", "name", "vm", "topic", "volume", "webhook"].map(|field| event[field].as_str());
+    let mut body = event.clone();
+    body["text"] = words.into_iter().flatten().collect::<Vec<_>>().join(" ").into();
+    body.to_string()
+}
+
+fn cause(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut cause: &dyn Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}

@@ -1,0 +1,35 @@
+//! `secret.delete`: removes a secret.
+
+use metadata::{Command, SecretChange};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Ports;
+use crate::common::{WRITE_ERRORS, command};
+
+#[derive(Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Named {
+    /// The secret.
+    #[schemars(length(min = 1, max = 128))]
+    name: String,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("secret.delete", "Delete a secret", (Method::Delete, "/v1/secrets/{name}"), run)
+        .docs("Refused while a VM or webhook refers to it.")
+        .examples(&[Example { command: "muster secret delete db-password", says: "delete the secret db-password" }])
+        .permission(Permission::Operate)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .positional(&["name"])
+        .aliases(&["rm"])
+        .human(Human::Text(|output| format!("secret {} is deleted", human::text(&output["name"]))))
+}
+
+async fn run(call: Call<Ports>, secret: Named) -> Result<Named, OpError> {
+    command(&call, Command::ChangeSecrets { change: SecretChange::Delete(secret.name.clone()) }).await?;
+    Ok(secret)
+}

@@ -1,0 +1,35 @@
+//! `webhook.delete`: removes a webhook.
+
+use metadata::{Command, WebhookChange};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Ports;
+use crate::common::{WRITE_ERRORS, command};
+
+#[derive(Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Named {
+    /// The webhook.
+    #[schemars(length(min = 1, max = 128))]
+    name: String,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("webhook.delete", "Delete a webhook", (Method::Delete, "/v1/webhooks/{name}"), run)
+        .docs("Events that its receiver has not accepted yet are not sent.")
+        .examples(&[Example { command: "muster webhook delete alerts", says: "delete the webhook alerts" }])
+        .permission(Permission::Admin)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .positional(&["name"])
+        .aliases(&["rm"])
+        .human(Human::Text(|output| format!("webhook {} is deleted", human::text(&output["name"]))))
+}
+
+async fn run(call: Call<Ports>, webhook: Named) -> Result<Named, OpError> {
+    command(&call, Command::ChangeWebhook { name: webhook.name.clone(), change: WebhookChange::Delete }).await?;
+    Ok(webhook)
+}
