@@ -1,8 +1,22 @@
 //! Identities and what they may do: roles, ACLs, SCRAM and tokens.
+//!
+//! The API and Kafka share all of it. Invariants: time and random bytes are handed in, and no `Debug` shows a secret.
 
+mod anonymous;
 mod audit;
+pub mod limits;
+mod principal;
+mod role;
+pub mod scram;
+mod throttle;
+mod token;
 
+pub use anonymous::{AnonymousClient, AnonymousClients, AnonymousConnection};
 pub use audit::{AuditEntry, AuditOutcome};
 mod sealed;
 
+pub use principal::{AccessMode, Identity, Principal, check_name};
+pub use role::{Grant, Role};
 pub use sealed::Sealed;
+pub use throttle::{Throttle, network_of};
+pub use token::{TOKEN_PREFIX, TokenHash, token_text};

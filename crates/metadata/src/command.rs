@@ -97,6 +97,12 @@ pub enum Command {
         #[n(0)]
         token_id: u64,
     },
+    /// Changes users or their tokens, or whether logins are required.
+    #[n(100)]
+    ChangeAccess {
+        #[n(0)]
+        change: crate::AccessChange,
+    },
     #[n(5)]
     CreateTopic {
         #[n(0)]

@@ -71,6 +71,9 @@ impl Command {
         if let Command::ChangeVolume { change, .. } = self.body() {
             return !change.frees_space();
         }
+        if let Command::ChangeAccess { change } = self.body() {
+            return change.adds();
+        }
         if let Command::ConfigureTopic { changes, .. } = self.body() {
             // Lists of throttled replicas are far longer than other values.
             return changes.iter().flat_map(|(_, value)| value).any(|value| value.len() > TOPIC_SETTING_BYTES_MAX);
@@ -122,6 +125,7 @@ impl Command {
             | Command::Reassign { .. }
             | Command::ConfigureBroker { .. }
             | Command::TrimOutbox { .. } => true,
+            Command::ChangeAccess { change } => !change.adds(),
             // A process that was started on the full disk can delete nothing before these.
             Command::OpenSession { .. } | Command::UpdateNode { .. } => true,
 Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),

@@ -9,6 +9,7 @@
 //! the texts that apply writes stay what they are until a new cluster version brings others; `tests/applied.rs` compares
 //! them with those of the release. The same holds for the texts of `compute::lifecycle`.
 
+mod access;
 mod apply;
 mod assignment;
 mod broker_settings;
@@ -41,6 +42,7 @@ mod vms;
 mod volumes;
 mod webhooks;
 
+pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, topic_right};
 pub use assignment::{Assignment, Reassignment};
 pub use broker_settings::BrokerSettings;
 pub use command::*;

@@ -87,6 +87,8 @@ impl Metadata {
         state.kv.forget_history(state.applied);
         let context = Context { index: state.applied, now: survival.now, silent: &[] };
         state.tokens.clear();
+        // They may have been used since.
+        state.access.remove_tokens(|_, token| token.holder.is_invitation());
         // No throttle is to hold up the new replicas.
         state.broker_settings.clear();
         state.sessions.clear();

@@ -71,6 +71,12 @@ struct Snapshot {
     vms: BTreeMap<VmId, VmRecord>,
     #[n(8)]
     tokens: BTreeMap<u64, TokenRecord>,
+    #[n(50)]
+    access_mode: Option<(auth::AccessMode, auth::TokenHash)>,
+    #[n(51)]
+    users: Option<BTreeMap<String, crate::UserRecord>>,
+    #[n(52)]
+    access_tokens: Option<BTreeMap<auth::TokenHash, crate::AccessToken>>,
     #[n(9)]
     sessions: BTreeMap<SessionId, SessionRecord>,
     #[n(10)]
@@ -139,6 +145,7 @@ impl Metadata {
             webhooks,
             vms,
             vm_names: _, // Follows from `vms`.
+            access,
             tokens,
             quotas,
             images,
@@ -172,6 +179,9 @@ impl Metadata {
             secrets: (!secrets.is_empty()).then(|| table(secrets)),
             webhooks: (!webhooks.is_empty()).then(|| table(webhooks)),
             vms: table(vms),
+            access_mode: access.decoy_seed.map(|seed| (access.mode, seed)),
+            users: (!access.users.is_empty()).then(|| table(&access.users)),
+            access_tokens: (!access.tokens.is_empty()).then(|| table(&access.tokens)),
             tokens: table(tokens),
             quotas: (!quotas.is_empty()).then(|| table(quotas)),
             images: (!images.is_empty()).then(|| table(images)),
@@ -230,6 +240,12 @@ impl From<Snapshot> for Metadata {
             secrets: snapshot.secrets.into_iter().flatten().collect(),
             webhooks: snapshot.webhooks.into_iter().flatten().collect(),
             vms: snapshot.vms.into_iter().collect(),
+            access: crate::Access {
+                mode: snapshot.access_mode.map(|(mode, _)| mode).unwrap_or_default(),
+                decoy_seed: snapshot.access_mode.map(|(_, seed)| seed),
+                users: snapshot.users.into_iter().flatten().collect(),
+                tokens: snapshot.access_tokens.into_iter().flatten().collect(),
+            },
             tokens: snapshot.tokens.into_iter().collect(),
             quotas: snapshot.quotas.into_iter().flatten().collect(),
             images: snapshot.images.into_iter().flatten().collect(),

@@ -32,6 +32,7 @@ pub struct Metadata {
     pub cluster_keys: OrdMap<u32, crate::ClusterKey>,
     pub secrets: OrdMap<String, crate::SecretRecord>,
     pub webhooks: OrdMap<String, crate::WebhookRecord>,
+    pub access: crate::Access,
     pub tokens: OrdMap<u64, TokenRecord>,
     pub quotas: OrdMap<crate::QuotaEntity, crate::Quotas>,
     pub images: OrdMap<String, crate::ImageRecord>,

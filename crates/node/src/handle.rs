@@ -29,6 +29,7 @@ pub(crate) struct Views {
     pub place: OnceLock<(NodeId, ClusterId)>,
     /// Which process of this node this is, once that is known.
     pub process: OnceLock<Incarnation>,
+    pub logins: crate::access::Logins,
     /// Counts changes of metadata and leaders.
     pub changes: watch::Sender<u64>,
     /// How many wait for the next state of the cluster.
@@ -46,6 +47,7 @@ impl Default for Views {
         Views {
             place: OnceLock::new(),
             process: OnceLock::new(),
+            logins: Default::default(),
             changes: watch::Sender::new(0),
             looking: AtomicUsize::new(0),
             looks: Notify::new(),

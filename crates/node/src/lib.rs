@@ -11,6 +11,7 @@
 //!  NodeHandle ────▶└────────────────────────────────────────┘────▶ replies
 //! ```
 
+mod access;
 mod config;
 mod console;
 mod data_dir;

@@ -10,7 +10,7 @@ use engine::{Reply, Request, Target};
 use futures::future::BoxFuture;
 use kafka::{Listener, ListenerConfig, check_overcommit};
 use operations::Ports;
-use ops::{LoopbackOnly, Pipeline};
+use ops::Pipeline;
 use runtime::{CancellationToken, Registry, Supervisor};
 use tokio::net::TcpListener;
 
@@ -114,7 +114,7 @@ impl Listeners {
             Arc::new(operations),
             Arc::new(ports),
             Arc::new(Clock),
-            Arc::new(LoopbackOnly),
+            Arc::new(handle.clone()),
             Arc::new(Watcher { registry: scraper.registry.clone() }),
         );
         let schemas = schema_registry::service(handle.clone());

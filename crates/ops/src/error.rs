@@ -47,7 +47,7 @@ pub fn remedy(code: ErrorCode) -> &'static str {
         ErrorCode::NotFound => "check the name with the matching `list` command",
         ErrorCode::AlreadyExists => "choose another name, or use what exists",
         ErrorCode::FailedPrecondition => "bring it into the state that the message asks for",
-        ErrorCode::Unauthenticated => "call the API on the node's own host, through the loopback interface",
+        ErrorCode::Unauthenticated => "log in with `muster login`, or run the command on a node's host",
         ErrorCode::PermissionDenied => "follow the hint in the answer",
         ErrorCode::NotLeader => "try again",
         ErrorCode::NoLeader => "check `muster status`: a majority of the voters must be reachable",

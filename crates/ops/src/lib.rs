@@ -12,7 +12,9 @@
 //! the context `C` that handlers get. A handler that panics ends as `internal`, and disturbs no other call. What a
 //! [`Spec`] declares (limits, permission, schema) is enforced here and nowhere else.
 
-mod auth;
+mod admission;
+mod authenticate;
+mod authorize;
 mod error;
 pub mod human;
 mod idempotency;
@@ -29,7 +31,10 @@ mod spec;
 mod text;
 mod validate;
 
-pub use auth::{Authenticator, Credentials, LoopbackOnly, Principal};
+pub use admission::Proof;
+pub use auth::{Principal, Role};
+pub use authenticate::{Authenticator, Credentials, LoopbackOnly, SocketPeer};
+pub use authorize::{Guard, require};
 pub use error::{OpError, remedy};
 pub use nearest::nearest;
 pub use observe::{Clock, Ended, Observer, Record, Stage};

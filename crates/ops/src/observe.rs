@@ -83,6 +83,16 @@ pub struct Record {
     pub known: bool,
     /// Who asked; `None` if that could not be established.
     pub principal: Option<String>,
+    /// How they logged in: [`auth::Identity::method`].
+    pub method: Option<&'static str>,
+    /// From where: [`crate::Credentials::source`].
+    pub source: String,
+    /// The input fields that name the object, then those that the operation wants audited. Long values are cut.
+    pub input: Vec<(&'static str, String)>,
+    /// Whether the operation can change something.
+    pub changes: bool,
+    /// It is audited even while logins are off.
+    pub always_audited: bool,
     /// The last stage entered.
     pub stage: Stage,
     pub ended: Ended,

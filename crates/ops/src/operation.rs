@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::spec::{Example, FollowUp, Human, Idempotency, Limits, Method, Pages, Permission, Route, Scope, Spec};
-use crate::{Clock, Once, OpError, Principal, schema_of, validate};
+use crate::{Clock, Guard, Once, OpError, Principal, schema_of, validate};
 
 /// Items of a streaming output, as JSON.
 pub type ItemStream = BoxStream<'static, Result<Value, OpError>>;
@@ -132,6 +132,30 @@ impl<C: Send + Sync + 'static> Operation<C> {
     }
 
     #[must_use]
+    pub fn guard(mut self, guard: Guard) -> Self {
+        self.spec.guard = guard;
+        self
+    }
+
+    /// Short for [`Guard::Names`].
+    #[must_use]
+    pub fn names(self, fields: &'static [&'static str]) -> Self {
+        self.guard(Guard::Names(fields))
+    }
+
+    #[must_use]
+    pub fn audited(mut self, fields: &'static [&'static str]) -> Self {
+        self.spec.audited = fields;
+        self
+    }
+
+    #[must_use]
+    pub fn always_audited(mut self) -> Self {
+        self.spec.always_audited = true;
+        self
+    }
+
+    #[must_use]
     pub fn scope(mut self, scope: Scope) -> Self {
         self.spec.scope = scope;
         self
@@ -241,6 +265,9 @@ fn spec<I: JsonSchema, O: JsonSchema>(
         examples: &[],
         route: Route { method, path },
         permission: Permission::Read,
+        guard: Guard::Everything,
+        audited: &[],
+        always_audited: false,
         scope: Scope::Local,
         idempotency: Idempotency::Read,
         errors: &[],

@@ -3,18 +3,20 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 
 use base::{ErrorCode, Millis, Mono, limits};
-use futures::future::{Either, FutureExt, select};
+use futures::future::{BoxFuture, Either, FutureExt, select};
 use futures::stream::{Stream, StreamExt};
 use serde_json::Value;
 
+use crate::authorize::{self, Guard, excerpt, require};
 use crate::idempotency::{Claim, Results, Turn};
 use crate::limit::{Limiter, Permit};
-use crate::operation::{Call, ItemStream, Operation, Output};
+use crate::operation::{Call, ItemStream, Operation, Output, Prepared};
 use crate::{
     Authenticator, Clock, Credentials, Ended, Idempotency, Limits, Observer, Once, OpError, Permission, Principal,
-    Record, Registry, Stage,
+    Record, Registry, Spec, Stage,
 };
 
 /// What any operation may fail with, because of the stages around its handler.
@@ -51,6 +53,8 @@ pub struct Pipeline<C> {
     authenticator: Arc<dyn Authenticator>,
     observer: Arc<dyn Observer>,
     limiter: Limiter,
+    /// By address, and apart, so that strangers use up neither each other's limits nor the users' table.
+    public_limiter: Limiter,
     results: Results,
     calls: AtomicU64,
 }
@@ -71,6 +75,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             authenticator,
             observer,
             limiter: Limiter::default(),
+            public_limiter: Limiter::default(),
             results: Results::default(),
             calls: AtomicU64::new(0),
         }
@@ -89,7 +94,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
     /// Whatever stage refuses it, or what the handler failed with.
     pub async fn invoke(&self, invocation: Invocation) -> Result<Output, OpError> {
         let mut account = self.open_account(&invocation);
-        let (principal, operation) = match self.admit(&invocation, &mut account) {
+        let (principal, operation) = match self.admit(&invocation, &mut account).await {
             Ok(admitted) => admitted,
             Err(error) => return Err(account.fail(error)),
         };
@@ -100,11 +105,14 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             Err(error) => return Err(account.fail(error)),
         };
         let prepared = match (operation.prepare)(invocation.input) {
+            Ok(prepared) if spec.waits_long() && spec.guard != Guard::Public => {
+                until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials))
+            }
             Ok(prepared) => prepared,
             Err(error) => return Err(account.fail(error)),
         };
         account.record.stage = Stage::RateLimit;
-        let permit = match self.limiter.admit(&principal.name, spec.name, &spec.limits, account.started) {
+        let permit = match self.permit(&principal, &invocation.credentials, spec, account.started) {
             Ok(permit) => permit,
             Err(error) => return Err(account.fail(error)),
         };
@@ -146,18 +154,42 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
     ///
     /// # Errors
     /// As of an operation that needs this permission.
-    pub fn authorize(&self, credentials: &Credentials, what: &str, needed: Permission) -> Result<Principal, OpError> {
-        let principal = self.authenticator.authenticate(credentials)?;
-        permitted(&principal, what, needed)?;
-        Ok(principal)
+    pub async fn authorize(
+        &self,
+        credentials: &Credentials,
+        what: &str,
+        needed: Permission,
+    ) -> Result<Principal, OpError> {
+        let (operation, credentials) = (what.to_owned(), credentials.clone());
+        let invocation = Invocation { door: "rest", operation, credentials, ..Invocation::default() };
+        let mut account = self.open_account(&invocation);
+        let allowed = self.authenticator.authenticate(&invocation.credentials).await.and_then(|principal| {
+            account.identify(&principal);
+            require(&principal, needed.role(), "").map(|()| principal)
+        });
+        // The observer hears of refusals only.
+        account.closed = allowed.is_ok();
+        allowed.map_err(|error| account.fail(error))
     }
 
-    /// The stages that need no input: who asks, and may they.
-    fn admit(&self, invocation: &Invocation, account: &mut Account) -> Result<(Principal, &Operation<C>), OpError> {
-        let principal = self.authenticator.authenticate(&invocation.credentials)?;
-        account.record.principal = Some(principal.name.clone());
-        account.record.stage = Stage::Authorize;
-        let Some(operation) = self.registry.get(&invocation.operation) else {
+    /// Who asks, and may they.
+    async fn admit(
+        &self,
+        invocation: &Invocation,
+        account: &mut Account,
+    ) -> Result<(Principal, &Operation<C>), OpError> {
+        let operation = self.registry.get(&invocation.operation);
+        let spec = operation.map(Operation::spec);
+        if let Some(spec) = spec {
+            account.describe(spec, &invocation.input);
+        }
+        let principal = if spec.is_some_and(|spec| spec.guard == Guard::Public) {
+            self.authenticator.admit_public(&invocation.credentials).map(|()| Principal::nobody())?
+        } else {
+            self.authenticator.authenticate(&invocation.credentials).await?
+        };
+        account.identify(&principal);
+        let Some(operation) = operation else {
             let error =
                 OpError::new(ErrorCode::NotFound, format!("there is no operation `{}`", account.record.operation));
             return Err(match self.registry.nearest(&invocation.operation) {
@@ -165,15 +197,21 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
                 None => error,
             });
         };
-        account.record.known = true;
-        permitted(&principal, operation.spec().name, operation.spec().permission)?;
+        authorize::check(&principal, operation.spec(), &invocation.input)?;
         Ok((principal, operation))
+    }
+
+    fn permit(&self, principal: &Principal, from: &Credentials, spec: &Spec, now: Mono) -> Result<Permit, OpError> {
+        match from.peer.filter(|_| spec.guard == Guard::Public) {
+            Some(peer) => self.public_limiter.admit(&auth::network_of(peer).to_string(), spec.name, &spec.limits, now),
+            None => self.limiter.admit(&principal.name, spec.name, &spec.limits, now),
+        }
     }
 
     /// Runs the handler, isolated, until its deadline.
     async fn run(
         &self,
-        prepared: crate::operation::Prepared<C>,
+        prepared: Prepared<C>,
         call: Call<C>,
         allowed: Millis,
         account: &mut Account,
@@ -222,6 +260,11 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
                 operation: invocation.operation.chars().take(64).collect(),
                 known: false,
                 principal: None,
+                method: None,
+                source: invocation.credentials.source(),
+                input: Vec::new(),
+                changes: false,
+                always_audited: false,
                 stage: Stage::Authenticate,
                 ended: Ended::Abandoned,
                 message: None,
@@ -235,13 +278,23 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
     }
 }
 
-fn permitted(principal: &Principal, what: &str, needed: Permission) -> Result<(), OpError> {
-    if principal.permission >= needed {
-        return Ok(());
-    }
-    let (name, needed, has) = (&principal.name, needed.as_str(), principal.permission.as_str());
-    let message = format!("{what} requires the permission `{needed}`, but {name} has only `{has}`");
-    Err(OpError::new(ErrorCode::PermissionDenied, message).hint("use an account that has it"))
+/// The same handler, which ends with its stream as soon as `revoked` is ready.
+fn until_revoked<C: 'static>(prepared: Prepared<C>, revoked: BoxFuture<'static, OpError>) -> Prepared<C> {
+    Box::new(move |call| {
+        let ended = select(revoked, prepared(call)).map(|first| match first {
+            Either::Left((error, _)) => Err(error),
+            Either::Right((Ok(Output::Stream(mut items)), mut revoked)) => {
+                // `guarded` asks for nothing after an error.
+                let items = futures::stream::poll_fn(move |context| match revoked.poll_unpin(context) {
+                    Poll::Ready(error) => Poll::Ready(Some(Err(error))),
+                    Poll::Pending => items.poll_next_unpin(context),
+                });
+                Ok(Output::Stream(items.boxed()))
+            }
+            Either::Right((result, _)) => result,
+        });
+        ended.boxed()
+    })
 }
 
 /// What makes the call known again, if it has a key and the operation heeds that. Without a key it costs nothing.
@@ -314,6 +367,25 @@ struct Account {
 }
 
 impl Account {
+    fn identify(&mut self, principal: &Principal) {
+        self.record.principal = Some(principal.name.clone());
+        self.record.method = Some(principal.identity.method());
+        self.record.stage = Stage::Authorize;
+    }
+
+    fn describe(&mut self, spec: &Spec, input: &Value) {
+        let record = &mut self.record;
+        record.known = true;
+        record.changes = spec.idempotency != Idempotency::Read;
+        record.always_audited = spec.always_audited;
+        for field in spec.object_fields().chain(spec.audited.iter().copied()) {
+            let value = &input[field];
+            if !value.is_null() && record.input.iter().all(|(known, _)| *known != field) {
+                record.input.push((field, value.as_str().map_or_else(|| excerpt(&value.to_string()), excerpt)));
+            }
+        }
+    }
+
     fn fail(mut self, error: OpError) -> OpError {
         self.record.message = Some(error.message.clone());
         self.end(Ended::Failed(error.code));

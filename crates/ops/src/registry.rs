@@ -102,7 +102,7 @@ fn check(spec: &Spec) -> Result<(), RegistryError> {
         return error("its items have a field `error`, which marks the failure of a stream".into());
     }
     let fields: BTreeSet<&str> = spec.fields().map(|(name, _)| name).collect();
-    let named = spec.route.parameters().chain(spec.positional.iter().copied());
+    let named = spec.object_fields().chain(spec.audited.iter().copied()).chain(spec.positional.iter().copied());
     let named = named.chain(spec.trailing).chain(spec.local.iter().map(|(name, _)| *name));
     let of_pages = spec.pages.iter().flat_map(|_| ["after", "limit"]);
     for name in named.chain(spec.short.iter().map(|(name, _)| *name)).chain(spec.single).chain(of_pages) {

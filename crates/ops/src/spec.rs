@@ -1,5 +1,6 @@
 //! What an operation says of itself. Doors and docs are drawn from this; the pipeline enforces it.
 
+use auth::Role;
 use base::{ErrorCode, Millis};
 use serde_json::Value;
 
@@ -15,6 +16,16 @@ pub enum Permission {
 }
 
 impl Permission {
+    /// The lowest role that has it.
+    #[must_use]
+    pub fn role(self) -> Role {
+        match self {
+            Permission::Read => Role::Viewer,
+            Permission::Operate => Role::Operator,
+            Permission::Admin => Role::Admin,
+        }
+    }
+
     /// As in the OpenAPI document.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -250,6 +261,11 @@ pub struct Spec {
     pub examples: &'static [Example],
     pub route: Route,
     pub permission: Permission,
+    pub guard: crate::Guard,
+    /// Input fields for the audit trail, besides those that name the object. Never a field that can hold a secret.
+    pub audited: &'static [&'static str],
+    /// Its calls are audited even while logins are off.
+    pub always_audited: bool,
     pub scope: Scope,
     pub idempotency: Idempotency,
     /// The codes that the handler may fail with (those of the pipeline's stages come on top).
@@ -308,6 +324,18 @@ impl Spec {
         all.sort();
         all.dedup();
         all
+    }
+
+    /// Whether calls may hold their connections for a long time.
+    #[must_use]
+    pub fn waits_long(&self) -> bool {
+        self.streams || self.limits.deadline_max > base::limits::REQUEST_DEADLINE_MAX
+    }
+
+    /// The input fields that name what a call is about. Some may be repeated.
+    pub fn object_fields(&self) -> impl Iterator<Item = &'static str> + '_ {
+        let guarded = if let crate::Guard::Names(fields) = self.guard { fields } else { &[] };
+        self.route.parameters().chain(guarded.iter().copied())
     }
 
     /// The input's fields: name and schema.

@@ -73,13 +73,16 @@ impl Clock for TestClock {
 struct ByToken;
 
 impl Authenticator for ByToken {
-    fn authenticate(&self, credentials: &Credentials) -> Result<Principal, OpError> {
-        let permission = match credentials.token.as_deref() {
-            Some("reader") => Permission::Read,
-            Some("operator") => Permission::Operate,
-            _ => return Err(OpError::new(ErrorCode::Unauthenticated, "who are you?")),
-        };
-        Ok(Principal { name: credentials.token.clone().unwrap(), permission })
+    fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Principal, OpError>> {
+        Box::pin(async {
+            let role = match credentials.token.as_deref() {
+                Some("reader") => ops::Role::Viewer,
+                Some("operator") => ops::Role::Operator,
+                _ => return Err(OpError::new(ErrorCode::Unauthenticated, "who are you?")),
+            };
+            let (name, grants) = (credentials.token.clone().unwrap(), vec![auth::Grant::everywhere(role)]);
+            Ok(Principal { name, grants, ..Principal::local() })
+        })
     }
 }
 
@@ -128,7 +131,7 @@ fn call(operation: &str, token: &str, input: Value) -> Invocation {
     Invocation {
         door: "test",
         operation: operation.into(),
-        credentials: Credentials { peer: None, token: Some(token.into()) },
+        credentials: Credentials { token: Some(token.into()), ..Credentials::default() },
         input,
         deadline: None,
         idempotency_key: None,

@@ -52,7 +52,7 @@ pub(super) fn router<C: Send + Sync + 'static>(door: Arc<RestDoor<C>>, waits: &W
         let (door, mounted) = (Arc::clone(&door), Mounted::new(service));
         let handler = move |request: Request| async move {
             let (parts, body) = request.into_parts();
-            door.pipeline.authorize(&credentials(&parts)?, prefix, Permission::Operate)?;
+            door.pipeline.authorize(&credentials(&parts)?, prefix, Permission::Operate).await?;
             Ok::<_, Problem>(mounted.answer(Request::from_parts(parts, body)).await)
         };
         router = router.nest_service(prefix, any(handler));
@@ -140,7 +140,7 @@ pub(crate) fn waits_long(spec: &Spec) -> bool {
 
 fn credentials(parts: &Parts) -> Result<Credentials, OpError> {
     let peer = parts.extensions.get::<SocketAddr>().map(SocketAddr::ip);
-    Ok(Credentials { peer, token: text_header(&parts.headers, "authorization")? })
+    Ok(Credentials { peer, token: text_header(&parts.headers, "authorization")?, ..Credentials::default() })
 }
 
 fn text_header(headers: &HeaderMap, name: &str) -> Result<Option<String>, OpError> {
@@ -251,7 +251,7 @@ fn readiness(ready: Result<(), String>) -> Response {
 /// Metrics contain names of topics and nodes, so they require the permission to read these.
 async fn exposition<C: Send + Sync + 'static>(door: &RestDoor<C>, request: Request) -> Result<Response, Problem> {
     let (parts, _) = request.into_parts();
-    door.pipeline.authorize(&credentials(&parts)?, "GET /metrics", Permission::Read)?;
+    door.pipeline.authorize(&credentials(&parts)?, "GET /metrics", Permission::Read).await?;
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     Ok(([(header::CONTENT_TYPE, kind)], door.probes.metrics().await).into_response())
 }

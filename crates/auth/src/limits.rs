@@ -1,0 +1,42 @@
+//! Limits of access control.
+
+use base::Millis;
+
+/// Users of a cluster.
+pub const USERS_MAX: usize = 10_000;
+/// Length of the name of a user or an API token.
+pub const NAME_BYTES_MAX: usize = 128;
+/// Roles of one user or API token.
+pub const GRANTS_MAX: usize = 32;
+/// Length of a role's prefix.
+pub const PREFIX_BYTES_MAX: usize = 128;
+/// Shortest password that the API sets.
+pub const PASSWORD_BYTES_MIN: usize = 8;
+/// Longest password that the API sets.
+pub const PASSWORD_BYTES_MAX: usize = 1_024;
+/// Client certificates of one user that have not expired.
+pub const USER_CERTIFICATES_MAX: usize = 32;
+/// API tokens of a cluster.
+pub const API_TOKENS_MAX: usize = 2_000;
+/// API tokens, logins and invitations together.
+pub const TOKENS_MAX: usize = 20_000;
+/// Logins of one user. One more ends the oldest.
+pub const USER_LOGINS_MAX: usize = 32;
+/// How long `muster login` lasts.
+pub const LOGIN_LIFETIME: Millis = Millis(90 * 24 * 3_600_000);
+/// Wrong passwords for one user from one address before attempts are slowed down.
+pub const GUESSES_FREE: u64 = 10;
+/// Time between further attempts.
+pub const GUESS_INTERVAL: Millis = Millis(5_000);
+/// Wrong passwords from one address, for any users, before its logins are delayed.
+pub const ADDRESS_GUESSES_FREE: u64 = 100;
+/// That delay.
+pub const ADDRESS_GUESS_DELAY: Millis = Millis(1_000);
+/// Addresses and user names whose wrong passwords a node remembers.
+pub const GUESSES_TRACKED_MAX: usize = 16_384;
+/// Passwords that a node hashes at the same time.
+pub const PASSWORD_CHECKS_MAX: usize = 2;
+/// Clients without a login that a node lists.
+pub const ANONYMOUS_CLIENTS_MAX: usize = 1_000;
+/// How long such a client is listed after a short connection.
+pub const ANONYMOUS_REMEMBERED: Millis = Millis(60_000);

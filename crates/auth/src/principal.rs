@@ -1,0 +1,123 @@
+//! Who is calling, through the API or as a Kafka client.
+
+use base::Wall;
+use minicbor::{Decode, Encode};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::limits::NAME_BYTES_MAX;
+use crate::{Grant, Role, TokenHash};
+
+/// Whether clients have to log in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode, Serialize, JsonSchema)]
+#[cbor(index_only)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessMode {
+    #[default]
+    #[n(0)]
+    Off,
+    #[n(1)]
+    Trial,
+    #[n(2)]
+    Enforced,
+}
+
+/// What a caller has proved. A connection keeps this, and looks up its rights in the current state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Identity {
+    /// The node itself, or a user of its host whom the Unix socket admits.
+    Local,
+    /// Nothing. Counts until logins are enforced.
+    Anonymous,
+    /// A user's password. The id tells the user from a later one of the same name.
+    User { name: String, id: u64 },
+    /// A client certificate, by its SHA-256.
+    Certificate { user: String, fingerprint: [u8; 32] },
+    /// A token of this cluster.
+    Token(TokenHash),
+    /// A token of the identity provider.
+    External { name: String, groups: Vec<String>, expires: Wall },
+}
+
+impl Identity {
+    /// How the caller logged in, in one word.
+    #[must_use]
+    pub fn method(&self) -> &'static str {
+        match self {
+            Identity::Local => "socket",
+            Identity::Anonymous => "none",
+            Identity::User { .. } => "password",
+            Identity::Certificate { .. } => "certificate",
+            Identity::Token(_) => "token",
+            Identity::External { .. } => "sso",
+        }
+    }
+}
+
+/// A caller with their rights at one moment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Principal {
+    /// In the audit trail, limits and ACLs: a user's name, `token:NAME`, `sso:NAME`, `local` or `anonymous`.
+    pub name: String,
+    pub identity: Identity,
+    pub grants: Vec<Grant>,
+}
+
+impl Principal {
+    pub const LOCAL: &str = "local";
+    pub const ANONYMOUS: &str = "anonymous";
+
+    /// The user of the node's host, who may do everything.
+    #[must_use]
+    pub fn local() -> Principal {
+        Principal { name: Self::LOCAL.into(), identity: Identity::Local, grants: vec![Grant::everywhere(Role::Admin)] }
+    }
+
+    /// The caller of a public operation, who has no role.
+    #[must_use]
+    pub fn nobody() -> Principal {
+        Principal { name: Self::ANONYMOUS.into(), identity: Identity::Anonymous, grants: Vec::new() }
+    }
+
+    /// Whether they have `role` for `name`, and therefore for all names that begin with it.
+    #[must_use]
+    pub fn may(&self, role: Role, name: &str) -> bool {
+        self.grants.iter().any(|grant| grant.allows(role, name))
+    }
+
+    /// Whether they have `role` for everything.
+    #[must_use]
+    pub fn may_everywhere(&self, role: Role) -> bool {
+        self.may(role, "")
+    }
+
+    /// Whether they have `role` for any name at all.
+    #[must_use]
+    pub fn may_somewhere(&self, role: Role) -> bool {
+        self.grants.iter().any(|grant| grant.role >= role)
+    }
+
+    /// Whether lists show them `name`.
+    #[must_use]
+    pub fn sees(&self, name: &str) -> bool {
+        self.may(Role::Viewer, name)
+    }
+}
+
+/// Checks the name of a user or an API token. It has no colon, so no user can pose as `token:ci` or `sso:ann`.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn check_name(name: &str) -> Result<(), String> {
+    if name.is_empty() || name.len() > NAME_BYTES_MAX {
+        return Err(format!("a name has 1 to {NAME_BYTES_MAX} characters"));
+    }
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-@+=,".contains(c);
+    if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(allowed) {
+        return Err(format!("the name {name:?} must begin with a letter or digit, and may also contain . _ - @ + = ,"));
+    }
+    if [Principal::LOCAL, Principal::ANONYMOUS].iter().any(|reserved| name.eq_ignore_ascii_case(reserved)) {
+        return Err(format!("the name {name} is reserved: choose another"));
+    }
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! Roles, and the names for which they are granted.
+
+use std::fmt;
+use std::str::FromStr;
+
+use minicbor::{Decode, Encode};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::PREFIX_BYTES_MAX;
+
+/// What somebody may do. Each role includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
+#[cbor(index_only)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    #[n(0)]
+    Viewer,
+    #[n(1)]
+    Operator,
+    #[n(2)]
+    Admin,
+}
+
+impl Role {
+    pub const ALL: [Role; 3] = [Role::Viewer, Role::Operator, Role::Admin];
+
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Role::Viewer => "viewer",
+            Role::Operator => "operator",
+            Role::Admin => "admin",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// A role for all names with a prefix. As text: `viewer`, or `operator:shop-`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub struct Grant {
+    #[n(0)]
+    pub role: Role,
+    /// Empty: for everything, including what has no name.
+    #[n(1)]
+    pub prefix: String,
+}
+
+impl Grant {
+    #[must_use]
+    pub fn everywhere(role: Role) -> Grant {
+        Grant { role, prefix: String::new() }
+    }
+
+    /// Whether it gives `role` for `name`, and therefore for all names that begin with `name`.
+    #[must_use]
+    pub fn allows(&self, role: Role, name: &str) -> bool {
+        self.role >= role && name.starts_with(&self.prefix)
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.prefix.is_empty() { self.role.fmt(f) } else { write!(f, "{}:{}", self.role, self.prefix) }
+    }
+}
+
+impl FromStr for Grant {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Grant, String> {
+        let (name, prefix) = text.split_once(':').map_or((text, None), |(name, prefix)| (name, Some(prefix)));
+        let Some(role) = Role::ALL.into_iter().find(|role| role.as_str() == name) else {
+            let name: String = name.chars().take(40).collect();
+            return Err(format!("{name:?} is not a role: use viewer, operator or admin, or ROLE:PREFIX"));
+        };
+        match prefix {
+            None => Ok(Grant::everywhere(role)),
+            // An unset variable in `admin:$TEAM` must not grant everything.
+            Some("") => Err(format!("the prefix after `{role}:` is empty: write `{role}` to grant it for everything")),
+            Some(prefix) if prefix.len() > PREFIX_BYTES_MAX => {
+                Err(format!("a prefix has at most {PREFIX_BYTES_MAX} bytes"))
+            }
+            Some(prefix) if prefix.contains(|c: char| c.is_control() || c.is_whitespace() || "*,".contains(c)) => {
+                Err(format!("{prefix:?} is not a prefix: give just the beginning of the names, as in `{role}:shop-`"))
+            }
+            Some(prefix) => Ok(Grant { role, prefix: prefix.to_owned() }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grants_are_read_as_they_are_written() {
+        for text in ["viewer", "operator:shop-", "admin:a:b/"] {
+            assert_eq!(text.parse::<Grant>().unwrap().to_string(), text);
+        }
+        for text in ["", "root", "admin:", "admin:*", "viewer:a,admin", "viewer:\u{1b}", ":a"] {
+            assert!(text.parse::<Grant>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! From what a caller has proved to what they may do now.
+
+use auth::{AccessMode, Grant, Identity, Principal, Role};
+use base::Wall;
+
+use super::{TokenHolder, UserRecord};
+use crate::{Metadata, OwnTopic};
+
+impl Metadata {
+    /// The current rights of an identity; `None` if it has expired or was deleted.
+    ///
+    /// Until logins are enforced, [`Identity::Anonymous`] may do everything. Each listener decides whom it admits as that.
+    #[must_use]
+    pub fn principal(&self, identity: &Identity, now: Wall) -> Option<Principal> {
+        let access = &self.access;
+        let of_user = |user: &UserRecord| (user.name.clone(), user.grants.clone());
+        let unrestricted = |name: &str| (name.to_owned(), vec![Grant::everywhere(Role::Admin)]);
+        let (name, grants) = match identity {
+            Identity::Local => unrestricted(Principal::LOCAL),
+            Identity::Anonymous if access.mode == AccessMode::Enforced => return None,
+            Identity::Anonymous => unrestricted(Principal::ANONYMOUS),
+            Identity::User { name, id } => of_user(access.users.get(name).filter(|user| user.id == *id)?),
+            Identity::Certificate { user, fingerprint } => {
+                of_user(access.users.get(user).filter(|user| user.has_certificate(fingerprint, now))?)
+            }
+            Identity::Token(hash) => match &access.tokens.get(hash).filter(|token| now < token.expires)?.holder {
+                TokenHolder::Service { name, grants, .. } => (format!("token:{name}"), grants.clone()),
+                TokenHolder::User(name) => of_user(access.users.get(name)?),
+                TokenHolder::Invitation(_) => return None,
+                TokenHolder::External { name, groups } => (name.clone(), self.grants_of_groups(groups)?),
+            },
+            Identity::External { expires, .. } if *expires <= now => return None,
+            Identity::External { name, groups, .. } => (name.clone(), self.grants_of_groups(groups)?),
+        };
+        Some(Principal { name, identity: identity.clone(), grants })
+    }
+
+    /// `None` without an identity provider.
+    fn grants_of_groups(&self, _groups: &[String]) -> Option<Vec<Grant>> {
+        None
+    }
+
+    /// Whose client certificate has this SHA-256.
+    #[must_use]
+    pub fn certificate_identity(&self, fingerprint: [u8; 32], now: Wall) -> Option<Identity> {
+        let user = self.access.users.values().find(|user| user.has_certificate(&fingerprint, now))?;
+        Some(Identity::Certificate { user: user.name.clone(), fingerprint })
+    }
+}
+
+/// The role that is needed, and for which name, to use `topic` as `role`. The empty name stands for everything.
+///
+/// A console belongs to its VM, whatever its topic's name begins with. muster's other topics are about everything.
+#[must_use]
+pub fn topic_right(role: Role, topic: &str) -> (Role, &str) {
+    match OwnTopic::of(topic) {
+        _ if topic == "muster.audit" => (Role::Admin, ""),
+        Some(OwnTopic::Console { vm }) => (role, vm),
+        Some(_) => (role, ""),
+        None => (role, topic),
+    }
+}

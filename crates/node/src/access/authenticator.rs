@@ -1,0 +1,104 @@
+//! Authenticates the callers of the API and of the schema registry.
+
+use std::net::Ipv4Addr;
+use std::task::Poll;
+use std::time::Duration;
+
+use auth::{AccessMode, AnonymousConnection, Identity, Principal, TokenHash};
+use base::ErrorCode;
+use futures::future::BoxFuture;
+use ops::{Authenticator, Credentials, LoopbackOnly, OpError, Proof};
+use runtime::Clock;
+
+use crate::handle::NodeHandle;
+
+/// How often the rights of an idle stream are checked. A busy one is checked before each item.
+const RECHECK: Duration = Duration::from_secs(2);
+
+impl Authenticator for NodeHandle {
+    fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Principal, OpError>> {
+        Box::pin(async move {
+            let identity = match credentials.proof(self.metadata().access.mode)? {
+                Proof::Local => Identity::Local,
+                Proof::Anonymous => {
+                    self.list_anonymous(credentials);
+                    Identity::Anonymous
+                }
+                Proof::Password { user, password } => {
+                    let peer = credentials.peer.unwrap_or(Ipv4Addr::LOCALHOST.into());
+                    self.check_password(peer, &user, &password).await?
+                }
+                Proof::Token(token) => self.check_token(token).await?,
+                Proof::Certificate(fingerprint) => self.check_certificate(fingerprint).await?,
+            };
+            self.principal(&identity).ok_or_else(ended)
+        })
+    }
+
+    fn admit_public(&self, credentials: &Credentials) -> Result<(), OpError> {
+        match self.metadata().access.mode {
+            AccessMode::Off => LoopbackOnly.admit_public(credentials),
+            AccessMode::Trial | AccessMode::Enforced => credentials.check_encrypted(),
+        }
+    }
+
+    fn revoked(&self, principal: &Principal, credentials: &Credentials) -> BoxFuture<'static, OpError> {
+        if principal.identity == Identity::Local {
+            return Box::pin(std::future::pending());
+        }
+        let listed = (principal.identity == Identity::Anonymous).then(|| self.list_anonymous(credentials));
+        let (handle, before, mut timer) = (self.clone(), principal.clone(), tokio::time::interval(RECHECK));
+        timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        Box::pin(std::future::poll_fn(move |context| {
+            let _while_the_call_lasts = &listed;
+            while timer.poll_tick(context).is_ready() {}
+            let Some(now) = handle.principal(&before.identity) else { return Poll::Ready(ended()) };
+            let lost = before.grants.iter().find(|grant| !now.may(grant.role, &grant.prefix));
+            lost.map_or(Poll::Pending, |grant| {
+                let message = format!("{} has lost the role {grant}", now.name);
+                Poll::Ready(
+                    OpError::new(ErrorCode::PermissionDenied, message).hint("retry if another role allows this"),
+                )
+            })
+        }))
+    }
+}
+
+impl NodeHandle {
+    pub(crate) async fn check_token(&self, token: &str) -> Result<Identity, OpError> {
+        let hash = TokenHash::of(token);
+        if !self.metadata().access.tokens.contains_key(&hash) {
+            self.catch_up().await;
+        }
+        match self.metadata().access.tokens.get(&hash) {
+            None => Err(refused("the token is unknown, has expired or was revoked")),
+            Some(token) if token.holder.is_invitation() => Err(refused("this is an invitation, not a token")),
+            Some(token) if token.expires <= Clock.now().wall => Err(refused("the token has expired")),
+            Some(_) => Ok(Identity::Token(hash)),
+        }
+    }
+
+    async fn check_certificate(&self, fingerprint: [u8; 32]) -> Result<Identity, OpError> {
+        let find = || self.metadata().certificate_identity(fingerprint, Clock.now().wall);
+        if let Some(identity) = find() {
+            return Ok(identity);
+        }
+        self.catch_up().await;
+        find().ok_or_else(|| refused("the client certificate has expired or was revoked"))
+    }
+
+    fn list_anonymous(&self, credentials: &Credentials) -> AnonymousConnection {
+        let interface = if credentials.open_port { "schema-registry" } else { "api" };
+        let address = credentials.peer.unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let name = credentials.user_agent.as_deref().unwrap_or_default();
+        self.views.logins.anonymous.enter(interface, address, name, Clock.now().mono)
+    }
+}
+
+fn ended() -> OpError {
+    refused("this call no longer has a valid login")
+}
+
+fn refused(message: &str) -> OpError {
+    OpError::new(ErrorCode::Unauthenticated, message).hint("log in with `muster login`, or ask for new credentials")
+}

@@ -1,0 +1,58 @@
+//! Authorization: whether a caller's roles allow a call.
+
+use auth::{Grant, Principal, Role};
+use base::ErrorCode;
+use serde_json::Value;
+
+use crate::{OpError, Spec};
+
+/// For which names the caller needs an operation's role.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Guard {
+    /// For everything. The default, so that an operation that says nothing is closed to roles with a prefix.
+    Everything,
+    /// For the names in these input fields. A field that is left out stands for everything.
+    Names(&'static [&'static str]),
+    /// For any name. The handler filters what it returns, or calls [`require`].
+    Handler,
+    /// For none: a login is enough.
+    Login,
+    /// Not even a login is needed. The caller is [`Principal::nobody`].
+    Public,
+}
+
+/// Demands `role` for `name`; for everything if that is empty.
+///
+/// # Errors
+/// `permission_denied`, with the role that is missing.
+pub fn require(principal: &Principal, role: Role, name: &str) -> Result<(), OpError> {
+    match (principal.may(role, name), name) {
+        (true, _) => Ok(()),
+        (false, "") => Err(denied(principal, &format!("{role} for everything"))),
+        (false, _) => Err(denied(principal, &format!("{role} for {:?}", excerpt(name)))),
+    }
+}
+
+pub(crate) fn check(principal: &Principal, spec: &Spec, input: &Value) -> Result<(), OpError> {
+    let role = spec.permission.role();
+    match spec.guard {
+        Guard::Everything => require(principal, role, ""),
+        Guard::Names(fields) => {
+            fields.iter().try_for_each(|field| require(principal, role, input[field].as_str().unwrap_or_default()))
+        }
+        Guard::Handler if !principal.may_somewhere(role) => Err(denied(principal, role.as_str())),
+        Guard::Handler | Guard::Login | Guard::Public => Ok(()),
+    }
+}
+
+fn denied(principal: &Principal, needed: &str) -> OpError {
+    let held: Vec<String> = principal.grants.iter().map(Grant::to_string).collect();
+    let held = if held.is_empty() { "no role".to_owned() } else { format!("only {}", held.join(", ")) };
+    let message = format!("this requires the role {needed}, but {} has {held}", principal.name);
+    OpError::new(ErrorCode::PermissionDenied, message).hint("ask an administrator for that role")
+}
+
+/// As much of unchecked input as a message or the audit trail repeats.
+pub(crate) fn excerpt(text: &str) -> String {
+    text.chars().take(256).collect()
+}
