@@ -30,6 +30,8 @@ pub(crate) struct Views {
     /// Which process of this node this is, once that is known.
     pub process: OnceLock<Incarnation>,
     pub logins: crate::access::Logins,
+    /// The certificates of all listeners.
+    pub acceptor: tls::Acceptor,
     /// Counts changes of metadata and leaders.
     pub changes: watch::Sender<u64>,
     /// How many wait for the next state of the cluster.
@@ -48,6 +50,7 @@ impl Default for Views {
             place: OnceLock::new(),
             process: OnceLock::new(),
             logins: Default::default(),
+            acceptor: tls::Acceptor::default(),
             changes: watch::Sender::new(0),
             looking: AtomicUsize::new(0),
             looks: Notify::new(),

@@ -1,0 +1,130 @@
+//! An accepted connection, with or without TLS.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use base::Wall;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpStream, tcp};
+use tokio_rustls::server::TlsStream;
+
+use crate::{Description, Fingerprint};
+
+/// An accepted connection. TLS buffers what is written, so writers must flush.
+pub enum Stream {
+    Plain(TcpStream),
+    Encrypted(Box<TlsStream<TcpStream>>),
+}
+
+/// See [`Stream::split`].
+pub enum ReadHalf<'a> {
+    Plain(tcp::ReadHalf<'a>),
+    Encrypted(tokio::io::ReadHalf<&'a mut TlsStream<TcpStream>>),
+}
+
+/// See [`Stream::split`].
+pub enum WriteHalf<'a> {
+    Plain(tcp::WriteHalf<'a>),
+    Encrypted(tokio::io::WriteHalf<&'a mut TlsStream<TcpStream>>),
+}
+
+/// A certificate of the cluster's authority, valid at the handshake, whose key the client has. It may have been revoked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientCertificate {
+    pub fingerprint: Fingerprint,
+    /// The user to whom it was issued.
+    pub name: String,
+    pub expires: Wall,
+}
+
+impl Stream {
+    #[must_use]
+    pub fn is_encrypted(&self) -> bool {
+        matches!(self, Stream::Encrypted(_))
+    }
+
+    #[must_use]
+    pub fn client_certificate(&self) -> Option<ClientCertificate> {
+        let Stream::Encrypted(stream) = self else { return None };
+        let der = stream.get_ref().1.peer_certificates()?.first()?;
+        let Description { fingerprint, subject, expires, .. } = Description::of(der).ok()?;
+        Some(ClientCertificate { fingerprint, name: subject, expires })
+    }
+
+    /// For reading and writing at the same time. The halves of a plain connection share no lock.
+    pub fn split(&mut self) -> (ReadHalf<'_>, WriteHalf<'_>) {
+        match self {
+            Stream::Plain(stream) => {
+                let (from, to) = stream.split();
+                (ReadHalf::Plain(from), WriteHalf::Plain(to))
+            }
+            Stream::Encrypted(stream) => {
+                let (from, to) = tokio::io::split(&mut **stream);
+                (ReadHalf::Encrypted(from), WriteHalf::Encrypted(to))
+            }
+        }
+    }
+}
+
+/// Many clients hang up without `close_notify`. Kafka and HTTP requests carry their lengths, so truncation is noticed anyway.
+fn tolerate_hang_up(read: io::Result<()>) -> io::Result<()> {
+    read.or_else(|error| if error.kind() == io::ErrorKind::UnexpectedEof { Ok(()) } else { Err(error) })
+}
+
+macro_rules! delegate {
+    ($this:ident.$method:ident($($argument:ident),*)) => {
+        match $this.get_mut() {
+            Self::Plain(inner) => Pin::new(inner).$method($($argument),*),
+            Self::Encrypted(inner) => Pin::new(inner).$method($($argument),*),
+        }
+    };
+}
+
+macro_rules! readable {
+    ($type:ty) => {
+        impl AsyncRead for $type {
+            #[inline]
+            fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+                delegate!(self.poll_read(cx, into)).map(tolerate_hang_up)
+            }
+        }
+    };
+}
+
+macro_rules! writable {
+    ($type:ty) => {
+        impl AsyncWrite for $type {
+            #[inline]
+            fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+                delegate!(self.poll_write(cx, bytes))
+            }
+
+            fn poll_write_vectored(
+                self: Pin<&mut Self>,
+                cx: &mut Context<'_>,
+                slices: &[IoSlice<'_>],
+            ) -> Poll<io::Result<usize>> {
+                delegate!(self.poll_write_vectored(cx, slices))
+            }
+
+            fn is_write_vectored(&self) -> bool {
+                true
+            }
+
+            #[inline]
+            fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+                delegate!(self.poll_flush(cx))
+            }
+
+            fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+                delegate!(self.poll_shutdown(cx))
+            }
+        }
+    };
+}
+
+readable!(Stream);
+readable!(ReadHalf<'_>);
+writable!(Stream);
+writable!(WriteHalf<'_>);
