@@ -30,6 +30,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "state", run: encodings::state, examples: || encodings::fixtures(&["metadata"]) },
     Target { name: "agent", run: encodings::agent, examples: || encodings::fixtures(&["wire"]) },
     Target { name: "frames", run: guestnet::fuzzing::read_frames, examples: guestnet::fuzzing::examples },
+    Target { name: "erlang-message", run: beam::fuzzing::read_message, examples: beam::fuzzing::messages },
+    Target { name: "erlang-text", run: beam::fuzzing::read_text, examples: beam::fuzzing::texts },
     Target { name: "token", run: encodings::token, examples: || encodings::fixtures(&["wire"]) },
     Target { name: "log", run: encodings::log, examples: encodings::logs },
 ];

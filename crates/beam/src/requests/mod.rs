@@ -1,0 +1,24 @@
+//! What a [`crate::Cluster`] can be asked. Each request checks its input, runs a script, and merges the answers.
+
+mod observe;
+mod operate;
+mod target;
+mod trace;
+
+pub use observe::{TopOptions, TreeOptions};
+pub use target::Target;
+pub use trace::{Trace, TraceOptions};
+
+use crate::term::parse::Language;
+use crate::term::{Term, atom};
+use crate::{Error, NodeName};
+
+/// The text of `error`, for a place that names the node anyway.
+fn reason(node: &NodeName, error: &Error) -> String {
+    let text = error.to_string();
+    text.strip_prefix(&format!("{node}: ")).unwrap_or(&text).to_owned()
+}
+
+fn language_atom(language: Language) -> Term {
+    atom(if language == Language::Erlang { "erlang" } else { "elixir" })
+}

@@ -1,0 +1,2 @@
+% Nothing to do: the guard adds the node's peers to every answer.
+ok.

@@ -1,0 +1,45 @@
+% A NodeSample, with the processes to watch for restarts and the global names.
+RunQueue = erlang:statistics(total_run_queue_lengths),
+Info = fun erlang:system_info/1,
+Memory = try erlang:memory([total, processes, binary, ets, atom, code]) catch _:_ -> lists:duplicate(6, {none, 0}) end,
+Lookup = fun(Names, Where) ->
+    Some = lists:sublist(lists:sort(Names), ?WATCHED_MAX),
+    lists:zip(Some, lists:map(Where, Some))
+end,
+Written = fun(Id) when is_atom(Id) -> Id;
+             (Id) -> unicode:characters_to_binary(io_lib:format("~0tp", [Id], [{chars_limit, 100}]))
+end,
+% Children without a name are watched as `supervisor/id`. On a slow node, the rest of the sample matters more.
+Until = erlang:monotonic_time(millisecond) + Timeout div 4,
+Walk = fun Walk([{Path, P} | Rest], Left, Seen) when Left > 0 ->
+        Wait = Until - erlang:monotonic_time(millisecond),
+        Listed = Wait > 0 andalso IsSupervisor(P) andalso Children(P, ?WATCHED_SUPERVISOR_BYTES_MAX, 0, Wait),
+        Below = [{case Name(C) of undefined -> Path ++ [<<"/">>, Written(Id)]; N -> [N] end, C, Type}
+                 || {ok, All} <- [Listed], {Id, C, Type, _} <- lists:sublist(All, Left), Id =/= undefined, is_pid(C)],
+        Walk(Rest ++ [{L, C} || {L, C, supervisor} <- Below], Left - length(Below),
+             [{{join, L}, C} || {[_, _ | _] = L, C, _} <- Below] ++ Seen);
+    Walk(_, _, Seen) -> Seen
+end,
+Unnamed = Walk([{[case Name(P) of undefined -> App; N -> N end], P} || {App, P} <- Roots(), App =/= kernel], ?WATCHED_MAX, []),
+Globals = try Lookup(global:registered_names(), fun global:whereis_name/1) catch _:_ -> [] end,
+#{watched => maps:from_list(Unnamed ++ Lookup(registered() -- [muster_trace], fun erlang:whereis/1)),
+  % Only the names of this node's own processes, with a hash because the text may be cut short.
+  globals => [[{name, Written(G)}, erlang:phash2(G)] || {G, P} <- Globals, is_pid(P), node(P) =:= node()],
+  sample => #{
+    node => node(),
+    otp => list_to_binary(Info(otp_release)),
+    elixir => case application:get_key(elixir, vsn) of {ok, Version} -> list_to_binary(Version); _ -> undefined end,
+    incarnation => {join, [list_to_binary(os:getpid()), <<"-">>, Info(creation)]},
+    % Not statistics(wall_clock), which would reset a counter that the application may use.
+    uptime_ms => erlang:convert_time_unit(erlang:monotonic_time() - Info(start_time), native, millisecond),
+    sees => lists:sort(nodes()),
+    memory => maps:from_list(lists:zip([total_bytes, processes_bytes, binary_bytes, ets_bytes, atom_bytes, code_bytes],
+                                       element(2, lists:unzip(Memory)))),
+    schedulers => Info(schedulers_online),
+    run_queue => RunQueue,
+    reductions => element(1, erlang:statistics(reductions)),
+    processes => #{used => Info(process_count), limit => Info(process_limit)},
+    ports => #{used => Info(port_count), limit => Info(port_limit)},
+    atoms => #{used => Info(atom_count), limit => Info(atom_limit)},
+    ets_tables => Info(ets_count),
+    queues => [#{pid => P, name => Name(P), length => N} || {{_, N}, P} <- Rank(message_queue_len, ?QUEUES_SAMPLED), N > 0]}}.
