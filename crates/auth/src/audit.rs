@@ -1,5 +1,9 @@
 //! Entries of the audit trail: who did what, from where, and how it ended.
 
+mod queue;
+
+pub use queue::AuditQueue;
+
 use std::net::IpAddr;
 
 use schemars::JsonSchema;
@@ -25,8 +29,8 @@ pub enum AuditOutcome {
 pub struct AuditEntry {
     /// Who asked. Null if the caller could not be identified.
     pub who: Option<String>,
-    /// The caller's address. Null for the Unix socket.
-    pub from: Option<IpAddr>,
+    /// The caller's IP address, or `unix:UID` for the Unix socket.
+    pub from: Option<String>,
     /// `rest`, `browser`, `kafka` or `schema-registry`.
     pub interface: String,
     /// An operation such as `vm.create`, or a Kafka request such as `CreateTopics`.
@@ -44,7 +48,7 @@ impl AuditEntry {
     pub fn new(interface: &str, action: impl Into<String>, who: Option<&str>, from: Option<IpAddr>) -> AuditEntry {
         AuditEntry {
             who: who.map(str::to_owned),
-            from: from.map(|address| address.to_canonical()),
+            from: from.map(|address| address.to_canonical().to_string()),
             interface: interface.to_owned(),
             action: action.into(),
             ..AuditEntry::default()
@@ -74,5 +78,44 @@ impl AuditEntry {
     #[must_use]
     pub fn unknown(self, code: impl Into<String>) -> AuditEntry {
         AuditEntry { outcome: AuditOutcome::Unknown, reason: Some(code.into()), ..self }
+    }
+}
+
+/// A record of the topic `muster.audit`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AuditRecord {
+    /// When the request ended, in milliseconds since 1970.
+    pub time_ms: i64,
+    /// The node that received it.
+    pub node: String,
+    #[serde(flatten)]
+    pub entry: AuditEntry,
+    /// How many such requests the record stands for.
+    pub count: u64,
+}
+
+/// The partitions of the topic. Each has its own size limit, so that frequent entries cannot push out rare ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AuditPartition {
+    Changes = 0,
+    /// Also failures, and whatever callers without a login can cause.
+    Refusals = 1,
+    /// What programs do all the time: writing keys and records, holding locks, logging in.
+    Data = 2,
+}
+
+impl AuditPartition {
+    /// In the order of their numbers.
+    pub const ALL: [AuditPartition; 3] = [AuditPartition::Changes, AuditPartition::Refusals, AuditPartition::Data];
+
+    /// Where an entry belongs. `data`: whether its action is one of [`AuditPartition::Data`].
+    #[must_use]
+    pub fn of(entry: &AuditEntry, data: bool) -> AuditPartition {
+        match entry.outcome {
+            AuditOutcome::Refused | AuditOutcome::Failed => AuditPartition::Refusals,
+            AuditOutcome::Unknown if entry.who.is_none() => AuditPartition::Refusals,
+            _ if data => AuditPartition::Data,
+            _ => AuditPartition::Changes,
+        }
     }
 }

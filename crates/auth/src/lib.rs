@@ -12,9 +12,9 @@ mod throttle;
 mod token;
 
 pub use anonymous::{AnonymousClient, AnonymousClients, AnonymousConnection};
-pub use audit::{AuditEntry, AuditOutcome};
 mod sealed;
 
+pub use audit::{AuditEntry, AuditOutcome, AuditPartition, AuditQueue, AuditRecord};
 pub use principal::{AccessMode, Identity, Principal, check_name};
 pub use role::{Grant, Role};
 pub use sealed::Sealed;

@@ -40,3 +40,19 @@ pub const PASSWORD_CHECKS_MAX: usize = 2;
 pub const ANONYMOUS_CLIENTS_MAX: usize = 1_000;
 /// How long such a client is listed after a short connection.
 pub const ANONYMOUS_REMEMBERED: Millis = Millis(60_000);
+/// How long audit entries are kept at least, unless their partition is full.
+pub const AUDIT_RETENTION: Millis = Millis(365 * 24 * 3_600_000);
+/// Size of each of the audit trail's three partitions, unless it is raised.
+pub const AUDIT_RETENTION_BYTES: usize = 256 << 20;
+/// Time within which repeated refusals and writes of data are counted instead of listed.
+pub const AUDIT_WINDOW: Millis = Millis(10_000);
+/// Different refusals that a node lists in that time. Further ones are counted.
+pub const AUDIT_REFUSALS_MAX: usize = 1_000;
+/// The same for one caller.
+pub const AUDIT_CALLER_REFUSALS_MAX: usize = 100;
+/// Length of a name or reason in an audit entry.
+pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
+/// Objects in one audit entry. A request about more gets several entries.
+pub const AUDIT_OBJECTS_MAX: usize = 16;
+/// Audit entries that wait in a node's memory for one partition. Further ones are counted as lost.
+pub const AUDIT_WAITING_BYTES_MAX: usize = 8 << 20;

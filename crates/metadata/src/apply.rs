@@ -58,7 +58,7 @@ impl Metadata {
             Command::ChangeAccess { change } => self.change_access(context, change),
             Command::RevokeToken { token_id } => self.revoke_token(*token_id),
             Command::CreateTopic { name, topic_id, partitions, replication_factor, config } => {
-                if let Err(reason) = crate::free_topic_name(name) {
+                if let Err(reason) = self.check_new_name(name) {
                     return refuse(ErrorCode::InvalidArgument, reason);
                 }
                 self.create_topic(context, name, *topic_id, *partitions, *replication_factor, config)
@@ -70,6 +70,7 @@ impl Metadata {
                 self.grow_topic(context, name, *partitions, *replication_factor)
             }
             Command::CreateCoordinators { kind, partitions } => self.create_coordinators(context, *kind, *partitions),
+            Command::StartAudit => self.start_audit(context),
             Command::DeleteTopic { name } => self.delete_topic(context, name),
             Command::CreateAssignedTopic { name, topic_id, assignments, config } => {
                 self.create_assigned_topic(context, (name, *topic_id), assignments, config)

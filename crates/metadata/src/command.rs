@@ -457,6 +457,9 @@ pub enum Command {
         #[n(1)]
         partitions: u32,
     },
+    /// Creates the topic of the audit trail, unless it exists.
+    #[n(120)]
+    StartAudit,
     /// Gives a topic more partitions.
     #[n(45)]
     GrowTopic {

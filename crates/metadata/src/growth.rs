@@ -60,6 +60,8 @@ impl Command {
                 | Command::CreateAssignedTopic { .. }
                 | Command::GrowAssignedTopic { .. }
                 | Command::CreateVm { .. }
+                | Command::StartAudit
+                | Command::ChangeAccess { change: crate::AccessChange::SetMode { .. } }
                 | Command::CreateCoordinators { .. }
         )
     }
@@ -154,6 +156,7 @@ Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),
             | Command::GrantLease { .. }
             | Command::SetClusterVersion { .. }
             | Command::HoldVersion { .. }
+            | Command::StartAudit
             | Command::Once { .. } => false,
         }
     }

@@ -12,6 +12,7 @@
 mod access;
 mod apply;
 mod assignment;
+mod audit;
 mod broker_settings;
 mod command;
 mod coordinators;
@@ -44,6 +45,7 @@ mod webhooks;
 
 pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, topic_right};
 pub use assignment::{Assignment, Reassignment};
+pub use audit::AUDIT_TOPIC;
 pub use broker_settings::BrokerSettings;
 pub use command::*;
 pub use coordinators::CoordinatorKind;

@@ -79,6 +79,8 @@ struct Snapshot {
     access_tokens: Option<BTreeMap<auth::TokenHash, crate::AccessToken>>,
     #[n(9)]
     sessions: BTreeMap<SessionId, SessionRecord>,
+    #[n(49)]
+    audit_started: Option<bool>,
     #[n(10)]
     outbox: BTreeMap<u64, OutboxEvent>,
     #[n(11)]
@@ -152,6 +154,7 @@ impl Metadata {
             image_copies,
             sessions,
             outbox,
+            audit_started,
             outbox_next,
             outbox_dropped,
             outbox_first,
@@ -189,6 +192,7 @@ impl Metadata {
             sessions: if planted(Plant::SnapshotMissesSessions) { BTreeMap::new() } else { table(sessions) },
             volumes: (!volumes.is_empty()).then(|| table(volumes)),
             outbox: table(outbox),
+            audit_started: audit_started.then_some(true),
             outbox_next: *outbox_next,
             outbox_dropped: *outbox_dropped,
             departed: table(departed),
@@ -253,6 +257,7 @@ impl From<Snapshot> for Metadata {
             sessions: snapshot.sessions.into_iter().collect(),
             volumes: snapshot.volumes.into_iter().flatten().collect(),
             outbox: snapshot.outbox.into_iter().collect(),
+            audit_started: snapshot.audit_started.unwrap_or(false),
             outbox_next: snapshot.outbox_next,
             outbox_dropped: snapshot.outbox_dropped,
             departed: snapshot.departed.into_iter().collect(),

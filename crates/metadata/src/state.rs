@@ -39,6 +39,8 @@ pub struct Metadata {
     /// The nodes that have the file of an image, by its digest.
     pub image_copies: OrdMap<String, std::collections::BTreeSet<NodeId>>,
     pub sessions: OrdMap<SessionId, SessionRecord>,
+    /// Whether `muster.audit` exists, and is the audit trail.
+    pub audit_started: bool,
     pub outbox: OrdMap<u64, OutboxEvent>,
     /// Sequence of the next outbox event, from 1 up.
     pub outbox_next: u64,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use auth::limits::{AUDIT_RETENTION, AUDIT_RETENTION_BYTES};
 use base::limits::{ELASTIC_REPLICATION_FACTOR, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
 use base::{ClusterVersion, ErrorCode, GroupId, NodeId, TopicId};
 use serde_json::json;
@@ -10,7 +11,8 @@ use stream::topic::{self, RETENTION_BYTES, RETENTION_MS, TopicError};
 use crate::apply::{Context, refuse};
 use crate::domains::spread;
 use crate::{
-    CommandResult, CoordinatorKind, EVENTS_TOPIC, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord, TopicRecord,
+    AUDIT_TOPIC, CommandResult, CoordinatorKind, EVENTS_TOPIC, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord,
+    TopicRecord,
 };
 
 /// Events are kept for 30 days, ...
@@ -29,6 +31,7 @@ pub fn console_topic(vm: &str) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnTopic<'a> {
     Events,
+    Audit,
     Console { vm: &'a str },
 }
 
@@ -39,6 +42,9 @@ impl OwnTopic<'_> {
         if name == EVENTS_TOPIC {
             return Some(OwnTopic::Events);
         }
+        if name == AUDIT_TOPIC {
+            return Some(OwnTopic::Audit);
+        }
         let vm = name.strip_prefix("vm.")?.strip_suffix(".console")?;
         (!vm.is_empty()).then_some(OwnTopic::Console { vm })
     }
@@ -47,14 +53,15 @@ impl OwnTopic<'_> {
     fn bounds(self) -> Vec<(String, String)> {
         let (ms, bytes) = match self {
             OwnTopic::Events => (EVENTS_MS, EVENTS_BYTES),
+            OwnTopic::Audit => (AUDIT_RETENTION.0 as i64, AUDIT_RETENTION_BYTES as i64),
             OwnTopic::Console { .. } => (-1, CONSOLE_BYTES),
         };
         vec![(RETENTION_MS.to_owned(), ms.to_string()), (RETENTION_BYTES.to_owned(), bytes.to_string())]
     }
 }
 
-/// Whether clients may make and write topics of that name: `muster.events` and `vm.*.console` are muster's own, so that
-/// what is read there is what happened, and what a guest printed.
+/// Whether clients may make and write topics of that name: `muster.events`, `muster.audit` and `vm.*.console` are
+/// muster's own, so that what is read there is what happened, and what a guest printed.
 ///
 /// # Errors
 /// With a sentence that says whose it is.
@@ -62,6 +69,7 @@ pub fn free_topic_name(name: &str) -> Result<(), String> {
     let what = match OwnTopic::of(name) {
         None => return Ok(()),
         Some(OwnTopic::Events) => "the cluster's events".to_owned(),
+        Some(OwnTopic::Audit) => "the audit trail".to_owned(),
         Some(OwnTopic::Console { vm }) => format!("the console of a VM named {vm}"),
     };
     Err(format!("the topic name {name} is kept for {what}: only muster makes and writes it"))
@@ -203,7 +211,7 @@ impl Metadata {
     pub(crate) fn bound_topics(&mut self) {
         let bounded = |topic: &TopicRecord| {
             let mut topic = topic.clone();
-            match OwnTopic::of(&topic.name) {
+            match self.own_topic(&topic.name) {
                 Some(own) => topic.config = own.bounds(),
                 None if topic.config.iter().any(|(key, _)| key == RETENTION_MS) => {}
                 None => topic.config.push((RETENTION_MS.to_owned(), "-1".to_owned())),
@@ -220,10 +228,19 @@ impl Metadata {
         changes: &[(String, Option<String>)],
         replace: bool,
     ) -> CommandResult {
+        let own = self.own_topic(name);
+        let defaults: BTreeMap<_, _> = own.map(OwnTopic::bounds).into_iter().flatten().collect();
+        // Otherwise a short retention would be a way to delete the trail.
+        let shortens = |(key, value): &&(String, Option<String>)| {
+            let number = |text: Option<&String>| text?.trim().parse::<i64>().ok();
+            number(value.as_ref()).zip(number(defaults.get(key))).is_some_and(|(new, min)| (0..min).contains(&new))
+        };
+        if let (Some(OwnTopic::Audit), Some((key, _))) = (own, changes.iter().find(shortens)) {
+            return refuse(ErrorCode::InvalidArgument, format!("{key} of {name} must be at least {}", defaults[key]));
+        }
         let Some(topic) = self.topics.get_mut(name) else {
             return refuse(ErrorCode::NotFound, format!("there is no topic {name}"));
         };
-        let defaults: BTreeMap<_, _> = OwnTopic::of(name).map(OwnTopic::bounds).into_iter().flatten().collect();
         let before: BTreeMap<_, _> = std::mem::take(&mut topic.config).into_iter().collect();
         let mut after = if replace { defaults.clone() } else { before.clone() };
         for (key, value) in changes {
@@ -243,8 +260,8 @@ impl Metadata {
     }
 
     pub(crate) fn delete_topic(&mut self, context: Context, name: &str) -> CommandResult {
-        let kept = match OwnTopic::of(name) {
-            Some(OwnTopic::Events) => Some(format!("{name} is built in and cannot be deleted")),
+        let kept = match self.own_topic(name) {
+            Some(OwnTopic::Events | OwnTopic::Audit) => Some(format!("{name} is built in and cannot be deleted")),
             Some(OwnTopic::Console { vm }) if self.vm_names.contains_key(vm) => {
                 Some(format!("{name} is the console of VM {vm}: it can be deleted once the VM is"))
             }

@@ -102,6 +102,7 @@ impl Command {
             | Command::ChangeWebhook { .. }
             | Command::CreateAssignedTopic { .. }
             | Command::GrowAssignedTopic { .. }
+            | Command::StartAudit
             | Command::ConfigureTopic { .. }
             | Command::GrowTopic { .. }
             | Command::CreateCoordinators { .. } => ClusterVersion::V3,

@@ -122,6 +122,7 @@ fn commands() -> Vec<Command> {
         Command::RemoveNode { node, dead: true, successor: Some(NodeId(7)) },
         Command::NodeLost { node, lost: true },
         Command::ForgetNode { node },
+        Command::StartAudit,
         Command::ChangeSecrets { change: metadata::SecretChange::Delete(name()) },
         Command::ChangeWebhook { name: name(), change: metadata::WebhookChange::Delete },
         Command::RemoveReplica { group, replica },

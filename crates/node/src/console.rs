@@ -133,8 +133,7 @@ async fn write_one(handle: NodeHandle, process: Incarnation, mut queue: mpsc::Re
             Some((of, producer)) if *of == incarnation => producer,
             other => {
                 let parts = [vm.0, epoch.0, incarnation.0, handle.me().0, process.0];
-                let id = hash64(&parts) % (i64::MAX as u64 - PRODUCER_ID_MIN) + PRODUCER_ID_MIN;
-                &mut other.insert((incarnation, Producer { id: id as i64, next_sequence: 0 })).1
+                &mut other.insert((incarnation, Producer { id: own_producer_id(&parts), next_sequence: 0 })).1
             }
         };
         append(&handle, producer, &ConsoleLines { vm, epoch, incarnation, lines }).await;
@@ -218,8 +217,13 @@ async fn produce(handle: &NodeHandle, group: GroupId, batch: Bytes) -> Result<()
     }
 }
 
+/// A producer id for a topic that only nodes write.
+pub(crate) fn own_producer_id(parts: &[u64]) -> i64 {
+    (hash64(parts) % (i64::MAX as u64 - PRODUCER_ID_MIN) + PRODUCER_ID_MIN) as i64
+}
+
 /// Kafka's sequences wrap from 2^31 - 1 to 0.
-fn next_sequence(sequence: i32, count: usize) -> i32 {
+pub(crate) fn next_sequence(sequence: i32, count: usize) -> i32 {
     let next = (i64::from(sequence) + count as i64) % (1 << 31);
     i32::try_from(next).unwrap_or(0)
 }

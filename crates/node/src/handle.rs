@@ -38,6 +38,7 @@ pub(crate) struct Views {
     looking: AtomicUsize,
     /// Wakes the core when the first one does.
     looks: Notify,
+    pub audit: crate::audit::Backlog,
     leaders: RwLock<BTreeMap<GroupId, LeaderInfo>>,
     unreachable: RwLock<BTreeSet<NodeId>>,
     lagging: RwLock<BTreeSet<(GroupId, NodeId)>>,
@@ -54,6 +55,7 @@ impl Default for Views {
             changes: watch::Sender::new(0),
             looking: AtomicUsize::new(0),
             looks: Notify::new(),
+            audit: Default::default(),
             leaders: RwLock::default(),
             unreachable: RwLock::default(),
             lagging: RwLock::default(),

@@ -12,6 +12,7 @@
 //! ```
 
 mod access;
+mod audit;
 mod config;
 mod console;
 mod data_dir;

@@ -115,7 +115,7 @@ impl Listeners {
             Arc::new(ports),
             Arc::new(Clock),
             Arc::new(handle.clone()),
-            Arc::new(Watcher { registry: scraper.registry.clone() }),
+            Arc::new(Watcher { audit: handle.audit(), registry: scraper.registry.clone() }),
         );
         let schemas = schema_registry::service(handle.clone());
         let door = RestDoor {

@@ -2,10 +2,28 @@
 
 use std::time::Duration;
 
-use base::{Mono, Now};
+use auth::{AuditEntry, AuditPartition};
+use base::{ErrorCode, Mono, Now};
 use futures::future::BoxFuture;
-use ops::{Ended, Observer, Record};
+use ops::{Ended, Observer, Record, Stage};
 use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
+
+use crate::audit::Audit;
+
+/// Beginnings of the names of the operations that programs call all the time, or even viewers can call:
+/// [`AuditPartition::Data`].
+const DATA_OPERATIONS: &[&str] = &[
+    "kv.",
+    "lease.",
+    "lock.",
+    "topic.produce",
+    "command.input",
+    "command.resize",
+    "console.write",
+    "image.upload",
+    "access.log",
+    "sso.finish",
+];
 
 pub(crate) struct Clock;
 
@@ -20,20 +38,30 @@ impl ops::Clock for Clock {
     }
 }
 
-/// Audit to the log, counts to the registry.
+/// Reports calls to the audit trail, the log and the metrics.
 pub(crate) struct Watcher {
+    pub audit: Audit,
     pub registry: Registry,
 }
 
 impl Observer for Watcher {
     fn audit(&self, record: &Record) {
+        if record.always_audited && record.stage == Stage::Run {
+            self.audit.switch_on();
+        }
+        let audited = self.audit.is_on();
+        if audited && let Some(entry) = entry(record) {
+            let data = DATA_OPERATIONS.iter().any(|start| record.operation.starts_with(start));
+            self.audit.record_in(AuditPartition::of(&entry, data), entry);
+        }
         let principal = record.principal.as_deref().unwrap_or("-");
         let (operation, door, ended) = (&record.operation, record.door, record.ended.as_str());
         let took_ms = record.took.0;
         if record.panicked || record.undeclared {
             let message = record.message.as_deref().unwrap_or_default();
             tracing::error!(target: "audit", operation, door, principal, ended, took_ms, message, "a defect");
-        } else if record.ended == Ended::Ok {
+        } else if record.ended == Ended::Ok || audited {
+            // Unlike the trail, the log has no bound on what strangers can cause.
             tracing::debug!(target: "audit", operation, door, principal, ended, took_ms);
         } else {
             let message = record.message.as_deref().unwrap_or_default();
@@ -46,6 +74,35 @@ impl Observer for Watcher {
         let (calls, seconds) = of_operation(&self.registry, operation, record.ended.as_str());
         calls.inc();
         seconds.observe(record.took_ns as f64 / 1e9);
+    }
+}
+
+/// `None` for a call that neither was refused nor could change anything.
+fn entry(record: &Record) -> Option<AuditEntry> {
+    let object = |(field, value): &(&str, String)| match *field {
+        "name" | "key" => value.clone(),
+        _ => format!("{field}={value}"),
+    };
+    let entry = || AuditEntry {
+        from: Some(record.source.clone()),
+        objects: record.input.iter().map(object).collect(),
+        ..AuditEntry::new(record.door, &record.operation, record.principal.as_deref(), None)
+    };
+    let refusal = |code| {
+        record.stage == Stage::Authenticate || matches!(code, ErrorCode::Unauthenticated | ErrorCode::PermissionDenied)
+    };
+    let ended = record.ended.as_str();
+    match record.ended {
+        Ended::Failed(code) if refusal(code) => Some(entry().refused(record.message.as_deref().unwrap_or(ended))),
+        _ if !(record.changes || record.always_audited) => None,
+        Ended::Ok => Some(entry()),
+        Ended::Abandoned
+        | Ended::Failed(ErrorCode::DeadlineExceeded | ErrorCode::LeaderChanged | ErrorCode::ShuttingDown) => {
+            (record.stage == Stage::Run).then(|| entry().unknown(ended))
+        }
+        // Without a caller it is a login that is not complete yet.
+        Ended::Failed(_) => record.principal.is_some().then(|| entry().failed(ended)),
+        Ended::Replayed => None,
     }
 }
 

@@ -336,6 +336,7 @@ impl Node {
         } else {
             tokio::join!(self.vmm.shutdown(VM_GRACE), self.clients_gone.cancelled());
         }
+        self.handle.audit().flush().await;
         // The core goes last: its end closes the queues that the tasks read.
         self.supervisor.shutdown(TASKS_END).await;
         self.stop_core.cancel();
@@ -449,6 +450,7 @@ impl Parts {
         start_vm_tasks(&tree, &vmm, (vm_action_queue, vm_event_queue), vm_reports, console_lines)?;
         let lines = console::write_when_ready(ground.handle.clone(), record.incarnation, console_queue);
         tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;
+        tasks::start(&tree, "audit", ground.handle.audit().run())?;
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(ground.handle.clone(), join_queue)))?;
         tasks::start(&tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))?;
         tasks::start(&tree, "webhooks", ended_by_node(webhooks::run(ground.handle.clone(), vault.clone())))?;

@@ -6,6 +6,7 @@
 //! Invariants: this crate knows no door, and decides nothing that the cluster's state machines decide. An operation
 //! over every node lists each member, and one that did not answer with the reason: never left out, never invented.
 
+mod audit;
 mod cluster;
 mod common;
 mod group;
@@ -50,6 +51,7 @@ use ops::{Operation, Registry, RegistryError};
 #[must_use]
 pub fn operations() -> Vec<Operation<Ports>> {
     let mut all = vec![
+        audit::operation(),
         cluster::consensus::operation(),
         cluster::hold::operation(),
         cluster::release::operation(),

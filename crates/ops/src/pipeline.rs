@@ -189,6 +189,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             self.authenticator.authenticate(&invocation.credentials).await?
         };
         account.identify(&principal);
+        account.record.principal.take_if(|_| principal == Principal::nobody());
         let Some(operation) = operation else {
             let error =
                 OpError::new(ErrorCode::NotFound, format!("there is no operation `{}`", account.record.operation));
@@ -234,13 +235,17 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         }
     }
 
-    fn deliver(&self, output: Output, permit: Permit, turn: Option<Turn>, account: Account) -> Output {
+    fn deliver(&self, output: Output, permit: Permit, turn: Option<Turn>, mut account: Account) -> Output {
         match output {
             Output::Value(value) => {
                 if let Some(turn) = turn {
                     turn.keep(&value, self.clock.now().mono);
                 }
                 drop(permit);
+                // A public operation that logs somebody in says in its output who that is.
+                if account.record.principal.is_none() {
+                    account.record.principal = value["user"].as_str().map(str::to_owned);
+                }
                 account.end(Ended::Ok);
                 Output::Value(value)
             }

@@ -107,6 +107,10 @@ impl AccessChange {
 
 impl Metadata {
     pub(crate) fn change_access(&mut self, context: Context, change: &AccessChange) -> CommandResult {
+        let enables = matches!(change, AccessChange::SetMode { mode, .. } if *mode != AccessMode::Off);
+        if enables && let Err(reason) = self.check_audit_name() {
+            return refuse(ErrorCode::FailedPrecondition, reason);
+        }
         let access = &mut self.access;
         let changed = match change {
             AccessChange::SetMode { mode, decoy_seed, admin } => access.set_mode(context, *mode, *decoy_seed, admin),
@@ -124,6 +128,9 @@ impl Metadata {
                 access.redeem(context.now, invitation, *login, *expires)
             }
         };
+        if enables && changed.is_ok() {
+            self.start_audit(context);
+        }
         changed.map_or_else(|(code, message)| refuse(code, message), |()| CommandResult::Done)
     }
 }

@@ -54,7 +54,7 @@ impl Metadata {
 #[must_use]
 pub fn topic_right(role: Role, topic: &str) -> (Role, &str) {
     match OwnTopic::of(topic) {
-        _ if topic == "muster.audit" => (Role::Admin, ""),
+        Some(OwnTopic::Audit) => (Role::Admin, ""),
         Some(OwnTopic::Console { vm }) => (role, vm),
         Some(_) => (role, ""),
         None => (role, topic),

@@ -1,6 +1,7 @@
 //! `topic.consume`: reads the records of a topic, as they are or as they come.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -96,7 +97,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .human(Human::Text(text))
 }
 
-const ERRORS: &[ErrorCode] = &[
+pub(crate) const ERRORS: &[ErrorCode] = &[
     ErrorCode::NotFound,
     ErrorCode::FailedPrecondition,
     ErrorCode::NoLeader,
@@ -157,6 +158,27 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<RecordView>, OpErr
     });
     let formatted = move |record| RecordView { formatted: format.as_ref().map(|it| it.render(&record)), ..record };
     Ok(select_all(streams.collect::<Vec<_>>()).map_ok(formatted).boxed())
+}
+
+/// The records at these offsets of a partition without transactions; up to `i64::MAX`, new ones as they come. It waits
+/// for the next leader if this one goes away.
+pub(crate) fn read_range(call: Arc<Call<Ports>>, group: GroupId, offsets: Range<i64>) -> Typed<RecordView> {
+    let partition = call.context.core.metadata().partitions.get(&group).map_or(0, |it| it.partition as usize);
+    let (Range { start: next, end }, left) = (offsets, Arc::new(AtomicU64::new(u64::MAX)));
+    let (ready, isolation) = (VecDeque::new(), Isolation::ReadUncommitted);
+    let reading =
+        Reading { call, partition, group, isolation, next, end, ready, left, progress: None, committed: next };
+    futures::stream::try_unfold(reading, |mut reading| async move {
+        let passing = [ErrorCode::NotLeader, ErrorCode::LeaderChanged, ErrorCode::Unreachable, ErrorCode::ShuttingDown];
+        let clock = reading.call.clock.clone();
+        loop {
+            match reading.next().await {
+                Err(error) if passing.contains(&error.code) => clock.sleep_until(clock.now().mono.plus(PAUSE)).await,
+                record => return Ok(record?.map(|record| (record, reading))),
+            }
+        }
+    })
+    .boxed()
 }
 
 /// One partition.

@@ -16,7 +16,7 @@ use crate::common::{WRITE_ERRORS, command, failure};
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Input {
-    /// The topic's name: letters, digits, `.`, `_` and `-`. `muster.events` and `vm.*.console` are reserved.
+    /// The topic's name: letters, digits, `.`, `_` and `-`. `muster.events`, `muster.audit` and `vm.*.console` are reserved.
     #[schemars(length(min = 1, max = 249))]
     name: String,
     /// How many partitions.

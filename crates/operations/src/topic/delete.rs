@@ -25,7 +25,8 @@ struct Output {
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("topic.delete", "Delete a topic and its records", (Method::Delete, "/v1/topics/{name}"), run)
         .docs(
-            "This is irreversible. The topic `muster.events` cannot be deleted, nor the console of a VM that still exists.",
+            "This is irreversible. The topics `muster.events` and `muster.audit` cannot be deleted, nor the \
+             console of a VM that still exists.",
         )
         .examples(&[Example { command: "muster topic delete orders", says: "delete the topic and all its records" }])
         .permission(Permission::Operate)

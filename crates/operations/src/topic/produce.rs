@@ -75,7 +75,10 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    metadata::free_topic_name(&input.name)
+    call.context
+        .core
+        .metadata()
+        .check_writable(&input.name)
         .map_err(|reason| OpError::field("name", format!("cannot be written to: {reason}")))?;
     let metadata = match call.context.core.metadata() {
         known if known.topics.contains_key(&input.name) => known,

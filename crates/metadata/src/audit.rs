@@ -1,0 +1,60 @@
+//! The topic of the audit trail.
+//!
+//! The first release did not reserve its name. A user's topic of that name stays theirs until they delete it.
+
+use auth::AuditPartition;
+use base::{ClusterVersion, ErrorCode, GroupId};
+
+use crate::apply::{Context, refuse};
+use crate::{CommandResult, Metadata, OwnTopic, free_topic_name};
+
+/// The topic that changes and refusals are written to.
+pub const AUDIT_TOPIC: &str = "muster.audit";
+
+impl Metadata {
+    /// Whether the audit trail exists or can be started.
+    ///
+    /// # Errors
+    /// A user's topic has its name.
+    pub fn check_audit_name(&self) -> Result<(), String> {
+        if self.audit_started || !self.topics.contains_key(AUDIT_TOPIC) {
+            return Ok(());
+        }
+        Err(format!("the audit trail needs the name of your topic {AUDIT_TOPIC}: copy its records, then delete it"))
+    }
+
+    /// A partition of the audit trail, once that is started.
+    #[must_use]
+    pub fn audit_group(&self, partition: AuditPartition) -> Option<GroupId> {
+        self.topics.get(AUDIT_TOPIC).filter(|_| self.audit_started)?.partitions.get(partition as usize).copied()
+    }
+
+    /// Whether clients may write to the topic.
+    ///
+    /// # Errors
+    /// With a sentence that says whose it is.
+    pub fn check_writable(&self, name: &str) -> Result<(), String> {
+        self.own_topic(name).map_or(Ok(()), |_| free_topic_name(name))
+    }
+
+    /// Older cluster versions are applied as their release does it.
+    pub(crate) fn check_new_name(&self, name: &str) -> Result<(), String> {
+        if self.cluster_version >= ClusterVersion::V3 { free_topic_name(name) } else { self.check_writable(name) }
+    }
+
+    /// Which of muster's own topics an existing one is.
+    pub(crate) fn own_topic<'a>(&self, name: &'a str) -> Option<OwnTopic<'a>> {
+        OwnTopic::of(name).filter(|own| *own != OwnTopic::Audit || self.audit_started)
+    }
+
+    pub(crate) fn start_audit(&mut self, context: Context) -> CommandResult {
+        if let Err(reason) = self.check_audit_name() {
+            return refuse(ErrorCode::FailedPrecondition, reason);
+        }
+        if !std::mem::replace(&mut self.audit_started, true) {
+            let (id, partitions) = (self.derived_topic_id(context.index), AuditPartition::ALL.len() as u32);
+            self.create_topic(context, AUDIT_TOPIC, id, partitions, None, &[]);
+        }
+        CommandResult::Done
+    }
+}
