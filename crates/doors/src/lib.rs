@@ -1,6 +1,7 @@
 //! The doors of a node: REST, OpenAPI and the command line, all drawn from the registry of operations.
 //!
 //! - [`rest`]: serves the registry over HTTP/1.1; every call goes through [`ops::Pipeline`].
+//! - [`socket`]: both ends of the API's Unix socket.
 //! - [`openapi`]: the document that describes it.
 //! - [`cli`]: clap commands from the registry, and the input that a command line stands for.
 //! - [`render`]: outputs as tables for people or JSON for programs.
@@ -11,8 +12,10 @@
 
 pub mod cli;
 pub mod http;
+pub mod limits;
 mod local;
 pub mod openapi;
 pub mod pages;
 pub mod render;
 pub mod rest;
+pub mod socket;

@@ -80,6 +80,7 @@ impl Metadata {
             }
             Command::Reassign { group, wanted } => self.reassign(context, *group, wanted),
             Command::ConfigureBroker { node, changes } => self.configure_broker(*node, changes),
+            Command::ChangeAuthority { change } => self.change_authority(change),
             Command::AddReplica { group, node } => self.add_replica(*group, *node),
             Command::ReplicaVoter { group, replica, demoted } => self.replica_voter(*group, *replica, !demoted),
             Command::RetireReplica { group, replica } => self.retire_replica(*group, *replica),

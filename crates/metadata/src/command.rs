@@ -410,6 +410,12 @@ pub enum Command {
         #[n(1)]
         changes: Vec<(crate::QuotaKind, Option<u64>)>,
     },
+    /// Creates or replaces the certificate authority.
+    #[n(110)]
+    ChangeAuthority {
+        #[n(0)]
+        change: crate::AuthorityChange,
+    },
     /// Names an image, deletes a name, or says where a file is.
     #[n(80)]
     ChangeImages {

@@ -110,6 +110,8 @@ impl Command {
             | Command::DeleteKeys { .. }
             | Command::EndLease { .. }
             | Command::RevokeToken { .. }
+            // Replacing a key that has leaked cannot wait.
+            | Command::ChangeAuthority { .. }
             | Command::StopVm { .. }
             | Command::EvictVm { .. }
             | Command::ExpireVm { .. }

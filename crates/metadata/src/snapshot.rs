@@ -63,6 +63,8 @@ struct Snapshot {
     nodes: BTreeMap<NodeId, NodeRecord>,
     #[n(33)]
     broker_settings: Option<BTreeMap<Option<NodeId>, BrokerSettings>>,
+    #[n(53)]
+    authorities: Option<Vec<crate::AuthorityRecord>>,
     #[n(5)]
     topics: BTreeMap<String, TopicRecord>,
     #[n(6)]
@@ -139,6 +141,7 @@ impl Metadata {
             applied,
             nodes,
             broker_settings,
+            authorities,
             topics,
             partitions,
             coordinators,
@@ -176,6 +179,7 @@ impl Metadata {
             next: *next,
             nodes: table(nodes),
             broker_settings: (!broker_settings.is_empty()).then(|| table(broker_settings)),
+            authorities: (!authorities.is_empty()).then(|| authorities.clone()),
             topics: table(topics),
             partitions: table(partitions),
             cluster_keys: (!cluster_keys.is_empty()).then(|| table(cluster_keys)),
@@ -238,6 +242,7 @@ impl From<Snapshot> for Metadata {
             vm_names: snapshot.vms.values().map(|vm| (vm.name.clone(), vm.id)).collect(),
             nodes: snapshot.nodes.into_iter().collect(),
             broker_settings: snapshot.broker_settings.into_iter().flatten().collect(),
+            authorities: snapshot.authorities.unwrap_or_default(),
             topics: snapshot.topics.into_iter().collect(),
             partitions: snapshot.partitions.into_iter().collect(),
             cluster_keys: snapshot.cluster_keys.into_iter().flatten().collect(),

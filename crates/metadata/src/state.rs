@@ -35,6 +35,8 @@ pub struct Metadata {
     pub access: crate::Access,
     pub tokens: OrdMap<u64, TokenRecord>,
     pub quotas: OrdMap<crate::QuotaEntity, crate::Quotas>,
+    /// None, the certificate authority, or it and its successor.
+    pub authorities: Vec<crate::AuthorityRecord>,
     pub images: OrdMap<String, crate::ImageRecord>,
     /// The nodes that have the file of an image, by its digest.
     pub image_copies: OrdMap<String, std::collections::BTreeSet<NodeId>>,

@@ -95,6 +95,7 @@ impl Command {
             | Command::HoldVersion { .. } => ClusterVersion::V2,
             Command::ReplaceReplica { .. }
             | Command::SetQuotas { .. }
+            | Command::ChangeAuthority { .. }
             | Command::ChangeImages { .. }
             | Command::Reassign { .. }
             | Command::ConfigureBroker { .. }

@@ -118,6 +118,13 @@ fn commands() -> Vec<Command> {
         Command::TrimOutbox { through: 12 },
         set_quotas(),
         Command::ChangeImages { change: image_changes()[1].clone() },
+        Command::ChangeAuthority {
+            change: metadata::AuthorityChange::Prepare(metadata::AuthorityRecord {
+                certificate: vec![1, 2],
+                key: auth::Sealed { key: 3, bytes: vec![4] },
+                created: Wall(5),
+            }),
+        },
         Command::DrainNode { node, drain: true },
         Command::RemoveNode { node, dead: true, successor: Some(NodeId(7)) },
         Command::NodeLost { node, lost: true },

@@ -13,6 +13,7 @@
 
 mod access;
 mod audit;
+mod addresses;
 mod config;
 mod console;
 mod data_dir;
@@ -39,6 +40,7 @@ mod schema_registry;
 mod services;
 mod start;
 mod tasks;
+mod tls;
 mod vault;
 mod vms;
 mod webhooks;
@@ -50,5 +52,6 @@ pub use handle::NodeHandle;
 #[doc(hidden)]
 pub use metrics::every_metric;
 pub use start::{Node, run};
+pub use tls::read_pem;
 pub use vmm::shim;
 pub use vms::end_abandoned_vms;

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::Millis;
-use doors::rest::{Probes, RestDoor, Served, ServerLimits, serve, serve_service};
+use doors::rest::{self, Probes, RestDoor, Served, ServerLimits, serve, serve_service};
 use engine::{Reply, Request, Target};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use kafka::{Listener, ListenerConfig, check_overcommit};
 use operations::Ports;
 use ops::Pipeline;
 use runtime::{CancellationToken, Registry, Supervisor};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket, UnixListener};
 
 use crate::config::Config;
 use crate::error::NodeError;
@@ -20,8 +20,11 @@ use crate::handle::NodeHandle;
 use crate::metrics::Scraper;
 use crate::observe::{Clock, Watcher};
 use crate::services::Services;
+use crate::tls::Renewer;
 use crate::{schema_registry, tasks};
 
+/// Connections that wait to be accepted. Beyond it, a burst of them delays everybody by seconds.
+const BACKLOG: u32 = 4_096;
 /// How long a probe may take to ask the core.
 const PROBE_WITHIN: Millis = Millis(1_000);
 /// How long a stopping node waits at most for what ended calls leave behind to reach the leader.
@@ -32,6 +35,8 @@ pub(crate) struct Listeners {
     kafka: Listener<NodeHandle>,
     api: TcpListener,
     schemas: Option<TcpListener>,
+    sockets: Vec<UnixListener>,
+    certificates: Renewer,
     pub kafka_address: SocketAddr,
     pub api_address: SocketAddr,
 }
@@ -54,6 +59,7 @@ pub(crate) fn refused(
 
 impl Listeners {
     pub async fn bind(config: &Config, handle: NodeHandle, registry: &Registry) -> Result<Listeners, NodeError> {
+        let certificates = Renewer::new(config, handle.clone())?;
         let (kafka, api) = (config.kafka_listen, config.api_listen);
         check_overcommit(kafka, config.kafka_allow_limited_address_space)
             .map_err(|error| NodeError::Config(error.to_string()))?;
@@ -69,18 +75,19 @@ impl Listeners {
         };
         let kafka = Listener::bind(kafka, handle, registry).await.map_err(&kafka_failed)?;
         let api_failed = refused("the API", api, config.named("api_listen"));
-        let api = TcpListener::bind(api).await.map_err(&api_failed)?;
+        let api = bind_tcp(api).map_err(&api_failed)?;
         let kafka_address = kafka.local_addr().map_err(kafka_failed)?;
         let api_address = api.local_addr().map_err(api_failed)?;
         let mut schemas = None;
         if let Some(address) = config.schema_registry_listen {
             let failed = refused("the schema registry", address, config.named("schema_registry_listen"));
-            let listener = TcpListener::bind(address).await.map_err(&failed)?;
+            let listener = bind_tcp(address).map_err(&failed)?;
             let address = listener.local_addr().map_err(failed)?;
             tracing::info!(%address, "the schema registry listens");
             schemas = Some(listener);
         }
-        Ok(Listeners { kafka, api, schemas, kafka_address, api_address })
+        let sockets = bind_sockets(config, api_address)?;
+        Ok(Listeners { kafka, api, schemas, sockets, certificates, kafka_address, api_address })
     }
 
     pub fn ports(&self) -> BTreeSet<u16> {
@@ -100,6 +107,7 @@ impl Listeners {
     ) -> Result<CancellationToken, NodeError> {
         let start = |reason: String| NodeError::Start { what: "the API", reason };
         let operations = operations::registry().map_err(|error| start(error.to_string()))?;
+        tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
         let shared = Arc::new(handle.clone());
         let ports = Ports {
             core: shared.clone(),
@@ -131,28 +139,59 @@ impl Listeners {
             kafka.await;
             unless_stopped(&stopped).await
         })?;
-        if let Some(listener) = self.schemas {
+        let with_tls = |listener| rest::Listener::Tcp(listener, handle.views.acceptor.clone());
+        if let Some(listener) = self.schemas.map(with_tls) {
             let stopped = stop.clone();
             tasks::start(tree, "listeners/schema-registry", async move {
                 serve_service(listener, schemas, stopped.cancelled()).await;
                 unless_stopped(&stopped).await
             })?;
         }
-        let api = serve(self.api, Arc::new(door), ServerLimits::default(), stop.clone().cancelled_owned());
-        let (stopped, gone) = (stop.clone(), CancellationToken::new());
-        let last = gone.clone().drop_guard();
+        let api = self.sockets.into_iter().map(rest::Listener::Unix).chain([with_tls(self.api)]).collect();
+        let gone = CancellationToken::new();
+        let (last, stopped) = (gone.clone().drop_guard(), stop.clone());
         tasks::start(tree, "listeners/api", async move {
-            let Served { connections, refused, ended, cut } = api.await;
-            tracing::info!(connections, refused, ended, cut, "the API stopped");
-            if ended > 0 {
-                // Calls that were ended leave orders with the core, such as to end the lease with which they queued. Those get
-                // the time of one more question to the leader to arrive there; a lease whose order is lost ends by itself.
-                let _ = handle.request_within(LAST_WORDS_WITHIN, Target::Here, Request::Barrier).await;
-            }
+            serve_api(api, Arc::new(door), handle, &stopped).await;
             drop(last);
             unless_stopped(&stopped).await
         })?;
         Ok(gone)
+    }
+}
+
+fn bind_tcp(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+fn bind_sockets(config: &Config, api: SocketAddr) -> Result<Vec<UnixListener>, NodeError> {
+    let file = config.api_socket.iter().map(|path| {
+        doors::socket::bind_file(path)
+            .map_err(|error| format!("{} {}: {error}", config.named("api_socket"), path.display()))
+    });
+    let all = file.chain([doors::socket::bind(api).map_err(|error| error.to_string())]);
+    all.collect::<Result<_, _>>().map_err(|reason| NodeError::Start { what: "the API's Unix socket", reason })
+}
+
+/// Each listener has its own limits, so that nothing from the network keeps the host's administrators out.
+async fn serve_api(
+    listeners: Vec<rest::Listener>,
+    door: Arc<RestDoor<Ports>>,
+    handle: NodeHandle,
+    stop: &CancellationToken,
+) {
+    let one = |listener| serve(listener, door.clone(), ServerLimits::default(), stop.cancelled());
+    let served = join_all(listeners.into_iter().map(one)).await;
+    let sum = |count: fn(&Served) -> u64| served.iter().map(count).sum::<u64>();
+    let (connections, refused) = (sum(|it| it.connections), sum(|it| it.refused));
+    let (ended, cut) = (sum(|it| it.ended), sum(|it| it.cut as u64));
+    tracing::info!(connections, refused, ended, cut, "the API stopped");
+    if ended > 0 {
+        // Calls that were ended leave orders with the core, such as to end the lease with which they queued. Those get the
+        // time of one more question to the leader to arrive there; a lease whose order is lost ends by itself.
+        let _ = handle.request_within(LAST_WORDS_WITHIN, Target::Here, Request::Barrier).await;
     }
 }
 

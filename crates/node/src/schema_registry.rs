@@ -7,6 +7,7 @@ use doors::rest::{Service, ServiceRequest};
 use engine::{Reply, Request, RequestError, Target};
 use futures::future::BoxFuture;
 use metadata::{Command, CommandResult, Metadata};
+use ops::{Authenticator, Credentials, OpError};
 use schemas::{Cluster, Error, MEDIA_TYPES, Registry};
 
 use crate::handle::NodeHandle;
@@ -15,22 +16,30 @@ use crate::handle::NodeHandle;
 pub(crate) const PREFIX: &str = "/schema-registry";
 
 pub(crate) fn service(handle: NodeHandle) -> Arc<dyn Service> {
-    Arc::new(OverHttp(Registry::new(handle)))
+    Arc::new(OverHttp(Registry::new(handle.clone()), handle))
 }
 
-struct OverHttp(Registry);
+struct OverHttp(Registry, NodeHandle);
 
 impl Service for OverHttp {
     fn media_types(&self) -> &'static [&'static str] {
         MEDIA_TYPES
     }
 
+    fn admit<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<(), OpError>> {
+        Box::pin(async move { ops::require(&self.1.authenticate(credentials).await?, auth::Role::Operator, "") })
+    }
+
     fn call(
         &self,
-        ServiceRequest { method, path, query, headers, body }: ServiceRequest,
+        ServiceRequest { credentials, method, path, query, headers, body }: ServiceRequest,
     ) -> BoxFuture<'_, (u16, String)> {
         let extended = headers.contains_key("confluent-accept-unknown-properties");
         Box::pin(async move {
+            if let Err(error) = self.admit(&credentials).await {
+                let status = doors::rest::status_of(error.code);
+                return (status, self.refusal(status, &error.message));
+            }
             match self.0.answer(schemas::Request { method, path, query, body, extended }).await {
                 Ok(body) => (200, body),
                 Err(error) => (error.status(), Error::body(error.code as u16, &error.message).to_string()),

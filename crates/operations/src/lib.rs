@@ -29,6 +29,7 @@ mod task;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod token;
 mod topic;
 mod vault;
@@ -41,6 +42,7 @@ pub use hosts::{HostCall, Hosts, NoHosts, decode_message};
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
 pub use kv::{plain_text, value_too_large};
 pub use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
+pub use tls::{CertificateReport, GetCertificate, ServedCertificate, open_authority};
 pub use vault::{NoVault, Vault};
 pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
 pub use volume::calls::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
@@ -115,6 +117,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(guest::operations());
     all.extend(secret::operations());
     all.extend(webhook::operations());
+    all.extend(tls::operations());
     all.extend(volume::operations());
     all
 }

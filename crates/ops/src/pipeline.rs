@@ -158,14 +158,15 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         &self,
         credentials: &Credentials,
         what: &str,
-        needed: Permission,
+        needed: impl Into<Option<Permission>>,
     ) -> Result<Principal, OpError> {
+        let needed = needed.into();
         let (operation, credentials) = (what.to_owned(), credentials.clone());
         let invocation = Invocation { door: "rest", operation, credentials, ..Invocation::default() };
         let mut account = self.open_account(&invocation);
         let allowed = self.authenticator.authenticate(&invocation.credentials).await.and_then(|principal| {
             account.identify(&principal);
-            require(&principal, needed.role(), "").map(|()| principal)
+            needed.map_or(Ok(()), |needed| require(&principal, needed.role(), "")).map(|()| principal)
         });
         // The observer hears of refusals only.
         account.closed = allowed.is_ok();

@@ -1,25 +1,27 @@
 //! From HTTP requests to calls of the pipeline, and back.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::{Query, RawPathParams, Request};
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, any, get, on};
-use base::limits::{API_BODY_BYTES_MAX, API_BODY_TIMEOUT, REQUEST_DEADLINE_MAX};
+use base::limits::REQUEST_DEADLINE_MAX;
 use base::{ErrorCode, Millis};
 use futures::{Stream, StreamExt};
-use ops::{Credentials, Invocation, Method, OpError, Output, Permission, Spec};
+use ops::{Invocation, Method, OpError, Output, Permission, Spec};
 use serde_json::{Value, json};
 
 use super::RestDoor;
+use super::body::{self, Bodies};
+use super::caller::credentials;
+use super::idle::Busy;
+use super::listener::Connection;
 use super::origin;
-use super::problem::{BODY_TOO_LARGE, BODY_TOO_SLOW, NO_CONNECTION_LEFT, NO_SUCH_METHOD, NOT_JSON, Problem};
+use super::problem::{NO_CONNECTION_LEFT, NO_SUCH_METHOD, Problem};
 use super::service::Mounted;
 use super::waits::Waits;
 use crate::http::input_from;
@@ -38,24 +40,19 @@ pub(super) struct ProbesOnly;
 
 /// All routes. Streams, and calls that may wait for long, are among `waits`.
 pub(super) fn router<C: Send + Sync + 'static>(door: Arc<RestDoor<C>>, waits: &Waits) -> Router {
-    let mut router = Router::new();
+    let (mut router, bodies) = (Router::new(), Bodies::new());
     for spec in door.pipeline.registry().specs() {
         let (method, path, name) = (filter(spec.route.method), spec.route.path, spec.name);
-        let (door, waits) = (Arc::clone(&door), waits.clone());
+        let (door, waits, bodies) = (Arc::clone(&door), waits.clone(), bodies.clone());
         let handler = move |path: RawPathParams, request: Request| {
-            let (door, waits) = (Arc::clone(&door), waits.clone());
-            async move { call(&door, name, waits, path, request).await.unwrap_or_else(IntoResponse::into_response) }
+            let (door, waits, bodies) = (Arc::clone(&door), waits.clone(), bodies.clone());
+            async move { call(&door, name, waits, bodies, path, request).await.unwrap_or_else(IntoResponse::into_response) }
         };
         router = router.route(path, on(method, handler));
     }
     for (prefix, service) in door.services.clone() {
-        let (door, mounted) = (Arc::clone(&door), Mounted::new(service));
-        let handler = move |request: Request| async move {
-            let (parts, body) = request.into_parts();
-            door.pipeline.authorize(&credentials(&parts)?, prefix, Permission::Operate).await?;
-            Ok::<_, Problem>(mounted.answer(Request::from_parts(parts, body)).await)
-        };
-        router = router.nest_service(prefix, any(handler));
+        let mounted = Mounted::new(service, false);
+        router = router.nest_service(prefix, any(move |request| mounted.answer(request)));
     }
     let document = crate::openapi::text(door.pipeline.registry(), &door.version);
     let (ready, metrics) = (Arc::clone(&door), Arc::clone(&door));
@@ -75,6 +72,7 @@ pub(super) fn router<C: Send + Sync + 'static>(door: Arc<RestDoor<C>>, waits: &W
         .layer(axum::middleware::from_fn(move |request: Request, next: axum::middleware::Next| {
             let refused = check_reserve(&request)
                 .and_then(|()| check_host(&request, &door.host_names).map_err(Problem::from))
+                .and_then(|()| origin::check_upgrade(request.headers()).map_err(Problem::from))
                 .err();
             async move {
                 match refused {
@@ -98,6 +96,7 @@ async fn call<C: Send + Sync + 'static>(
     door: &RestDoor<C>,
     name: &'static str,
     waits: Waits,
+    bodies: Bodies,
     path: RawPathParams,
     request: Request,
 ) -> Result<Response, Problem> {
@@ -116,7 +115,9 @@ async fn call<C: Send + Sync + 'static>(
         idempotency_key: text_header(&parts.headers, IDEMPOTENCY_HEADER)?,
         input: Value::Null,
     };
-    let body = read_body(spec, &parts.headers, body).await?;
+    let logged_in = async { door.pipeline.authorize(&invocation.credentials, name, None).await.map(drop) };
+    let body = body::parse(spec, &parts.headers, &bodies.read(body, logged_in).await?)?;
+    let busy = Connection::of(&parts.extensions).activity.busy();
     let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = input_from(spec, path, query(&parts.uri)?, body)?;
     let single = spec.single.is_some_and(|field| input[field] == true);
@@ -128,8 +129,8 @@ async fn call<C: Send + Sync + 'static>(
     };
     match (output, wait) {
         (Output::Value(value), _) => Ok(json_response(StatusCode::OK, value.to_string())),
-        (Output::Stream(items), Some(wait)) => Ok(ndjson(wait.stream(items))),
-        (Output::Stream(items), None) => Ok(ndjson(items)),
+        (Output::Stream(items), Some(wait)) => Ok(ndjson(wait.stream(items), busy)),
+        (Output::Stream(items), None) => Ok(ndjson(items, busy)),
     }
 }
 
@@ -138,12 +139,7 @@ pub(crate) fn waits_long(spec: &Spec) -> bool {
     spec.streams || spec.limits.deadline_max > REQUEST_DEADLINE_MAX
 }
 
-fn credentials(parts: &Parts) -> Result<Credentials, OpError> {
-    let peer = parts.extensions.get::<SocketAddr>().map(SocketAddr::ip);
-    Ok(Credentials { peer, token: text_header(&parts.headers, "authorization")?, ..Credentials::default() })
-}
-
-fn text_header(headers: &HeaderMap, name: &str) -> Result<Option<String>, OpError> {
+pub(super) fn text_header(headers: &HeaderMap, name: &str) -> Result<Option<String>, OpError> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     match value.to_str() {
         Ok(text) => Ok(Some(text.to_owned())),
@@ -171,66 +167,14 @@ fn query(uri: &Uri) -> Result<Vec<(String, String)>, OpError> {
     Ok(pairs)
 }
 
-/// The JSON value in the body; `None` if it is empty.
-async fn read_body(spec: &Spec, headers: &HeaderMap, body: Body) -> Result<Option<Value>, Problem> {
-    let bytes = whole_body(headers, body).await?;
-    if !spec.route.method.has_body() {
-        return match bytes.is_empty() {
-            true => Ok(None),
-            false => Err(OpError::new(
-                ErrorCode::InvalidArgument,
-                format!("{} takes no request body: pass its input in the path and the query", spec.name),
-            )
-            .into()),
-        };
-    }
-    let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
-    let is_json = kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");
-    match (bytes.is_empty(), is_json) {
-        (true, true) => Ok(None),
-        // Browsers ask before they send JSON to another site, but not before they send nothing.
-        (true, false) => origin::check(headers).map(|()| None).map_err(Problem::from),
-        (false, false) => {
-            let message = match kind {
-                "" => "the request has a body but no content type".to_owned(),
-                kind => format!("the body must be application/json, the content type is {kind:?}"),
-            };
-            Err(NOT_JSON.problem(message, "send JSON with the header `content-type: application/json`"))
-        }
-        (false, true) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-            OpError::new(ErrorCode::InvalidArgument, format!("the body is not valid JSON: {error}")).into()
-        }),
-    }
-}
-
-async fn whole_body(headers: &HeaderMap, body: Body) -> Result<Bytes, Problem> {
-    let whole = to_bytes(body, API_BODY_BYTES_MAX);
-    match tokio::time::timeout(Duration::from_millis(API_BODY_TIMEOUT.0), whole).await {
-        Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(error)) if error.to_string().contains("length limit") => {
-            let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-            let size = length.map_or("more".to_owned(), ops::human::bytes);
-            let message =
-                format!("the request body has {size}, the limit is {}", ops::human::bytes(API_BODY_BYTES_MAX));
-            Err(BODY_TOO_LARGE.problem(message, "send less in one request; large amounts of data belong in a topic"))
-        }
-        Ok(Err(error)) => {
-            Err(OpError::new(ErrorCode::InvalidArgument, format!("the request body ended early: {error}")).into())
-        }
-        Err(_) => {
-            let message = format!("the request body did not arrive within {API_BODY_TIMEOUT}");
-            Err(BODY_TOO_SLOW.problem(message, "send the request again"))
-        }
-    }
-}
-
 fn json_response(status: StatusCode, body: String) -> Response {
     (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
 }
 
 /// One line per item. A failure is the last line: `{"error": ...}`.
-fn ndjson(items: impl Stream<Item = Result<Value, OpError>> + Send + 'static) -> Response {
-    let lines = items.map(|item| {
+fn ndjson(items: impl Stream<Item = Result<Value, OpError>> + Send + 'static, busy: Busy) -> Response {
+    let lines = items.map(move |item| {
+        let _while_the_stream_lasts = &busy;
         let mut line = item.unwrap_or_else(|error| json!({ "error": error })).to_string();
         line.push('\n');
         Ok::<_, std::convert::Infallible>(Bytes::from(line))
@@ -288,7 +232,9 @@ fn check_host(request: &Request, own: &[String]) -> Result<(), OpError> {
     let known = bare.parse::<IpAddr>().is_ok()
         || bare.eq_ignore_ascii_case("localhost")
         || own.iter().any(|own| own.eq_ignore_ascii_case(bare));
-    if known {
+    // Other hosts have to log in, and a browser has no login under the page's name. They may use any name that leads here.
+    let Connection { tls, peer, .. } = Connection::of(request.extensions());
+    if known || tls.as_ref().is_some_and(|tls| !peer.ip().to_canonical().is_loopback() || tls.covers(bare)) {
         return Ok(());
     }
     let shown: String = bare.chars().take(100).collect();

@@ -11,8 +11,12 @@
 //! send a preflight request; an empty body without that type must not come from a page of another origin; and the `Host`
 //! header must be an address, `localhost` or a configured name.
 
+mod body;
+mod caller;
 mod complaints;
 mod handler;
+mod idle;
+mod listener;
 mod origin;
 mod problem;
 mod server;
@@ -21,6 +25,7 @@ mod waits;
 
 pub(crate) use handler::waits_long;
 pub use handler::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
+pub use listener::Listener;
 pub(crate) use problem::{HEAD_TOO_LARGE, OF_OPERATIONS, head_too_large};
 pub use problem::{refusals, status_of};
 pub use server::{Served, ServerLimits, serve, serve_service};
@@ -47,6 +52,6 @@ pub struct RestDoor<C> {
     pub version: String,
     /// Host names (without port) by which clients may call it, besides addresses and `localhost`.
     pub host_names: Vec<String>,
-    /// Other interfaces by the prefix of their paths, for callers with the permission `operate`.
+    /// Other interfaces by the prefix of their paths.
     pub services: Vec<(&'static str, Arc<dyn Service>)>,
 }

@@ -9,26 +9,48 @@
 //! A page whose own name is made to resolve to this machine (DNS rebinding) is same-origin with the API. Its name stands in
 //! `Host` too, which is checked for every request.
 
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use base::ErrorCode;
 use ops::OpError;
 
-/// Refuses a request that a browser sends for a page of another origin.
-pub(super) fn check(headers: &HeaderMap) -> Result<(), OpError> {
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    let host = text(header::HOST.as_str()).unwrap_or_default();
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or("?"))
+}
+
+fn foreign_origin(headers: &HeaderMap) -> Option<&HeaderValue> {
+    let host = text(headers, "host").unwrap_or_default();
     let own = |origin: &str| {
         let authority = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         authority.is_some_and(|authority| !host.is_empty() && authority.eq_ignore_ascii_case(host))
     };
-    let silent =
-        !headers.contains_key(header::ORIGIN) && text("user-agent").is_some_and(|name| name.starts_with("Mozilla/"));
-    let foreign = headers.get_all(header::ORIGIN).iter().find(|origin| !origin.to_str().is_ok_and(own));
-    let cross_site = text("sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"));
-    if foreign.is_none() && !cross_site && !silent {
+    headers.get_all(header::ORIGIN).iter().find(|origin| !origin.to_str().is_ok_and(own))
+}
+
+/// Whether a browser says that it sends the request for a page of another origin.
+pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
+    foreign_origin(headers).is_some()
+        || text(headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
+}
+
+/// Browsers open WebSockets for any page, without a preflight request.
+pub(super) fn check_upgrade(headers: &HeaderMap) -> Result<(), OpError> {
+    if headers.contains_key(header::UPGRADE) && is_foreign(headers) {
+        return Err(OpError::new(
+            ErrorCode::PermissionDenied,
+            "web pages of other sites must not open WebSockets here",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses a POST that a browser sends for a page of another origin.
+pub(super) fn check(headers: &HeaderMap) -> Result<(), OpError> {
+    let silent = !headers.contains_key(header::ORIGIN)
+        && text(headers, "user-agent").is_some_and(|name| name.starts_with("Mozilla/"));
+    if !is_foreign(headers) && !silent {
         return Ok(());
     }
-    let page = foreign.and_then(|origin| origin.to_str().ok()).filter(|origin| *origin != "null");
+    let page = foreign_origin(headers).and_then(|origin| origin.to_str().ok()).filter(|origin| *origin != "null");
     let page = page.map_or("another site".to_owned(), |origin| origin.chars().take(100).collect());
     let message = format!("a web page of {page} must not call this API without a content type");
     Err(OpError::new(ErrorCode::PermissionDenied, message).hint("send the header `content-type: application/json`"))

@@ -1,9 +1,8 @@
 //! The listener: bounded connections, each in a task of its own, so that whatever bytes arrive on one disturb no other.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base::Millis;
 use base::limits::{
@@ -14,13 +13,14 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::RestDoor;
 use super::complaints::Complaints;
 use super::handler::{ProbesOnly, router};
+use super::idle::{Activity, IdleConnections};
+use super::listener::{Accepted, Listener};
 use super::service::Mounted;
 use super::waits::Waits;
 
@@ -64,27 +64,27 @@ pub struct Served {
 
 /// Serves until `stop` is ready, then ends what waits, and lets other requests under way end within [`ServerLimits::drain`].
 pub async fn serve<C: Send + Sync + 'static>(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     door: Arc<RestDoor<C>>,
     limits: ServerLimits,
     stop: impl Future<Output = ()> + Send,
 ) -> Served {
-    listen(listener, |waits| router(door, waits), limits, stop).await
+    listen(listener.into(), |waits| router(door, waits), limits, stop).await
 }
 
-/// Like [`serve`], for one service alone and for anyone who can connect.
+/// Like [`serve`], for one service on a port of its own.
 pub async fn serve_service(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     service: Arc<dyn super::Service>,
     stop: impl Future<Output = ()> + Send,
 ) -> Served {
-    let mounted = Mounted::new(service);
+    let mounted = Mounted::new(service, true);
     let router = axum::Router::new().fallback(move |request| mounted.clone().answer(request));
-    listen(listener, |_| router, ServerLimits { reserved: 0, ..ServerLimits::default() }, stop).await
+    listen(listener.into(), |_| router, ServerLimits { reserved: 0, ..ServerLimits::default() }, stop).await
 }
 
 async fn listen(
-    listener: TcpListener,
+    listener: Listener,
     router: impl FnOnce(&Waits) -> axum::Router,
     limits: ServerLimits,
     stop: impl Future<Output = ()> + Send,
@@ -93,8 +93,7 @@ async fn listen(
     let waits = Waits::new(limits.waits_max, watching.clone());
     let router = router(&waits);
     let complaints = Arc::new(Complaints::default());
-    let room = Arc::new(Semaphore::new(limits.connections_max));
-    let reserve = Arc::new(Semaphore::new(limits.reserved));
+    let admission = Admission::new(limits);
     let mut connections = JoinSet::new();
     let mut served = Served::default();
     let mut stop = std::pin::pin!(stop);
@@ -104,7 +103,7 @@ async fn listen(
             accepted = listener.accept() => accepted,
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
         };
-        let (stream, peer) = match accepted {
+        let accepted = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept API connections");
@@ -113,23 +112,34 @@ async fn listen(
                 continue;
             }
         };
-        let probes_only = room.available_permits() == 0;
-        let places = if probes_only { &reserve } else { &room };
-        let Ok(permit) = Arc::clone(places).try_acquire_owned() else {
+        let Some((permit, pool)) = admission.admit().await else {
             served.refused += 1;
-            turn_away(stream, peer);
+            admission.turn_away(accepted);
             continue;
         };
         served.connections += 1;
-        let (service, watching) = (TowerToHyperService::new(router.clone()), watching.clone());
+        let activity = pool.idle.track(accepted.source(), served.connections);
+        let serving = Serving {
+            service: TowerToHyperService::new(router.clone()),
+            probes_only: pool.probes_only,
+            header_timeout: Duration::from_millis(limits.header_timeout.0),
+            stopping: watching.clone(),
+        };
         let complaints = complaints.clone();
         connections.spawn(async move {
-            let asked = AtomicBool::new(false);
-            let serving = Serving { peer, probes_only, header_timeout: limits.header_timeout };
-            if let Err(error) = connection(stream, serving, service, watching, &asked).await {
-                tell(peer, &error, asked.into_inner(), &complaints);
+            let peer = accepted.peer();
+            let ended = tokio::select! {
+                biased;
+                () = activity.evicted() => Ok(()),
+                ended = serving.connection(accepted, activity.clone()) => ended,
+            };
+            // In this order, so that whatever is evicted still has a place to give up.
+            drop((activity, permit));
+            if let Err(reason) = ended
+                && let Some(held_back) = complaints.allow()
+            {
+                tracing::warn!(%peer, reason, held_back, "API connection closed: it did not send a valid HTTP request");
             }
-            drop(permit);
         });
     }
     drop(listener);
@@ -142,74 +152,111 @@ async fn listen(
     served
 }
 
-/// What is known of a connection.
-#[derive(Clone, Copy)]
+/// Places for connections.
+struct Pool {
+    places: Arc<Semaphore>,
+    idle: IdleConnections,
+    probes_only: bool,
+}
+
+/// Decides which new connections are served.
+struct Admission {
+    /// The ordinary one, then the reserve.
+    pools: [Pool; 2],
+    complaints: Complaints,
+}
+
+impl Admission {
+    fn new(limits: ServerLimits) -> Admission {
+        let pool = |count, probes_only| Pool {
+            places: Arc::new(Semaphore::new(count)),
+            idle: IdleConnections::default(),
+            probes_only,
+        };
+        Admission {
+            pools: [pool(limits.connections_max, false), pool(limits.reserved, true)],
+            complaints: Complaints::default(),
+        }
+    }
+
+    /// Waits at most until an evicted connection has closed.
+    async fn admit(&self) -> Option<(OwnedSemaphorePermit, &Pool)> {
+        for pool in &self.pools {
+            if pool.places.available_permits() == 0 {
+                let Some(source) = pool.idle.evict(Instant::now()) else { continue };
+                if let Some(held_back) = self.complaints.allow() {
+                    tracing::warn!(?source, held_back, "idle API connection closed: too many connections");
+                }
+            }
+            return Some((pool.places.clone().acquire_owned().await.ok()?, pool));
+        }
+        None
+    }
+
+    /// Answers that there are too many connections, without waiting for the client to read it.
+    fn turn_away(&self, accepted: Accepted) {
+        const BODY: &str = r#"{"type":"urn:muster:error:busy","title":"busy","status":503,"detail":"too many connections","code":"busy","hint":"try again later"}"#;
+        if let Some(held_back) = self.complaints.allow() {
+            tracing::warn!(peer = %accepted.peer(), held_back, "API connection refused: too many connections");
+        }
+        accepted.close_with(&format!(
+            "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/problem+json\r\ncontent-length: {}\r\n\
+             retry-after: 1\r\nconnection: close\r\n\r\n{BODY}",
+            BODY.len()
+        ));
+    }
+}
+
+/// How a connection is served.
 struct Serving {
-    peer: SocketAddr,
+    service: TowerToHyperService<axum::Router>,
     /// It has a place in reserve.
     probes_only: bool,
-    header_timeout: Millis,
+    header_timeout: Duration,
+    stopping: watch::Receiver<bool>,
 }
 
-/// Serves one connection to its end; `asked` becomes true with the first request that can be understood.
-async fn connection(
-    stream: TcpStream,
-    Serving { peer, probes_only, header_timeout }: Serving,
-    service: TowerToHyperService<axum::Router>,
-    mut stopping: watch::Receiver<bool>,
-    asked: &AtomicBool,
-) -> hyper::Result<()> {
-    let _ = stream.set_nodelay(true);
-    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
-        asked.store(true, Ordering::Relaxed);
-        request.extensions_mut().insert(peer);
-        if probes_only {
-            request.extensions_mut().insert(ProbesOnly);
-        }
-        service.call(request)
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(header_timeout.0))
-        .keep_alive(!probes_only)
-        .max_buf_size(API_HEAD_BYTES_MAX);
-    let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
-    let stop = async {
+impl Serving {
+    /// Serves one connection to its end. Fails if it is closed for what it sent: a client that hangs up while it waits for
+    /// an answer, or that keeps a connection for later, does nothing wrong.
+    async fn connection(self, accepted: Accepted, activity: Arc<Activity>) -> Result<(), String> {
+        let Serving { service, probes_only, header_timeout, mut stopping } = self;
         // An error means that the server is gone: stop all the same.
-        let _ = stopping.wait_for(|stop| *stop).await;
-    };
-    tokio::select! {
-        ended = serving.as_mut() => ended,
-        () = stop => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
+        let mut stop = std::pin::pin!(async { drop(stopping.wait_for(|stop| *stop).await) });
+        let opened = tokio::select! {
+            biased;
+            opened = tokio::time::timeout(header_timeout, accepted.open(activity)) => opened,
+            () = &mut stop => return Ok(()),
+        };
+        let (stream, connection) = opened.map_err(|_| "it was too slow")?.map_err(|error| error.to_string())?;
+        let asked = AtomicBool::new(false);
+        let service = service_fn(|mut request: hyper::Request<Incoming>| {
+            asked.store(true, Ordering::Relaxed);
+            request.extensions_mut().insert(connection.clone());
+            if probes_only {
+                request.extensions_mut().insert(ProbesOnly);
+            }
+            service.call(request)
+        });
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new())
+            .header_read_timeout(header_timeout)
+            .keep_alive(!probes_only)
+            .max_buf_size(API_HEAD_BYTES_MAX);
+        let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
+        let ended = tokio::select! {
+            ended = serving.as_mut() => ended,
+            () = stop => {
+                serving.as_mut().graceful_shutdown();
+                serving.await
+            }
+        };
+        let Err(error) = ended else { return Ok(()) };
+        if error.is_parse() || (!asked.load(Ordering::Relaxed) && (error.is_incomplete_message() || error.is_timeout()))
+        {
+            return Err(error.to_string());
         }
+        tracing::debug!(peer = %connection.peer, reason = &error as &dyn std::error::Error, "API connection ended");
+        Ok(())
     }
-}
-
-/// One line, but not too many of them, about a connection that is closed for what it sent. A client that hangs up while
-/// it waits for an answer, or that keeps a connection for later, does nothing wrong.
-fn tell(peer: SocketAddr, error: &hyper::Error, asked: bool, complaints: &Complaints) {
-    let reason = error as &dyn std::error::Error;
-    let garbage = error.is_parse() || (!asked && (error.is_incomplete_message() || error.is_timeout()));
-    if !garbage {
-        tracing::debug!(%peer, reason, "API connection ended");
-    } else if let Some(held_back) = complaints.allow() {
-        tracing::warn!(%peer, reason, held_back, "API connection closed: it did not send a valid HTTP request");
-    }
-}
-
-/// Answers that there are too many connections, without waiting for the client to read it.
-fn turn_away(stream: TcpStream, peer: SocketAddr) {
-    const BODY: &str = r#"{"type":"urn:muster:error:busy","title":"busy","status":503,"detail":"too many connections","code":"busy","hint":"try again later"}"#;
-    tracing::warn!(%peer, "API connection refused: too many connections");
-    let Ok(stream) = stream.into_std() else { return };
-    // The socket is non-blocking and its buffer empty, so that this either fits at once or fails.
-    let mut stream = stream;
-    let answer = format!(
-        "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/problem+json\r\ncontent-length: {}\r\n\
-         retry-after: 1\r\nconnection: close\r\n\r\n{BODY}",
-        BODY.len()
-    );
-    let _ = std::io::Write::write_all(&mut stream, answer.as_bytes());
 }

@@ -53,6 +53,18 @@ pub struct Config {
     pub api_advertise: Option<String>,
     /// The name by which `api_listen` was given, if it was one: clients may call the API by it.
     pub api_host: Option<String>,
+    /// A file at which the API listens too.
+    pub api_socket: Option<PathBuf>,
+    /// The names by which the listeners for Kafka and the schema registry were given.
+    pub listen_names: Vec<String>,
+    /// The operator's own certificate, followed by its issuers.
+    pub tls_certificate: Option<PathBuf>,
+    /// Its key, if that is in another file.
+    pub tls_key: Option<PathBuf>,
+    /// Further names and addresses for the certificate that the cluster issues.
+    pub tls_names: Vec<String>,
+    /// Of that certificate.
+    pub tls_certificate_lifetime: Millis,
     /// Failure domains and whatever else placement should know, such as `zone=a`.
     pub labels: BTreeMap<String, String>,
     /// With which to enter a cluster. Ignored by a node that is a member already.
@@ -99,6 +111,12 @@ impl Config {
             kafka_default_partitions: 1,
             api_advertise: None,
             api_host: None,
+            api_socket: None,
+            listen_names: Vec::new(),
+            tls_certificate: None,
+            tls_key: None,
+            tls_names: Vec::new(),
+            tls_certificate_lifetime: tls::limits::NODE_CERTIFICATE_LIFETIME,
             labels: BTreeMap::new(),
             join: None,
             peers: Vec::new(),

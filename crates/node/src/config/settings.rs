@@ -35,12 +35,13 @@ pub struct Setting {
 pub enum Group {
     Node,
     Addresses,
+    Tls,
     Cluster,
 }
 
 impl Group {
     /// The groups in order.
-    pub const ALL: [Group; 3] = [Group::Node, Group::Addresses, Group::Cluster];
+    pub const ALL: [Group; 4] = [Group::Node, Group::Addresses, Group::Tls, Group::Cluster];
 
     /// The heading on a page.
     #[must_use]
@@ -57,6 +58,7 @@ impl Group {
         match self {
             Group::Node => "Options",
             Group::Addresses => "Addresses",
+            Group::Tls => "TLS",
             Group::Cluster => "Cluster",
         }
     }
@@ -170,7 +172,7 @@ fn path(path: &Path) -> Option<Value> {
 
 /// A whole number of its unit, as it may be written again.
 fn duration(ms: u64) -> Option<Value> {
-    let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms")];
     let (one, unit) = units.into_iter().find(|(one, _)| ms.is_multiple_of(*one))?;
     text(format!("{}{unit}", ms / one))
 }
@@ -299,7 +301,10 @@ pub static SETTINGS: &[Setting] = &[
         range: || "an address or name of this host, and a port; port 0 is any free one".to_owned(),
         example: "\"10.0.0.1:9092\"",
         default: "",
-        kind: Kind::Text(|config, told, text| keep(&mut config.kafka_listen, values::parse_listen(told, text))),
+        kind: Kind::Text(|config, told, text| {
+            config.listen_names.extend(values::name(text));
+            keep(&mut config.kafka_listen, values::parse_listen(told, text))
+        }),
         get: |config| text(config.kafka_listen),
     },
     Setting {
@@ -340,6 +345,7 @@ pub static SETTINGS: &[Setting] = &[
         example: "\"10.0.0.1:8081\"",
         default: "",
         kind: Kind::Text(|config, told, text| {
+            config.listen_names.extend(values::name(text));
             keep(&mut config.schema_registry_listen, values::parse_listen(told, text).map(Some))
         }),
         get: |config| config.schema_registry_listen.and_then(text),
@@ -355,8 +361,7 @@ pub static SETTINGS: &[Setting] = &[
         default: "",
         kind: Kind::Text(|config, told, text| {
             config.api_listen = values::parse_listen(told, text)?;
-            config.api_host =
-                text.trim().parse::<std::net::SocketAddr>().is_err().then(|| values::host(text).to_owned());
+            config.api_host = values::name(text);
             Ok(())
         }),
         get: |config| text(config.api_listen),
@@ -400,6 +405,68 @@ pub static SETTINGS: &[Setting] = &[
             keep(&mut config.relay, values::valid_relay(told, text).map(|text| Some(text.to_owned())))
         }),
         get: |config| config.relay.as_ref().and_then(text),
+    },
+    Setting {
+        key: "api_socket",
+        flag: Some("api-socket"),
+        value_name: "FILE",
+        group: Group::Addresses,
+        help: "A socket file at which the API listens too, for containers",
+        range: || "a path of at most 107 bytes".to_owned(),
+        example: "\"/run/muster/api.sock\"",
+        default: "",
+        kind: Kind::Path(|config, path| config.api_socket = Some(path)),
+        get: |config| config.api_socket.as_deref().and_then(path),
+    },
+    Setting {
+        key: "tls_certificate",
+        flag: Some("tls-certificate"),
+        value_name: "FILE",
+        group: Group::Tls,
+        help: "Your own certificate and its issuers; reloaded when it changes",
+        range: || "a PEM file".to_owned(),
+        example: "\"/etc/muster/fullchain.pem\"",
+        default: "one from the cluster's authority",
+        kind: Kind::Path(|config, path| config.tls_certificate = Some(path)),
+        get: |config| config.tls_certificate.as_deref().and_then(path),
+    },
+    Setting {
+        key: "tls_key",
+        flag: Some("tls-key"),
+        value_name: "FILE",
+        group: Group::Tls,
+        help: "The key of that certificate",
+        range: || "a PEM file without a passphrase".to_owned(),
+        example: "\"/etc/muster/privkey.pem\"",
+        default: "in the certificate's file",
+        kind: Kind::Path(|config, path| config.tls_key = Some(path)),
+        get: |config| config.tls_key.as_deref().and_then(path),
+    },
+    Setting {
+        key: "tls_names",
+        flag: Some("tls-name"),
+        value_name: "HOST",
+        group: Group::Tls,
+        help: "Another name for the certificate that the cluster issues. May be repeated",
+        range: || "host names or addresses".to_owned(),
+        example: "[\"kafka.example.org\"]",
+        default: "",
+        kind: Kind::List(|config, told, text| values::parse_host(told, text).map(|host| config.tls_names.push(host))),
+        get: |config| (!config.tls_names.is_empty()).then(|| config.tls_names.clone().into()),
+    },
+    Setting {
+        key: "tls_certificate_lifetime",
+        flag: Some("tls-certificate-lifetime"),
+        value_name: "TIME",
+        group: Group::Tls,
+        help: "How long that certificate is valid; it is renewed after half of this",
+        range: || values::lifetimes(),
+        example: "\"7d\"",
+        default: "",
+        kind: Kind::Number(|config, told, text| {
+            keep(&mut config.tls_certificate_lifetime, values::parse_lifetime(told, text))
+        }),
+        get: |config| duration(config.tls_certificate_lifetime.0),
     },
     Setting {
         key: "join",

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use base::{ClusterVersion, Millis, VersionRange, limits};
+use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN};
 
 use super::settings::example;
 
@@ -106,6 +107,30 @@ fn split(told: &str, text: &str) -> Result<(String, u16), String> {
             Err(format!("{told} must be an address or a name, and a port, such as {}; it is {text:?}", example(told)))
         }
     }
+}
+
+/// The host of `HOST:PORT`, unless it is an address.
+pub(super) fn name(text: &str) -> Option<String> {
+    text.trim().parse::<SocketAddr>().is_err().then(|| host(text).to_owned())
+}
+
+/// A name or address for a certificate.
+pub(super) fn parse_host(told: &str, text: &str) -> Result<String, String> {
+    let host = text.trim().trim_matches(['[', ']']);
+    let refused = || format!("{told} must be a host name or an address, without a port or wildcard; it is {text:?}");
+    tls::is_valid_name(host).then(|| host.to_owned()).ok_or_else(refused)
+}
+
+pub(super) fn lifetimes() -> String {
+    format!("{}s to {}d", CERTIFICATE_LIFETIME_MIN.0 / 1_000, CERTIFICATE_LIFETIME_MAX.0 / 86_400_000)
+}
+
+/// The lifetime of a certificate.
+pub(super) fn parse_lifetime(told: &str, text: &str) -> Result<Millis, String> {
+    let possible = |lifetime: &Millis| (CERTIFICATE_LIFETIME_MIN..=CERTIFICATE_LIFETIME_MAX).contains(lifetime);
+    Some(parse_duration(told, text)?)
+        .filter(possible)
+        .ok_or_else(|| format!("{told} must be {}; it is {text:?}", lifetimes()))
 }
 
 /// The host of `HOST:PORT`.

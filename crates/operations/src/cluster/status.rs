@@ -92,6 +92,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         return Err(not_a_member_yet(&call).await);
     }
     let leaders = leaders(&asked);
+    let tls_warnings = crate::tls::warnings(&call, &metadata, &asked).await;
     let topics = metadata.topics.values().map(|topic| {
         let led: Vec<_> = topic.partitions.iter().map(|group| leaders.get(group)).collect();
         let view = crate::topic::view(&metadata, topic, 0);
@@ -110,7 +111,11 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         incarnation: metadata.cluster_incarnation.0,
         answered_by: node_name(&metadata, core.me()),
         fault_tolerance: fault_tolerance(&metadata, &asked),
-        warnings: uneven_timing(&asked).into_iter().chain(lost_records(&metadata, &asked)).collect(),
+        warnings: uneven_timing(&asked)
+            .into_iter()
+            .chain(lost_records(&metadata, &asked))
+            .chain(tls_warnings)
+            .collect(),
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
         nodes: views(&metadata, &asked),

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::addresses::local_addresses;
 use crate::handle::NodeHandle;
 use crate::services::Services;
 use crate::vms::VmHost;
@@ -116,24 +117,5 @@ impl Survey {
         let fresh = self.file.with_extension("new");
         tokio::fs::write(&fresh, wire::encode(known)).await?;
         tokio::fs::rename(&fresh, &self.file).await
-    }
-}
-
-/// The host's own addresses in the text of /proc/net/fib_trie, where each address is followed by its routes.
-fn local_addresses(routes: &str) -> BTreeSet<Ipv4Addr> {
-    let leaves = routes.split("|-- ").filter(|leaf| leaf.contains("/32 host LOCAL"));
-    leaves.filter_map(|leaf| leaf.lines().next()?.parse().ok()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_local_routes_name_addresses_of_the_host() {
-        let routes = "Main:\n  +-- 192.0.2.0/24 2 0 2\n     |-- 192.0.2.0\n        /24 link UNICAST\n     \
-                      |-- 192.0.2.7\n        /32 link UNICAST\n        /32 host LOCAL\n     \
-                      |-- 192.0.2.255\n        /32 link BROADCAST\n";
-        assert_eq!(local_addresses(routes), [Ipv4Addr::new(192, 0, 2, 7)].into());
     }
 }

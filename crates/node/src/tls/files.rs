@@ -1,0 +1,75 @@
+//! The operator's own certificate. Its files are compared by content, which also notices renames and swapped symlinks.
+
+use std::path::{Path, PathBuf};
+
+use base::Wall;
+use tls::Identity;
+use tls::limits::PEM_BYTES_MAX;
+
+use crate::config::Config;
+
+pub(super) struct OwnFiles {
+    /// Of the certificate and of the key.
+    paths: [PathBuf; 2],
+    /// What `identity` was read from.
+    texts: [String; 2],
+    pub identity: Identity,
+}
+
+impl OwnFiles {
+    pub fn load(config: &Config) -> Result<Option<OwnFiles>, String> {
+        let paths = match (&config.tls_certificate, &config.tls_key) {
+            (Some(certificate), key) => [certificate, key.as_ref().unwrap_or(certificate)].map(PathBuf::clone),
+            (None, None) => return Ok(None),
+            (None, Some(_)) => {
+                return Err(format!("{} requires {}", config.named("tls_key"), config.named("tls_certificate")));
+            }
+        };
+        let texts = [read_pem(&paths[0])?, read_pem(&paths[1])?];
+        Ok(Some(OwnFiles { identity: parse(&paths, &texts)?, paths, texts }))
+    }
+
+    /// Takes what the files contain now, if it can be used. Returns what the operator has to fix.
+    pub fn reload(&mut self, config: &Config, now: Wall) -> Vec<String> {
+        let failed = self.replace(now).err().map(|reason| format!("{reason}; the previous certificate stays in use"));
+        let uncovered = super::names::advertised(config).into_iter().filter(|host| !self.identity.covers(host));
+        let file = self.paths[0].display();
+        let uncovered = uncovered.map(|host| {
+            format!("the certificate in {file} is not valid for {host}, to which clients are sent: advertise a name that it has")
+        });
+        failed.into_iter().chain(uncovered).collect()
+    }
+
+    fn replace(&mut self, now: Wall) -> Result<(), String> {
+        let texts = [read_pem(&self.paths[0])?, read_pem(&self.paths[1])?];
+        if texts == self.texts {
+            return Ok(());
+        }
+        let (identity, file) = (parse(&self.paths, &texts)?, self.paths[0].display());
+        if !(identity.description.valid_from..identity.description.expires).contains(&now) {
+            return Err(format!("the new certificate in {file} has expired or is not valid yet"));
+        }
+        tracing::info!(%file, fingerprint = %identity.description.fingerprint, "certificate reloaded");
+        (self.texts, self.identity) = (texts, identity);
+        Ok(())
+    }
+}
+
+fn parse([certificate, key]: &[PathBuf; 2], texts: &[String; 2]) -> Result<Identity, String> {
+    Identity::from_pem(&texts[0], &texts[1]).map_err(|error| {
+        format!("cannot use the certificate {} with the key {}: {error}", certificate.display(), key.display())
+    })
+}
+
+/// The text of a file with certificates or a key.
+///
+/// # Errors
+/// With a sentence that names the file.
+pub fn read_pem(path: &Path) -> Result<String, String> {
+    let failed = |error| format!("cannot read {}: {error}", path.display());
+    let file = path.metadata().map_err(failed)?;
+    if !file.is_file() || file.len() > PEM_BYTES_MAX as u64 {
+        return Err(format!("{} must be a PEM file of at most {}", path.display(), ops::human::bytes(PEM_BYTES_MAX)));
+    }
+    Ok(ops::decode_text(&std::fs::read(path).map_err(failed)?))
+}

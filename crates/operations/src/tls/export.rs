@@ -1,0 +1,43 @@
+//! `tls.export`: what clients have to trust.
+
+use base::ErrorCode;
+use ops::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::Ports;
+use crate::common::{READ_ERRORS, latest};
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    /// The certificates, in PEM.
+    pem: String,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("tls.export", "Print the certificate of the cluster's authority", (Method::Get, "/v1/tls/authority"), run)
+        .docs(
+            "Clients such as curl, Prometheus and browsers verify the nodes with it. It contains no secret. While the authority \
+             is being replaced, both the old and the new certificate are printed.",
+        )
+        .examples(&[Example { command: "muster tls export", says: "in PEM, for `curl --cacert`" }])
+        .guard(Guard::Login)
+        .errors(READ_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
+    let pem = super::bundle(&*latest(&call).await?);
+    if pem.is_empty() {
+        let error = OpError::new(ErrorCode::NotFound, "the cluster has no certificate authority");
+        return Err(
+            error.hint("`muster access enable` creates one; with --trial, clients without a login keep working")
+        );
+    }
+    Ok(Output { pem })
+}
+
+fn text(output: &Value) -> String {
+    ops::human::many_lines(output["pem"].as_str().unwrap_or_default().trim_end())
+}

@@ -1,0 +1,81 @@
+//! `tls.issue`: a client certificate for a user.
+
+use base::Millis;
+use metadata::{AccessChange, Command, UserChange};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tls::Issued;
+use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN, USER_CERTIFICATE_LIFETIME};
+
+use crate::Ports;
+use crate::common::{WRITE_ERRORS, command_again, failure, unexpected};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The user whom the certificate identifies.
+    user: String,
+    /// After how many seconds it expires.
+    #[serde(default = "year")]
+    #[schemars(range(min = CERTIFICATE_LIFETIME_MIN.0 / 1_000, max = CERTIFICATE_LIFETIME_MAX.0 / 1_000))]
+    expires_in_s: u64,
+}
+
+fn year() -> u64 {
+    USER_CERTIFICATE_LIFETIME.0 / 1_000
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    /// In PEM.
+    certificate: String,
+    /// The private key: PKCS #8 in PEM. The cluster keeps no copy.
+    key: String,
+    /// By which it is listed and revoked.
+    fingerprint: String,
+    /// When it expires, in milliseconds since 1970.
+    expires_ms: i64,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("tls.issue", "Issue a client certificate to a user", (Method::Post, "/v1/tls/certificates/{user}"), run)
+        .docs(
+            "Prints a new private key and its certificate, with which Kafka and HTTP clients log in as the user. Save both in a \
+             file that only the client can read: the key is shown only once. Earlier certificates stay valid.",
+        )
+        .examples(&[Example { command: "muster tls issue billing --expires-in-s 90d", says: "valid for 90 days" }])
+        .permission(Permission::Admin)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .positional(&["user"])
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let Issued { certificate, key, description } =
+        issue_for(&call, &input.user, Millis(input.expires_in_s * 1_000)).await?;
+    Ok(Output { certificate, key, fingerprint: description.fingerprint.to_string(), expires_ms: description.expires.0 })
+}
+
+/// Issues a certificate and adds it to the user's record. The caller's right to that must have been checked.
+pub(crate) async fn issue_for(call: &Call<Ports>, user: &str, lifetime: Millis) -> Result<Issued, OpError> {
+    let metadata = super::with_authority(call).await?;
+    // The newest, so that the certificate outlasts a rotation.
+    let record = metadata.authorities.last().ok_or_else(unexpected)?;
+    let authority = super::open_authority(&*call.context.vault, record).map_err(failure)?;
+    let issued = authority.issue_to_user(user, call.clock.now().wall, lifetime).map_err(super::internal)?;
+    let change = UserChange::AddCertificate(issued.description.fingerprint.0, issued.description.expires);
+    let change = AccessChange::ChangeUser { name: user.to_owned(), change };
+    // A retry through another node has another key, which must be recorded too.
+    command_again(call, call.deadline, Command::ChangeAccess { change }).await?;
+    Ok(issued)
+}
+
+fn text(output: &Value) -> String {
+    ops::human::many_lines(
+        ["key", "certificate"].map(|part| output[part].as_str().unwrap_or_default()).concat().trim_end(),
+    )
+}

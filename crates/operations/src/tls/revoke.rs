@@ -1,0 +1,66 @@
+//! `tls.revoke`: ends client certificates.
+
+use base::ErrorCode;
+use metadata::{AccessChange, Command, UserChange};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tls::Fingerprint;
+
+use crate::Ports;
+use crate::common::{WRITE_ERRORS, command, count, latest};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The user whose certificates are revoked.
+    user: String,
+    /// Only this one, from `tls status`.
+    fingerprint: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    user: String,
+    /// How many certificates were revoked.
+    revoked: usize,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new(
+        "tls.revoke",
+        "Revoke client certificates of a user",
+        (Method::Delete, "/v1/tls/certificates/{user}"),
+        run,
+    )
+    .docs("Takes effect at once, also on open connections. The user's password and logins are not affected.")
+    .examples(&[Example { command: "muster tls revoke billing", says: "all certificates of this user" }])
+    .permission(Permission::Admin)
+    .audited(&["fingerprint"])
+    .scope(Scope::Leader)
+    .idempotency(Idempotency::Keyed)
+    .errors(WRITE_ERRORS)
+    .positional(&["user"])
+    .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Output, OpError> {
+    let only = fingerprint.map(|text| text.parse().map(|Fingerprint(bytes)| bytes)).transpose();
+    let only = only.map_err(|error| OpError::new(ErrorCode::InvalidArgument, error.to_string()))?;
+    let metadata = latest(&call).await?;
+    let held = metadata.access.users.get(&user).into_iter().flat_map(|user| &user.certificates);
+    let revoked = held.filter(|(known, _)| only.is_none_or(|only| only == *known)).count();
+    if revoked == 0 && only.is_some() {
+        let error = OpError::new(ErrorCode::NotFound, format!("{user:?} has no certificate with this fingerprint"));
+        return Err(error.hint("see all certificates with `muster tls status`"));
+    }
+    let change = AccessChange::ChangeUser { name: user.clone(), change: UserChange::RemoveCertificates(only) };
+    command(&call, Command::ChangeAccess { change }).await?;
+    Ok(Output { user, revoked })
+}
+
+fn text(output: &Value) -> String {
+    let revoked = count(output["revoked"].as_u64().unwrap_or_default() as usize, "certificate");
+    format!("revoked {revoked} of {}", ops::human::text(&output["user"]))
+}
