@@ -1,5 +1,8 @@
 //! Calls to a node's API.
 
+mod connection;
+pub(crate) mod route;
+
 use std::io::{BufRead, BufReader, Read};
 use std::time::Duration;
 
@@ -9,6 +12,11 @@ use doors::http::{HttpCall, request_for};
 use doors::rest::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
 use ops::{Idempotency, OpError, Spec};
 use serde_json::Value;
+use tls::{ConnectError, Trust};
+use ureq::unversioned::resolver::DefaultResolver;
+
+pub(crate) use self::connection::handshake;
+use self::route::{Channel, Route};
 
 /// One line of a stream, at most; items are bounded by the API itself.
 const LINE_BYTES_MAX: u64 = 4 << 20;
@@ -21,8 +29,9 @@ const MAYBE_DONE: &str = "it may still have been carried out: check before you r
 /// The API of one node.
 pub(crate) struct Client {
     agent: ureq::Agent,
-    /// `host:port`.
-    address: String,
+    route: Route,
+    /// What is wrong with the environment or the stored logins. Every call fails with it.
+    unusable: Option<OpError>,
     /// How long the node may try, if not as long as the operation itself allows.
     deadline: Option<Millis>,
 }
@@ -40,15 +49,23 @@ pub(crate) struct Items {
 }
 
 impl Client {
-    /// A client of the API at `address` (`host:port`, or a `http://` URL).
+    /// A client of the API at `address`, with the user's token or login for it.
     pub(crate) fn new(address: &str) -> Client {
-        let address = address.trim_start_matches("http://").trim_end_matches('/').to_owned();
+        Route::find(address).map_or_else(
+            |error| Client { unusable: Some(error), ..Client::along(Route::anonymous(address)) },
+            Client::along,
+        )
+    }
+
+    pub(crate) fn along(route: Route) -> Client {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
-            .timeout_connect(Some(Duration::from_secs(3)))
+            .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")))
+            .max_redirects(0)
             .proxy(None)
             .build();
-        Client { agent: config.into(), address, deadline: None }
+        let agent = ureq::Agent::with_parts(config, route.clone(), DefaultResolver::default());
+        Client { agent, route, unusable: None, deadline: None }
     }
 
     /// The same, whose calls give up after so long.
@@ -58,11 +75,15 @@ impl Client {
 
     /// Carries out an operation there. The input must be valid. What must not be done twice goes under a key of its own.
     pub(crate) fn call(&self, spec: &Spec, input: &Value) -> Result<Answer, OpError> {
+        self.unusable.clone().map_or(Ok(()), Err)?;
         let call = request_for(spec, input);
         let key = key_for(spec)?;
         match self.ask(spec, &call, key.as_deref()) {
             // A cluster that is still at cluster version 1 keeps no keys: it refused, and nothing was done.
             Err(error) if key.is_some() && error.code == ErrorCode::UnsupportedVersion => self.ask(spec, &call, None),
+            Err(error) if self.route.stored && error.code == ErrorCode::Unauthenticated => {
+                Err(error.hint("renew the stored login with `muster login`, or remove it with `muster logout`"))
+            }
             answer => answer,
         }
     }
@@ -87,7 +108,7 @@ impl Client {
         match value {
             Some(value) if status.is_success() => Ok(Answer::Value(value)),
             Some(problem) if problem.get("code").is_some() => Err(failure(&problem, "detail")),
-            _ => Err(OpError::new(ErrorCode::Internal, format!("{} answered HTTP {status}", self.address))
+            _ => Err(OpError::new(ErrorCode::Internal, format!("{} answered HTTP {status}", self.route.address))
                 .hint("is this the API of a muster node? --api names another address")),
         }
     }
@@ -107,10 +128,15 @@ impl Client {
         key: Option<&str>,
         wait: Duration,
     ) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
+        // The scheme says nothing here: the route decides about TLS.
+        let host = if matches!(self.route.channel, Channel::SocketFile(_)) { "127.0.0.1" } else { &self.route.address };
         let mut request = ureq::http::Request::builder()
             .method(call.method)
-            .uri(format!("http://{}{}", self.address, call.target))
+            .uri(format!("http://{}{}", host, call.target))
             .header("content-type", "application/json");
+        if let Some(authorization) = &self.route.authorization {
+            request = request.header("authorization", authorization);
+        }
         if let Some(key) = key {
             request = request.header(IDEMPOTENCY_HEADER, key);
         }
@@ -129,19 +155,47 @@ impl Client {
         }
     }
 
-    fn no_answer(&self, error: &ureq::Error) -> OpError {
+    fn handshake_failed(&self, error: &ConnectError) -> OpError {
+        let hint = match (error, &self.route.channel) {
+            (ConnectError::UnknownAuthority, Channel::Tls(Trust::Pinned(_))) => {
+                "it belongs to another cluster, or the authority was replaced; no credentials were sent. Check the fingerprint \
+                 with `muster tls status` on a node, then run `muster login --fingerprint` or `muster logout`"
+            }
+            (ConnectError::UnknownAuthority, _) => {
+                "get the fingerprint with `muster tls status` on a node, and pass it to `muster login --fingerprint` or in \
+                 MUSTER_FINGERPRINT"
+            }
+            (ConnectError::NoTls, _) => {
+                "run `muster access enable` on the node; `muster logout` removes a stored login"
+            }
+            _ => "check the address, this machine's clock, and `muster tls status` on a node",
+        };
+        let message = format!("cannot connect securely to {}: {error}", self.route.address);
+        OpError::new(ErrorCode::Unreachable, ops::human::one_line(&message)).hint(hint)
+    }
+
+    pub(crate) fn no_answer(&self, error: &ureq::Error) -> OpError {
+        if let ureq::Error::Io(error) = error
+            && let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            return self.handshake_failed(error);
+        }
         let refused = match error {
             ureq::Error::Io(error) => error.kind() == std::io::ErrorKind::ConnectionRefused,
             ureq::Error::ConnectionFailed => true,
             _ => false,
         };
-        let address = &self.address;
+        let address = &self.route.address;
         match error {
             ureq::Error::Http(error) => OpError::new(
                 ErrorCode::InvalidArgument,
                 format!("{address:?} is not an address for --api (or MUSTER_API): {error}"),
             )
             .hint("write HOST:PORT, such as 127.0.0.1:7400"),
+            _ if refused && self.route.stored => {
+                OpError::new(ErrorCode::Unreachable, format!("no node answers at {address}"))
+                    .hint("your login works on every node of its cluster: name one with --api, or run `muster logout`")
+            }
             _ if refused => OpError::new(
                 ErrorCode::Unreachable,
                 format!("no node answers at {address}: start one with `muster up`, or name another with --api"),

@@ -10,6 +10,7 @@ mod dev;
 mod guest;
 mod image;
 mod log;
+mod login;
 mod recover;
 #[cfg(test)]
 mod reference;
@@ -52,6 +53,8 @@ fn main() -> ExitCode {
     let outcome = match matches.subcommand() {
         Some(("up", args)) => start::up(args),
         Some(("join", args)) => start::join(args),
+        Some(("login", args)) => login::login(&registry, args),
+        Some(("logout", args)) => login::logout(&registry, args),
         Some(("node", args)) if args.subcommand().is_none() => start::node(args),
         Some(("dev", args)) => dev::run(args),
         Some(("demo", args)) => demo::run(&registry, args),

@@ -1,6 +1,7 @@
 //! Verbs that are operations: asked of a node's API, shown as the operation says.
 
 use std::io::Read;
+use std::net::{SocketAddr, TcpStream};
 use std::process::ExitCode;
 
 use base::ErrorCode;
@@ -96,15 +97,31 @@ pub(crate) fn version(matches: &ArgMatches) -> anyhow::Result<()> {
     })
 }
 
-/// The API to ask: `--api`, the environment, or this machine.
+/// The API to ask: `--api`, the environment, the last login, or this machine.
 pub(crate) fn api(matches: &ArgMatches) -> String {
-    named_api(matches).unwrap_or_else(|| API_DEFAULT.to_owned())
+    matches.get_one::<String>("api").cloned().unwrap_or_else(default_api)
+}
+
+pub(crate) fn default_api() -> String {
+    implied_api().unwrap_or_else(|| API_DEFAULT.to_owned())
 }
 
 pub(crate) fn named_api(matches: &ArgMatches) -> Option<String> {
-    let from_environment = || std::env::var(API_ENV).ok().filter(|value| !value.is_empty());
-    let given = matches.get_one::<String>("api").cloned();
-    given.or_else(from_environment)
+    matches.get_one::<String>("api").cloned().or_else(implied_api)
+}
+
+fn implied_api() -> Option<String> {
+    let last_login = || Some(crate::login::store::load().ok()?.first()?.address.clone());
+    crate::client::route::variable(API_ENV).or_else(last_login).or_else(own_node)
+}
+
+/// A node on this host that has the default port, but not on loopback.
+fn own_node() -> Option<String> {
+    let elsewhere =
+        |api: &SocketAddr| api.port() == node::API_PORT && !api.ip().is_loopback() && !api.ip().is_unspecified();
+    let api =
+        doors::socket::local_apis().into_iter().filter(elsewhere).find(|api| doors::socket::connect(*api).is_some())?;
+    TcpStream::connect(API_DEFAULT).is_err().then(|| api.to_string())
 }
 
 /// How to answer: `--output`.

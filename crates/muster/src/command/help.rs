@@ -36,6 +36,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("token", "Make join tokens for new nodes"),
     ("cluster", "Show and control the cluster version during an upgrade"),
     ("replica", "Show the replicas of Raft groups"),
+    ("tls", "Show, issue and replace certificates"),
     ("task", "Show the tasks inside the nodes"),
 ];
 

@@ -2,6 +2,7 @@
 
 mod guest;
 mod help;
+mod login;
 
 #[cfg(test)]
 pub(crate) use help::details;
@@ -41,6 +42,7 @@ pub(crate) fn tree(registry: &Registry<Ports>) -> Command {
         .subcommand(asks_no_node(dev()))
         .subcommand(asks_no_node(demo()))
         .subcommand(node_command(node))
+        .subcommands(login::commands())
         .subcommand(asks_no_node(recover()))
         .subcommand(asks_no_node(log()))
         .subcommand(asks_no_node(Command::new("version").about("Print the version")))
@@ -54,7 +56,7 @@ fn global_args() -> [Arg; 3] {
         Arg::new("api")
             .long("api")
             .value_name("HOST:PORT")
-            .help(format!("The node to ask [default: ${API_ENV}, or {API_DEFAULT}]")),
+            .help(format!("The node to ask [default: ${API_ENV}, your last login, or {API_DEFAULT}]")),
         Arg::new("deadline")
             .long("deadline")
             .value_name("TIME")

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::child::NodeProcess;
 use super::layout::{HeldPorts, Layout, NodePlace};
 use crate::client::Client;
+use crate::client::route::Route;
 use crate::signals::Signals;
 use crate::terminal;
 
@@ -58,7 +59,8 @@ impl Cluster {
     pub(crate) fn start(plan: &Plan<'_>, mut held: HeldPorts) -> anyhow::Result<Option<Cluster>> {
         let first = plan.layout.nodes.first().context("a cluster has at least one node")?;
         let vms = Vms(plan.layout.nodes.iter().map(|place| plan.dir.join(&place.name)).collect());
-        let mut cluster = Cluster { nodes: Vec::new(), client: Client::new(&first.api.to_string()), _vms: vms };
+        let mut cluster =
+            Cluster { nodes: Vec::new(), client: Client::along(Route::anonymous(&first.api.to_string())), _vms: vms };
         // Members of before start at once, for one alone has no majority. A first start forms the cluster.
         let (members, strangers): (Vec<_>, Vec<_>) = plan
             .layout

@@ -99,5 +99,5 @@ fn welcome(plan: &Plan<'_>) -> String {
 
 /// ` --api ADDR`, unless that is where the command line looks anyway.
 pub(crate) fn api_flag(api: std::net::SocketAddr) -> String {
-    if api.to_string() == crate::command::API_DEFAULT { String::new() } else { format!(" --api {api}") }
+    if api.to_string() == crate::remote::default_api() { String::new() } else { format!(" --api {api}") }
 }

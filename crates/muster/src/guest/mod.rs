@@ -8,7 +8,7 @@ mod events;
 pub(crate) mod private_node;
 mod process;
 mod run;
-mod tty;
+pub(crate) mod tty;
 
 use std::process::ExitCode;
 

@@ -1,0 +1,39 @@
+//! The commands that store and remove logins.
+
+use clap::{Arg, Command};
+
+use super::examples;
+
+pub(super) fn commands() -> [Command; 2] {
+    let address =
+        || Arg::new("address").value_name("HOST[:PORT]").help("A node's API [default: the node that commands go to]");
+    let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
+    let login = Command::new("login")
+        .about("Log in to a cluster")
+        .long_about(
+            "Run the line that `muster user invite` printed, or log in with a password. The login is stored in \
+             ~/.config/muster/logins.json, and later commands go to this cluster unless --api names another node. Without \
+             options, it switches back to a stored login. Scripts need no login: set MUSTER_API, MUSTER_FINGERPRINT and \
+             MUSTER_TOKEN.",
+        )
+        .arg(address())
+        .arg(
+            option("fingerprint", "SHA256")
+                .value_parser(|text: &str| text.parse::<tls::Fingerprint>())
+                .help("The cluster's authority, from `muster tls status`; needed the first time"),
+        )
+        .arg(option("invitation", "SECRET").group("method").help("The one-time secret; - reads it from standard input"))
+        .arg(option("user", "NAME").short('u').group("method").help("Ask for this user's password, or read it from standard input"))
+        .after_help(examples(&[
+            ("muster login node1.example.org --user ann", "with a password"),
+            ("muster login staging.example.org", "switch to another stored login"),
+        ]));
+    let logout = Command::new("logout")
+        .about("End a login")
+        .long_about(
+            "Revokes the login's token, and deletes it from this machine even if the cluster cannot be reached.",
+        )
+        .arg(address())
+        .after_help(examples(&[("muster logout", "of the cluster that commands go to")]));
+    [login, logout]
+}

@@ -1,0 +1,130 @@
+//! `muster login` and `muster logout`.
+
+mod prompt;
+pub(crate) mod store;
+
+use anyhow::Context;
+use base::ErrorCode;
+use clap::ArgMatches;
+use doors::render::Format;
+use operations::Ports;
+use ops::{OpError, Registry};
+use serde_json::{Value, json};
+use tls::{Fingerprint, Trust};
+
+use self::store::Login;
+use crate::client::route::{self, Channel, Route};
+use crate::client::{Client, handshake};
+use crate::{remote, terminal};
+
+pub(crate) fn login(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+    let address = address(args)?;
+    let known = store::load()?.into_iter().find(|login| login.address == address);
+    // An invitation works only once, so find out first whether the login can be stored.
+    store::update(|_| ())?;
+    // Without options, it selects a login that still works.
+    let works =
+        |login: &Login| call(&client(Route::of_login(login), args), registry, "access.whoami", json!({})).is_ok();
+    let login = match known {
+        Some(login) if !args.contains_id("method") && !args.contains_id("fingerprint") && works(&login) => login,
+        known => {
+            let trust = verify(&address, known.as_ref(), args)?;
+            let route = Route { channel: Channel::Tls(trust.clone()), ..Route::anonymous(&address) };
+            let answer = obtain(route, registry, args)?;
+            let text = |field: &str| answer[field].as_str().with_context(|| format!("{address} sent no {field}"));
+            let login = Login::new(&address, &trust, text("user")?, text("token")?);
+            if let Some(replaced) = known {
+                let _ = end(&replaced, registry, args);
+            }
+            login
+        }
+    };
+    store::update(|logins| {
+        logins.retain(|other| other.address != address);
+        logins.insert(0, login.clone());
+    })?;
+    for name in [route::TOKEN_ENV, crate::command::API_ENV] {
+        if route::variable(name).is_some_and(|value| value != address) && remote::format(args) == Format::Human {
+            terminal::complain(&format!("note: {name} is set, and takes precedence over this login"));
+        }
+    }
+    let text = format!("logged in to {address} as {}; commands now go to this cluster", login.user);
+    report(args, json!({ "address": address, "user": login.user }), &text)
+}
+
+pub(crate) fn logout(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+    let (address, logins) = (address(args)?, store::load()?);
+    let Some(login) = logins.iter().find(|login| login.address == address) else {
+        let others: String = logins.iter().map(|login| format!("; there is a login to {}", login.address)).collect();
+        return Err(OpError::new(ErrorCode::NotFound, format!("not logged in to {address}{others}")).into());
+    };
+    let failure = end(login, registry, args).err().filter(|error| error.code != ErrorCode::Unauthenticated);
+    store::update(|logins| logins.retain(|other| other.address != address))?;
+    if let Some(error) = failure.as_ref().filter(|_| remote::format(args) == Format::Human) {
+        terminal::complain(&format!("warning: copies of the token stay valid until it expires: {}", error.message));
+    }
+    let next = store::load()?.first().map(|login| format!("; commands now go to {}", login.address));
+    let text = format!("logged out of {address}{}", next.unwrap_or_default());
+    report(args, json!({ "address": address, "revoked": failure.is_none() }), &text)
+}
+
+fn address(args: &ArgMatches) -> anyhow::Result<String> {
+    let route = Route::anonymous(&args.get_one::<String>("address").cloned().unwrap_or_else(|| remote::api(args)));
+    if route.address.contains(['/', '@', ' ']) {
+        return Err(terminal::misuse("the address must be HOST or HOST:PORT; run an invitation's line without quotes"));
+    }
+    Ok(route::with_port(&route.address, node::API_PORT))
+}
+
+/// What to trust from now on. The node is verified before the user is asked for anything.
+fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Trust, OpError> {
+    let targets = route::resolve(address);
+    let given = args.get_one::<Fingerprint>("fingerprint").map(|pin| Trust::Pinned(vec![*pin]));
+    // Nobody can be between this process and a node on the same host.
+    let own_node = targets.iter().find(|target| doors::socket::connect(**target).is_some());
+    let (trust, targets) = match (given.or(route::trust_from_environment()?), own_node) {
+        (Some(trust), _) => (trust, targets),
+        (None, Some(target)) => (Trust::Unverified, vec![*target]),
+        (None, None) => (known.map_or(Trust::System, Login::trust), targets),
+    };
+    let stream = handshake(&trust, address, &targets).map_err(|error| {
+        Client::along(Route { channel: Channel::Tls(trust.clone()), ..Route::anonymous(address) })
+            .no_answer(&error.into())
+    })?;
+    Ok(match trust {
+        Trust::Pinned(_) | Trust::Unverified => Trust::Pinned(tls::offered_authorities(&stream)),
+        by_name => by_name,
+    })
+}
+
+/// The node's answer with `token` and `user`.
+fn obtain(route: Route, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<Value> {
+    if let Some(invitation) = args.get_one::<String>("invitation") {
+        let invitation = if invitation == "-" { prompt::secret("invitation")? } else { invitation.clone() };
+        return Ok(call(&client(route, args), registry, "access.redeem", json!({ "invitation": invitation }))?);
+    }
+    let user = args.get_one::<String>("user").cloned().map_or_else(prompt::user, Ok)?;
+    let basic = data_encoding::BASE64.encode(format!("{user}:{}", prompt::secret("password")?).as_bytes());
+    let route = Route { authorization: Some(format!("Basic {basic}")), ..route };
+    Ok(call(&client(route, args), registry, "access.login", json!({}))?)
+}
+
+fn end(login: &Login, registry: &Registry<Ports>, args: &ArgMatches) -> Result<Value, OpError> {
+    call(&client(Route::of_login(login), args), registry, "access.logout", json!({}))
+}
+
+fn client(route: Route, args: &ArgMatches) -> Client {
+    Client::along(route).with_deadline(args.get_one("deadline").copied())
+}
+
+fn call(client: &Client, registry: &Registry<Ports>, operation: &str, input: Value) -> Result<Value, OpError> {
+    let missing = || OpError::new(ErrorCode::Internal, format!("there is no operation {operation}"));
+    client.value(registry.get(operation).ok_or_else(missing)?.spec(), &input)
+}
+
+fn report(args: &ArgMatches, value: Value, text: &str) -> anyhow::Result<()> {
+    terminal::print(match remote::format(args) {
+        Format::Json => format!("{value:#}"),
+        Format::Human => ops::human::one_line(text),
+    })
+}
