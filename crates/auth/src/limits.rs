@@ -24,6 +24,12 @@ pub const TOKENS_MAX: usize = 20_000;
 pub const USER_LOGINS_MAX: usize = 32;
 /// How long `muster login` lasts.
 pub const LOGIN_LIFETIME: Millis = Millis(90 * 24 * 3_600_000);
+/// Longest life of an invitation.
+pub const INVITATION_LIFETIME_MAX: Millis = Millis(30 * 24 * 3_600_000);
+/// Longest life of an API token.
+pub const API_TOKEN_LIFETIME_MAX: Millis = Millis(3_660 * 24 * 3_600_000);
+/// How long before an API token expires `status` warns of it.
+pub const API_TOKEN_WARNING: Millis = Millis(7 * 24 * 3_600_000);
 /// Wrong passwords for one user from one address before attempts are slowed down.
 pub const GUESSES_FREE: u64 = 10;
 /// Time between further attempts.

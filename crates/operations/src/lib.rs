@@ -6,6 +6,8 @@
 //! Invariants: this crate knows no door, and decides nothing that the cluster's state machines decide. An operation
 //! over every node lists each member, and one that did not answer with the reason: never left out, never invented.
 
+mod access;
+mod api_token;
 mod audit;
 mod cluster;
 mod common;
@@ -32,11 +34,13 @@ mod tests;
 mod tls;
 mod token;
 mod topic;
+mod user;
 mod vault;
 mod vm;
 mod volume;
 mod webhook;
 
+pub use access::report::{AccessReport, GetAccessReport, open_listeners_warning};
 pub use guest::{GuestCommand, ReadConsole, WriteConsole};
 pub use hosts::{HostCall, Hosts, NoHosts, decode_message};
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
@@ -114,6 +118,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
         vm::update::operation(),
         vm::wait::operation(),
     ];
+    all.extend([access::operations(), api_token::operations(), user::operations()].into_iter().flatten());
     all.extend(guest::operations());
     all.extend(secret::operations());
     all.extend(webhook::operations());

@@ -1,0 +1,32 @@
+//! `access.disable`: switches logins off.
+
+use auth::AccessMode;
+use metadata::AccessChange;
+use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+
+use super::report::{self, survey_all};
+use super::status::Output;
+use crate::Ports;
+use crate::common::{WRITE_ERRORS, latest};
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("access.disable", "Switch logins off", (Method::Post, "/v1/access/disable"), run)
+        .docs(
+            "Anyone who can connect to a Kafka listener can then read and write all topics, and the API answers \
+             only on its own host. Users, roles, ACLs and tokens are kept for the next `access enable`.",
+        )
+        .examples(&[Example { command: "muster access disable", says: "open the cluster again" }])
+        .permission(Permission::Admin)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Idempotent)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(report::text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
+    let (mut metadata, mode) = (latest(&call).await?, AccessMode::Off);
+    if let Some(decoy_seed) = metadata.access.decoy_seed {
+        metadata = super::change(&call, AccessChange::SetMode { mode, decoy_seed, admin: None }).await?;
+    }
+    Ok(Output { mode, survey: survey_all(&call, &metadata, metadata.applied).await })
+}

@@ -1,0 +1,40 @@
+//! `access.login`: exchanges a password for a token.
+
+use auth::Identity;
+use base::ErrorCode;
+use metadata::TokenHolder;
+use ops::{Call, Example, Guard, Human, Idempotency, Method, NoInput, OpError, Operation, Scope};
+
+use super::Login;
+use crate::Ports;
+use crate::common::WRITE_ERRORS;
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new(
+        "access.login",
+        "Exchange a password for a token, as `muster login` does",
+        (Method::Post, "/v1/login"),
+        run,
+    )
+    .docs(
+        "Send user name and password as `Authorization: Basic`. The token has the user's current roles, and \
+             lasts for 90 days or until the password is changed.",
+    )
+    .examples(&[Example { command: "muster access login", says: "for programs; people use `muster login`" }])
+    .guard(Guard::Login)
+    .scope(Scope::Leader)
+    .idempotency(Idempotency::Keyed)
+    .errors(WRITE_ERRORS)
+    .human(Human::Text(super::token_text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<Login, OpError> {
+    super::require_enabled(&call.context.core.metadata())?;
+    // A token that could renew itself would never expire.
+    let Identity::User { name, .. } = &call.principal.identity else {
+        return Err(OpError::new(ErrorCode::FailedPrecondition, "only a password can be exchanged for a token")
+            .hint("use `muster login`, or send `Authorization: Basic`"));
+    };
+    let expires = call.clock.now().wall.plus(auth::limits::LOGIN_LIFETIME);
+    super::issue_login(&call, TokenHolder::User(name.clone()), expires).await
+}

@@ -1,0 +1,167 @@
+//! What only each node knows: its listeners that other hosts reach, and its clients without a login.
+
+use auth::{AccessMode, AnonymousClient, Role};
+use base::{ClusterVersion, NodeId};
+use futures::future::join_all;
+use metadata::Metadata;
+use minicbor::{Decode, Encode};
+use ops::{Call, Column, human};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::HostCall;
+use crate::Ports;
+use crate::common::NodeAnswer;
+use crate::common::{count, fan_out_deadline, node_name};
+
+/// How many clients `status` names.
+const CLIENTS_NAMED_MAX: usize = 8;
+
+/// Asks a node for its [`AccessReport`].
+#[derive(Encode, Decode)]
+pub struct GetAccessReport {
+    /// It answers once it has applied this index of `__meta`.
+    #[n(0)]
+    pub applied: u64,
+}
+
+impl HostCall for GetAccessReport {
+    const SERVICE: &'static str = "access/report";
+    type Answer = AccessReport;
+}
+
+#[derive(Encode, Decode)]
+pub struct AccessReport {
+    /// Listeners beyond loopback that admit anyone until logins are enforced, such as `Kafka on 0.0.0.0:9092`.
+    #[n(0)]
+    pub exposed: Vec<String>,
+    /// With the number of open connections.
+    #[n(1)]
+    pub clients: Vec<(AnonymousClient, u32)>,
+}
+
+/// The reports of several nodes.
+#[derive(Default, Serialize, JsonSchema)]
+pub(crate) struct Survey {
+    /// Listeners that anyone on the network can use without a login.
+    pub open_listeners: Vec<String>,
+    /// Clients without a login that are connected, or connected within the last minute.
+    pub clients_without_login: Vec<ClientView>,
+    /// Nodes that did not answer, each with the reason.
+    pub unreachable: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ClientView {
+    node: String,
+    /// `kafka`, `api` or `schema-registry`.
+    interface: String,
+    address: String,
+    /// Its client id or user agent.
+    client: String,
+    /// Open connections; of the API, open streams.
+    connections: u32,
+}
+
+pub(super) async fn survey(call: &Call<Ports>, metadata: &Metadata, nodes: Vec<NodeId>, applied: u64) -> Survey {
+    let deadline = fan_out_deadline(call);
+    let ask = |node: &NodeId| call.context.hosts.call(*node, deadline, GetAccessReport { applied });
+    let answers = join_all(nodes.iter().map(ask)).await;
+    let mut survey = Survey::default();
+    for (node, answer) in nodes.iter().map(|node| node_name(metadata, *node)).zip(answers) {
+        match answer {
+            Err(error) => survey.unreachable.push(error.message),
+            Ok(_) if metadata.access.mode == AccessMode::Enforced => {}
+            Ok(AccessReport { exposed, clients }) => {
+                survey.open_listeners.extend(exposed.iter().map(|listener| format!("{listener} ({node})")));
+                survey.clients_without_login.extend(clients.into_iter().map(|(client, connections)| ClientView {
+                    node: node.clone(),
+                    interface: client.interface,
+                    address: client.address.to_string(),
+                    client: client.name,
+                    connections,
+                }));
+            }
+        }
+    }
+    survey
+}
+
+pub(super) async fn survey_all(call: &Call<Ports>, metadata: &Metadata, applied: u64) -> Survey {
+    survey(call, metadata, metadata.nodes.keys().copied().collect(), applied).await
+}
+
+/// What each start and `status` say while such listeners are open.
+#[must_use]
+pub fn open_listeners_warning(listeners: &[String]) -> Option<String> {
+    (!listeners.is_empty()).then(|| {
+        let listeners = listeners.join(", ");
+        format!("anyone who can connect to {listeners} can read and write everything there; to require a login, run `muster access enable`")
+    })
+}
+
+/// For `status`. Only the nodes that have just answered are asked.
+pub(crate) async fn warnings(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<String> {
+    let mut warnings = crate::api_token::expiring(call, metadata);
+    if metadata.access.mode == AccessMode::Enforced || !call.principal.may_everywhere(Role::Viewer) {
+        return warnings;
+    }
+    let running = asked.iter().filter_map(|one| one.answer.as_ref().ok());
+    let able =
+        running.filter(|status| status.versions.max >= ClusterVersion::V3 || status.node == call.context.core.me());
+    let survey = survey(call, metadata, able.map(|status| status.node).collect(), 0).await;
+    warnings.extend(open_listeners_warning(&survey.open_listeners));
+    if metadata.access.mode == AccessMode::Trial {
+        warnings.push(trial_warning(&survey.clients_without_login));
+    }
+    warnings
+}
+
+fn trial_warning(clients: &[ClientView]) -> String {
+    let mut names: Vec<_> =
+        clients.iter().map(|it| format!("{:?} at {} ({})", it.client, it.address, it.interface)).collect();
+    names.sort();
+    names.dedup();
+    if names.is_empty() {
+        return "logins are on trial, and no client is without one: require them with `muster access enable`".into();
+    }
+    let total = count(names.len(), "client");
+    names.truncate(CLIENTS_NAMED_MAX);
+    format!("logins are on trial, with {total} still without one: {}; see `muster access status`", names.join(", "))
+}
+
+const COLUMNS: &[Column] = &[
+    Column::plain("CLIENT", "/client"),
+    Column::plain("ADDRESS", "/address"),
+    Column::plain("INTERFACE", "/interface"),
+    Column::plain("NODE", "/node"),
+    Column::plain("CONNECTIONS", "/connections"),
+];
+
+/// Of an output with `mode` and a [`Survey`].
+pub(super) fn text(output: &Value) -> String {
+    let rows = |field: &str| output[field].as_array().map_or(&[][..], Vec::as_slice);
+    let (mode, clients) = match output["mode"].as_str() {
+        Some("enforced") => (
+            "Logins are required.",
+            "These clients had no login, and are refused from now on (`--trial` admits them again):",
+        ),
+        Some("trial") => (
+            "Logins are on trial: they work, but are not required until `muster access enable`.",
+            "These clients still have no login:",
+        ),
+        _ => ("Logins are off. Switch them on with `muster access enable`.", "These clients will need a login:"),
+    };
+    let mut text = mode.to_owned();
+    for listener in rows("open_listeners") {
+        text += &format!("\nOpen to anyone: {}", human::text(listener));
+    }
+    for reason in rows("unreachable") {
+        text += &format!("\nNot confirmed: {}", human::text(reason));
+    }
+    if let found @ [_, ..] = rows("clients_without_login") {
+        text += &format!("\n\n{clients}\n\n{}", human::json_table(COLUMNS, found));
+    }
+    text
+}

@@ -1,0 +1,36 @@
+//! `access.status`: whether logins are required, and who has none yet.
+
+use auth::AccessMode;
+use ops::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::report::{self, Survey, survey_all};
+use crate::Ports;
+use crate::common::READ_ERRORS;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Output {
+    pub mode: AccessMode,
+    #[serde(flatten)]
+    pub survey: Survey,
+}
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new(
+        "access.status",
+        "Show whether logins are required, and the clients without one",
+        (Method::Get, "/v1/access"),
+        run,
+    )
+    .docs("Asks all nodes. A client is listed while it is connected, and for at least a minute.")
+    .examples(&[Example { command: "muster access status", says: "see who still has to migrate" }])
+    .scope(Scope::EveryNode)
+    .errors(READ_ERRORS)
+    .human(Human::Text(report::text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
+    let metadata = call.context.core.metadata();
+    Ok(Output { mode: metadata.access.mode, survey: survey_all(&call, &metadata, 0).await })
+}

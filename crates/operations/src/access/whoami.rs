@@ -1,0 +1,49 @@
+//! `access.whoami`: the caller, as the cluster sees them.
+
+use auth::{AccessMode, Identity, Principal};
+use ops::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, human};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::Ports;
+use crate::common::READ_ERRORS;
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    name: String,
+    /// `socket`, `password`, `token`, `certificate`, `sso` or `none`.
+    method: &'static str,
+    /// Each as `ROLE` or `ROLE:PREFIX`.
+    roles: Vec<String>,
+    /// When the token expires, in RFC 3339; null without one.
+    expires: Option<String>,
+    /// Whether the cluster requires logins.
+    mode: AccessMode,
+}
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("access.whoami", "Show who you are logged in as, and your roles", (Method::Get, "/v1/whoami"), run)
+        .docs("It needs no role.")
+        .examples(&[Example { command: "muster whoami", says: "find out why a command is refused" }])
+        .guard(Guard::Login)
+        .words(&["whoami"])
+        .errors(READ_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
+    let (Principal { name, identity, grants }, access) = (call.principal, &call.context.core.metadata().access);
+    let expires = match &identity {
+        Identity::Token(hash) => access.tokens.get(hash).map(|token| token.expires),
+        Identity::External { expires, .. } => Some(*expires),
+        _ => None,
+    };
+    let (roles, expires) = (super::roles(&grants), expires.map(super::expiry::text));
+    Ok(Output { name, method: identity.method(), roles, expires, mode: access.mode })
+}
+
+fn text(output: &Value) -> String {
+    let until = output["expires"].as_str().map(|time| format!(", until {time}")).unwrap_or_default();
+    format!("{} (login: {}{until})", crate::user::roles_text(output), human::text(&output["method"]))
+}

@@ -1,0 +1,70 @@
+//! `api-token.list`: the tokens of programs, without their secrets.
+
+use auth::Role;
+use metadata::TokenHolder;
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Permission};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Ports;
+use crate::access;
+use crate::common::{READ_ERRORS, read};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// Read this node's own copy, which may be behind.
+    #[serde(default)]
+    stale: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    tokens: Vec<TokenView>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TokenView {
+    name: String,
+    roles: Vec<String>,
+    /// `valid` or `expired`.
+    state: &'static str,
+    /// In RFC 3339.
+    expires: String,
+    created_by: String,
+}
+
+const COLUMNS: &[Column] = &[
+    Column::plain("TOKEN", "/name"),
+    Column { title: "ROLES", pointer: "/roles", cell: Cell::List },
+    Column::plain("STATE", "/state"),
+    Column::plain("EXPIRES", "/expires"),
+    Column::plain("CREATED BY", "/created_by"),
+];
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("api-token.list", "List API tokens", (Method::Get, "/v1/api-tokens"), run)
+        .docs("Expired tokens are listed until they are revoked. Secrets are never shown.")
+        .examples(&[Example { command: "muster api-token list", says: "roles and expiry dates" }])
+        .permission(Permission::Admin)
+        .guard(Guard::Handler)
+        .errors(READ_ERRORS)
+        .human(Human::Table { rows: "/tokens", columns: COLUMNS, empty: "there are no API tokens" })
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let (metadata, now) = (read(&call, input.stale).await?, call.clock.now().wall);
+    let views = metadata.access.tokens.values().filter_map(|token| match &token.holder {
+        TokenHolder::Service { name, grants, created_by } if call.principal.may(Role::Admin, name) => Some(TokenView {
+            name: name.clone(),
+            roles: access::roles(grants),
+            state: if now < token.expires { "valid" } else { "expired" },
+            expires: access::expiry::text(token.expires),
+            created_by: created_by.clone(),
+        }),
+        _ => None,
+    });
+    let mut tokens: Vec<_> = views.collect();
+    tokens.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(Output { tokens })
+}

@@ -1,0 +1,53 @@
+//! `api-token.revoke`: deletes a token.
+
+use base::ErrorCode;
+use metadata::AccessChange;
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Ports;
+use crate::access;
+use crate::common::{WRITE_ERRORS, latest};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The token's name.
+    #[schemars(length(min = 1, max = 128))]
+    name: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    name: String,
+}
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("api-token.revoke", "Revoke an API token", (Method::Delete, "/v1/api-tokens/{name}"), run)
+        .docs("It stops working, also on open streams.")
+        .examples(&[Example { command: "muster api-token revoke ci", says: "after it has leaked" }])
+        .permission(Permission::Admin)
+        .names(&["name"])
+        .positional(&["name"])
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError> {
+    let metadata = latest(&call).await?;
+    let Some((hash, grants)) = metadata.access.api_token(&name) else {
+        return Err(OpError::new(ErrorCode::NotFound, format!("there is no API token {name:?}"))
+            .hint("see all of them with `muster api-token list`"));
+    };
+    access::require_admin_of(&call, grants)?;
+    access::change(&call, AccessChange::RevokeToken { hash }).await?;
+    Ok(Output { name })
+}
+
+fn text(output: &Value) -> String {
+    format!("API token {} is revoked", human::text(&output["name"]))
+}

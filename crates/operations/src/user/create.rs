@@ -1,0 +1,66 @@
+//! `user.create`: creates a user with a password.
+
+use metadata::AccessChange;
+use ops::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Ports;
+use crate::access;
+use crate::common::{WRITE_ERRORS, latest};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The user.
+    #[schemars(length(min = 1, max = 128))]
+    name: String,
+    /// viewer, operator or admin; `ROLE:PREFIX` limits it to names with that prefix.
+    #[serde(default)]
+    role: Vec<String>,
+    /// The password, of at least 8 bytes. Without it, one is generated.
+    password: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    name: String,
+    roles: Vec<String>,
+    /// The generated password, shown only once; null if one was given.
+    password: Option<String>,
+}
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("user.create", "Create a user with a password", (Method::Post, "/v1/users"), run)
+        .docs(
+            "The password works for Kafka, the API and the schema registry. Without a role, the user can only do \
+             what ACLs allow in Kafka.",
+        )
+        .examples(&[Example {
+            command: "muster user create billing --role operator:billing-",
+            says: "for everything named billing-...",
+        }])
+        .permission(Permission::Admin)
+        .names(&["name"])
+        .positional(&["name"])
+        .audited(&["role"])
+        .local(&[("password", Local::Text)])
+        .limits(super::hashing_limits())
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, Input { name, role, password }: Input) -> Result<Output, OpError> {
+    let grants = access::grants(&call, &role)?;
+    super::require_manager(&call, &*latest(&call).await?, &name)?;
+    let (roles, (record, password)) = (access::roles(&grants), super::new_password(&call, password.as_deref())?);
+    access::change_secret(&call, AccessChange::CreateUser { name: name.clone(), grants, password: record }).await?;
+    Ok(Output { name, roles, password })
+}
+
+fn text(output: &Value) -> String {
+    format!("the new user {}{}", super::roles_text(output), super::password_line(output))
+}

@@ -1,0 +1,36 @@
+//! `user.delete`: deletes a user.
+
+use metadata::AccessChange;
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use serde_json::Value;
+
+use super::{ByName, Named};
+use crate::Ports;
+use crate::access;
+use crate::common::{WRITE_ERRORS, latest};
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("user.delete", "Delete a user", (Method::Delete, "/v1/users/{name}"), run)
+        .docs(
+            "The user's password, logins and certificates stop working, also on open connections. API tokens that \
+             the user has created remain: see `api-token list`.",
+        )
+        .examples(&[Example { command: "muster user delete ann", says: "when she leaves the team" }])
+        .permission(Permission::Admin)
+        .names(&["name"])
+        .positional(&["name"])
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpError> {
+    super::require_manager(&call, &*latest(&call).await?, &name)?;
+    access::change(&call, AccessChange::DeleteUser { name: name.clone() }).await?;
+    Ok(Named { name })
+}
+
+fn text(output: &Value) -> String {
+    format!("user {} is deleted", human::text(&output["name"]))
+}

@@ -1,0 +1,115 @@
+//! `user.invite`: one line with which a person logs in from their own machine.
+
+use auth::scram::ScramRecord;
+use base::NodeId;
+use metadata::{AccessChange, Metadata, TokenHolder, UserChange};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Ports;
+use crate::access;
+use crate::common::{WRITE_ERRORS, latest};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The user.
+    #[schemars(length(min = 1, max = 128))]
+    name: String,
+    /// viewer, operator or admin; `ROLE:PREFIX` limits it to names with that prefix.
+    #[serde(default)]
+    role: Vec<String>,
+    /// When it expires: a duration such as 12h, or a date such as 2030-12-31.
+    #[serde(default = "lifetime")]
+    expires: String,
+    /// HOST:PORT at which the user reaches the API, if not at the address that the node advertises.
+    address: Option<String>,
+}
+
+fn lifetime() -> String {
+    "3d".into()
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    name: String,
+    /// What the user runs.
+    command: String,
+    address: String,
+    /// Of the cluster's certificate authority.
+    fingerprint: String,
+    /// The secret. It works once.
+    invitation: String,
+    /// When it expires, in milliseconds since 1970.
+    expires_ms: i64,
+}
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new(
+        "user.invite",
+        "Print one line with which a person logs in",
+        (Method::Post, "/v1/users/{name}/invitation"),
+        run,
+    )
+    .docs(
+        "The line contains the API's address, the fingerprint of the cluster's certificate authority and a \
+             secret that works once. The user is created if needed, and `--role` adds roles; without any, the user \
+             can do nothing. A new invitation replaces the previous one. For other hosts to connect, the node needs \
+             an `--api-listen` address beyond loopback.",
+    )
+    .examples(&[Example {
+        command: "muster user invite ann --role operator",
+        says: "send her the line over a private channel",
+    }])
+    .permission(Permission::Admin)
+    .names(&["name"])
+    .positional(&["name"])
+    .audited(&["role"])
+    .scope(Scope::Leader)
+    .idempotency(Idempotency::Keyed)
+    .errors(WRITE_ERRORS)
+    .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let (name, grants) = (input.name, access::grants(&call, &input.role)?);
+    let expires = access::expiry::parse(&input.expires, call.clock.now().wall, auth::limits::INVITATION_LIFETIME_MAX)?;
+    let metadata = latest(&call).await?;
+    super::require_manager(&call, &metadata, &name)?;
+    access::require_enabled(&metadata)?;
+    let address = input.address.unwrap_or_else(|| api_address(&metadata, call.context.core.me()));
+    if address.is_empty() || !address.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c)) {
+        return Err(OpError::field("address", "must be HOST:PORT, such as node1.example.org:7400"));
+    }
+    let fingerprint = crate::tls::ensure_authority(&call).await?.to_string();
+    if metadata.access.users.contains_key(&name) {
+        for change in grants.into_iter().map(UserChange::Grant) {
+            access::change(&call, AccessChange::ChangeUser { name: name.clone(), change }).await?;
+        }
+    } else {
+        access::change(
+            &call,
+            AccessChange::CreateUser { name: name.clone(), grants, password: ScramRecord::default() },
+        )
+        .await?;
+    }
+    let invitation = access::issue(&call, TokenHolder::Invitation(name.clone()), expires).await?;
+    // Shells expand the brackets of an IPv6 address.
+    let quote = if address.contains('[') { "'" } else { "" };
+    let command = format!("muster login {quote}{address}{quote} --fingerprint {fingerprint} --invitation {invitation}");
+    Ok(Output { name, command, address, fingerprint, invitation, expires_ms: expires.0 })
+}
+
+/// This node's, unless only that of another can be reached from other hosts.
+fn api_address(metadata: &Metadata, me: NodeId) -> String {
+    let members = metadata.nodes.values().map(|node| &node.member);
+    let on_loopback = |api: &str| api.parse::<std::net::SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
+    let best = members.min_by_key(|member| (on_loopback(&member.address.api), member.node != me));
+    best.map(|member| member.address.api.clone()).unwrap_or_default()
+}
+
+fn text(output: &Value) -> String {
+    human::text(&output["command"])
+}

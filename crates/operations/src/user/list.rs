@@ -1,0 +1,76 @@
+//! `user.list`: users and their roles.
+
+use auth::Role;
+use metadata::UserRecord;
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Permission};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Ports;
+use crate::access;
+use crate::common::{READ_ERRORS, age_ms, read};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// Read this node's own copy, which may be behind.
+    #[serde(default)]
+    stale: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    users: Vec<UserView>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct UserView {
+    name: String,
+    /// Each as `ROLE` or `ROLE:PREFIX`.
+    roles: Vec<String>,
+    /// What the user can log in with: `password`, `certificate`, `login` (a token from `muster login`), `invitation`.
+    credentials: Vec<&'static str>,
+    age_ms: u64,
+}
+
+const COLUMNS: &[Column] = &[
+    Column::plain("USER", "/name"),
+    Column { title: "ROLES", pointer: "/roles", cell: Cell::List },
+    Column { title: "CREDENTIALS", pointer: "/credentials", cell: Cell::List },
+    Column::duration("AGE", "/age_ms"),
+];
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("user.list", "List users and their roles", (Method::Get, "/v1/users"), run)
+        .docs("An administrator of a prefix sees the users who have a name or a role within it.")
+        .examples(&[Example { command: "muster user list", says: "who may do what" }])
+        .permission(Permission::Admin)
+        .guard(Guard::Handler)
+        .errors(READ_ERRORS)
+        .human(Human::Table { rows: "/users", columns: COLUMNS, empty: "there are no users" })
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let (metadata, now) = (read(&call, input.stale).await?, call.clock.now().wall);
+    let valid = metadata.access.tokens.values().filter(|token| now < token.expires);
+    let tokens: std::collections::BTreeSet<_> =
+        valid.map(|token| (token.holder.user(), token.holder.is_invitation())).collect();
+    let view = |user: &UserRecord| {
+        let credentials = [
+            ("password", !user.password.is_empty()),
+            ("certificate", user.certificates.iter().any(|(_, expires)| now < *expires)),
+            ("login", tokens.contains(&(Some(&user.name), false))),
+            ("invitation", tokens.contains(&(Some(&user.name), true))),
+        ];
+        let credentials = credentials.into_iter().filter_map(|(kind, has)| has.then_some(kind)).collect();
+        UserView {
+            name: user.name.clone(),
+            roles: access::roles(&user.grants),
+            credentials,
+            age_ms: age_ms(&call, user.created),
+        }
+    };
+    let administers = |name: &str| call.principal.may(Role::Admin, name);
+    let shown = |user: &&UserRecord| administers(&user.name) || user.grants.iter().any(|it| administers(&it.prefix));
+    Ok(Output { users: metadata.access.users.values().filter(shown).map(view).collect() })
+}

@@ -1,0 +1,33 @@
+//! `user.logout`: ends all logins of a user.
+
+use metadata::{AccessChange, UserChange};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use serde_json::Value;
+
+use super::{ByName, Named};
+use crate::Ports;
+use crate::access;
+use crate::common::{WRITE_ERRORS, latest};
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("user.logout", "End all of a user's logins", (Method::Delete, "/v1/users/{name}/logins"), run)
+        .docs("An open invitation ends too. The password and client certificates stay valid.")
+        .examples(&[Example { command: "muster user logout ann", says: "after she has lost her laptop" }])
+        .permission(Permission::Admin)
+        .names(&["name"])
+        .positional(&["name"])
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpError> {
+    super::require_manager(&call, &*latest(&call).await?, &name)?;
+    access::change(&call, AccessChange::ChangeUser { name: name.clone(), change: UserChange::LogOut }).await?;
+    Ok(Named { name })
+}
+
+fn text(output: &Value) -> String {
+    format!("user {} is logged out", human::text(&output["name"]))
+}

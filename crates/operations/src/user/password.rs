@@ -1,0 +1,61 @@
+//! `user.password`: replaces a user's password.
+
+use auth::Identity;
+use metadata::{AccessChange, UserChange};
+use ops::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Ports;
+use crate::access;
+use crate::common::{WRITE_ERRORS, latest};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The user.
+    #[schemars(length(min = 1, max = 128))]
+    name: String,
+    /// The password, of at least 8 bytes. Without it, one is generated.
+    password: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Output {
+    name: String,
+    /// The generated password, shown only once; null if one was given.
+    password: Option<String>,
+}
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("user.password", "Set a new password", (Method::Put, "/v1/users/{name}/password"), run)
+        .docs(
+            "Users can set their own, administrators that of others. It ends the user's logins, except for the one \
+             that makes this call.",
+        )
+        .examples(&[Example { command: "muster user password billing", says: "generate one and show it once" }])
+        .guard(Guard::Login)
+        .positional(&["name"])
+        .local(&[("password", Local::Text)])
+        .limits(super::hashing_limits())
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, Input { name, password }: Input) -> Result<Output, OpError> {
+    if call.principal.name != name {
+        super::require_manager(&call, &*latest(&call).await?, &name)?;
+    }
+    let (record, password) = super::new_password(&call, password.as_deref())?;
+    let kept = if let Identity::Token(hash) = call.principal.identity { Some(hash) } else { None };
+    let change = UserChange::SetPassword(record, kept);
+    access::change_secret(&call, AccessChange::ChangeUser { name: name.clone(), change }).await?;
+    Ok(Output { name, password })
+}
+
+fn text(output: &Value) -> String {
+    format!("user {} has a new password{}", human::text(&output["name"]), super::password_line(output))
+}

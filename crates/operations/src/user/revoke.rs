@@ -1,0 +1,26 @@
+//! `user.revoke`: takes a role from a user.
+
+use metadata::UserChange;
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+
+use super::{ByRole, Roles};
+use crate::Ports;
+use crate::common::WRITE_ERRORS;
+
+pub(crate) fn operation() -> Operation<Ports> {
+    Operation::new("user.revoke", "Take a role from a user", (Method::Delete, "/v1/users/{name}/roles"), run)
+        .docs("It also takes effect on open connections and streams.")
+        .examples(&[Example { command: "muster user revoke ann operator:shop-", says: "written as in `user list`" }])
+        .permission(Permission::Admin)
+        .guard(Guard::Handler)
+        .audited(&["role"])
+        .positional(&["name", "role"])
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(super::roles_text))
+}
+
+async fn run(call: Call<Ports>, input: ByRole) -> Result<Roles, OpError> {
+    super::change_role(&call, input, UserChange::Revoke).await
+}
