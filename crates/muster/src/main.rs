@@ -7,6 +7,7 @@ mod client;
 mod command;
 mod demo;
 mod dev;
+mod escape;
 mod guest;
 mod image;
 mod log;

@@ -119,6 +119,7 @@ fn log_to_stderr() -> anyhow::Result<()> {
     let told = std::env::var(LOG_ENV).unwrap_or_default();
     let filter = log_filter(&told).map_err(|problem| misuse(format!("{LOG_ENV}={told}: {problem}")))?;
     tracing_subscriber::fmt()
+        .fmt_fields(crate::escape::LogFields)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(terminal::shows_colours())

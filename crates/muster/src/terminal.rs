@@ -11,6 +11,8 @@ use ops::OpError;
 use rustix::event::{PollFd, PollFlags, poll};
 use serde_json::Value;
 
+use crate::escape::{Escaping, escaped};
+
 /// Prints a line to stdout. A reader that went away (`muster vm logs web | head`) ends the process quietly.
 pub(crate) fn print(text: impl AsRef<str>) -> anyhow::Result<()> {
     write(format!("{}\n", text.as_ref()).as_bytes())
@@ -21,9 +23,9 @@ pub(crate) fn is_read_by_a_person() -> bool {
     std::io::stdout().is_terminal()
 }
 
-/// Writes bytes to stdout as they are; the same if the reader went away.
+/// Writes bytes to stdout, as they are unless it is a terminal; the same if the reader went away.
 pub(crate) fn write(bytes: &[u8]) -> anyhow::Result<()> {
-    let mut out = std::io::stdout().lock();
+    let mut out = Escaping::new(std::io::stdout().lock());
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         outcome => Ok(outcome?),
@@ -111,6 +113,12 @@ pub(crate) fn exit_status(code: ErrorCode) -> u8 {
 
 /// Help and version print to stdout and end with 0; misuse ends with 2, told as the words of the command line want it.
 pub(crate) fn misused(error: &clap::Error, words: &[OsString]) -> ExitCode {
+    // clap repeats the words that it refuses.
+    let has_controls = words.iter().any(|word| word.to_string_lossy().contains(ops::human::moves_cursor));
+    if error.use_stderr() && has_controls && !wants_json(words) {
+        complain(error.render().to_string().trim_end());
+        return ExitCode::from(2);
+    }
     if !error.use_stderr() || !wants_json(words) {
         error.exit()
     }
@@ -134,7 +142,7 @@ fn wants_json(words: &[OsString]) -> bool {
 
 /// Prints a line to stderr; if nobody listens there, nobody can be told.
 pub(crate) fn complain(text: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{text}");
+    let _ = std::io::stderr().write_all(escaped(&format!("{text}\n")).as_bytes());
 }
 
 #[cfg(test)]

@@ -128,10 +128,14 @@ pub fn shorten(text: &str, columns: usize) -> String {
 }
 
 fn push_visible(out: &mut String, c: char) {
-    // Besides control characters: marks that change the direction of what follows, and other ends of lines.
-    let moves = c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    if moves { out.extend(c.escape_default()) } else { out.push(c) }
+    if moves_cursor(c) { out.extend(c.escape_default()) } else { out.push(c) }
+}
+
+/// Control characters, marks that change the direction of what follows, and other ends of lines.
+#[must_use]
+pub fn moves_cursor(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Columns that a text takes on a terminal.

@@ -13,6 +13,7 @@ use super::api::Api;
 use super::events::{Event, Events, killed_by};
 use super::process::{Collected, Process};
 use super::tty::{self, RawMode};
+use crate::escape::Escaping;
 use crate::{remote, terminal};
 
 /// As timeout(1).
@@ -41,7 +42,7 @@ pub(super) fn run(api: &Api, mut start: Value, args: &ArgMatches, events: &Event
     }
     let _raw = (has_tty && has_input).then(RawMode::enter);
     std::thread::spawn(move || if has_input { feeder.feed(io::stdin()) } else { feeder.feed(io::empty()) });
-    events.spawn(move || show(&reader, format));
+    events.spawn(move || show(&reader, format, has_tty));
     let outcome = wait(&process, events, args.get_one("timeout").copied(), has_tty);
     process.close();
     match outcome {
@@ -52,7 +53,10 @@ pub(super) fn run(api: &Api, mut start: Value, args: &ArgMatches, events: &Event
     }
 }
 
-fn show(process: &Process, format: Format) -> anyhow::Result<u8> {
+fn show(process: &Process, format: Format, has_tty: bool) -> anyhow::Result<u8> {
+    if format == Format::Human && !has_tty {
+        return process.drain(&mut Escaping::new(io::stdout()), &mut Escaping::new(io::stderr()));
+    }
     if format == Format::Human {
         return process.drain(&mut io::stdout(), &mut io::stderr());
     }
