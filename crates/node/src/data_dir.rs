@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use auth::AccessMode;
 use base::limits::DATA_DIR_RESERVE_BYTES;
 use base::{ClusterId, ClusterVersion, Incarnation, NodeId, RecoveryId, VersionRange};
 use minicbor::{Decode, Encode};
@@ -62,6 +63,9 @@ pub(crate) struct ClusterRecord {
     /// A later start of this node ran elsewhere: the data here is an older copy.
     #[n(8)]
     pub outdone: Option<Incarnation>,
+    /// An index of `__meta` at which logins were required.
+    #[n(9)]
+    pub enforced_at: Option<u64>,
 }
 
 /// The cluster was recovered from a lost majority, with this node as the survivor.
@@ -107,12 +111,22 @@ pub(crate) struct Keeper {
     record: Arc<Mutex<ClusterRecord>>,
     formed: bool,
     version: ClusterVersion,
+    /// As in the record when the node started.
+    enforced_at: Option<u64>,
+    mode: AccessMode,
 }
 
 impl Keeper {
     pub fn new(data: Arc<DataDir>, record: ClusterRecord) -> Keeper {
         let (formed, version) = (record.formed, record.cluster_version);
-        Keeper { data, record: Arc::new(Mutex::new(record)), formed, version }
+        Keeper {
+            data,
+            enforced_at: record.enforced_at,
+            mode: AccessMode::Off,
+            record: Arc::new(Mutex::new(record)),
+            formed,
+            version,
+        }
     }
 
     /// Carries out [`engine::Effect::Formed`]; durable on return.
@@ -128,6 +142,23 @@ impl Keeper {
         if let Err(error) = save(&self.data, &self.record, |record| record.outdone = Some(by)) {
             tracing::warn!(%error, "cannot note in the data directory that it is an older copy");
         }
+    }
+
+    /// The mode for the listeners, given that of the state at `applied`. After a crash, a node may not know that its last
+    /// entries were committed until it hears from a leader. That must not open its listeners again.
+    pub fn access_mode(&mut self, mode: AccessMode, applied: u64) -> AccessMode {
+        if self.enforced_at.is_some_and(|index| applied < index) {
+            return AccessMode::Enforced;
+        }
+        if std::mem::replace(&mut self.mode, mode) != mode && mode == AccessMode::Enforced {
+            let (data, record) = (self.data.clone(), self.record.clone());
+            tokio::task::spawn_blocking(move || {
+                if let Err(error) = save(&data, &record, |record| record.enforced_at = Some(applied)) {
+                    tracing::warn!(%error, "cannot note in the data directory that logins are required");
+                }
+            });
+        }
+        mode
     }
 
     /// The cluster is at `active`. The journal knows it too; the record says it before the journal is touched. It is
@@ -455,6 +486,7 @@ mod tests {
             cluster_version: ClusterVersion(1),
             recovery: None,
             outdone: None,
+            enforced_at: None,
         }
     }
 

@@ -346,7 +346,8 @@ impl Driver {
 
     fn show_metadata(&mut self) {
         self.unshown = false;
-        let metadata = self.core.metadata().clone();
+        let mut metadata = self.core.metadata().clone();
+        metadata.access.mode = self.sinks.record.access_mode(metadata.access.mode, metadata.applied);
         self.sinks.transport.set_cluster_version(metadata.cluster_version);
         self.sinks.record.at_version(metadata.cluster_version, &self.sinks.supervisor);
         self.sinks.transport.set_latest(metadata.sessions.values().map(|session| (session.node, session.incarnation)));

@@ -48,6 +48,7 @@ pub(crate) fn found_cluster(data: &DataDir, config: &Config) -> Result<(), NodeE
         cluster_version: ClusterVersion::default(),
         recovery: None,
         outdone: None,
+        enforced_at: None,
     })
 }
 
@@ -147,6 +148,7 @@ async fn join(token: &JoinToken, transport: &Transport, me: &Member) -> Result<C
         cluster_version: ClusterVersion::default(),
         recovery: None,
         outdone: None,
+        enforced_at: None,
     })
 }
 
@@ -196,6 +198,7 @@ mod tests {
             cluster_version: ClusterVersion::default(),
             recovery: (here.0 > 0).then_some(recovery),
             outdone: None,
+            enforced_at: None,
         };
         let recovery = there.map(|(incarnation, n)| TokenRecovery { incarnation: Incarnation(incarnation), id: id(n) });
         let token = JoinToken { cluster: CLUSTER, id: 1, secret: [0; 32], seeds: Vec::new(), recovery };

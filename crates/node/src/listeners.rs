@@ -135,7 +135,9 @@ impl Listeners {
         };
         // All are asked to end by `stop`, before the tree, which waits for nobody: clients go first.
         let (kafka, stopped) = (self.kafka.run(stop.child_token()), stop.clone());
+        let node = handle.clone();
         tasks::start(tree, "listeners/kafka", async move {
+            node.knows_access_mode().await;
             kafka.await;
             unless_stopped(&stopped).await
         })?;

@@ -445,6 +445,7 @@ impl Parts {
 
         let tree = ground.supervisor.clone();
         let services = Services::new(ground.handle.clone(), transport.clone());
+        crate::access::report::serve(&ground.handle, &services, config);
         let (handle, ports) = (&ground.handle, listeners.ports());
         let images = vms::serve(&vms::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports })?;
         start_vm_tasks(&tree, &vmm, (vm_action_queue, vm_event_queue), vm_reports, console_lines)?;

@@ -15,9 +15,13 @@ use crate::handle::NodeHandle;
 /// How often the rights of an idle stream are checked. A busy one is checked before each item.
 const RECHECK: Duration = Duration::from_secs(2);
 
+/// How long a call waits for a joining node to learn whether it needs a login.
+const JOINING_WAIT: Duration = Duration::from_secs(5);
+
 impl Authenticator for NodeHandle {
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Principal, OpError>> {
         Box::pin(async move {
+            self.await_joining(credentials).await?;
             let identity = match credentials.proof(self.metadata().access.mode)? {
                 Proof::Local => Identity::Local,
                 Proof::Anonymous => {
@@ -65,6 +69,15 @@ impl Authenticator for NodeHandle {
 }
 
 impl NodeHandle {
+    async fn await_joining(&self, credentials: &Credentials) -> Result<(), OpError> {
+        let always_admitted = credentials.peer.is_none() && credentials.proof(AccessMode::Enforced) == Ok(Proof::Local);
+        if always_admitted || tokio::time::timeout(JOINING_WAIT, self.knows_access_mode()).await == Ok(true) {
+            return Ok(());
+        }
+        Err(OpError::new(ErrorCode::NoLeader, "this node has not joined a cluster yet")
+            .hint("wait until it has joined; its log says what it is waiting for"))
+    }
+
     pub(crate) async fn check_token(&self, token: &str) -> Result<Identity, OpError> {
         let hash = TokenHash::of(token);
         if !self.metadata().access.tokens.contains_key(&hash) {

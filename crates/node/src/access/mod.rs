@@ -2,6 +2,7 @@
 
 mod authenticator;
 mod passwords;
+pub(crate) mod report;
 
 use auth::{AnonymousClients, Identity, Principal, Throttle};
 use base::Millis;
@@ -24,6 +25,15 @@ pub(crate) struct Logins {
 impl NodeHandle {
     fn principal(&self, identity: &Identity) -> Option<Principal> {
         self.metadata().principal(identity, Clock.now().wall)
+    }
+
+    /// Waits until the state contains this node. Before that, a joining node is still replaying the cluster's history, in
+    /// which logins were off. False if the node is stopping.
+    pub(crate) async fn knows_access_mode(&self) -> bool {
+        let mut view = self.metadata.clone();
+        view.wait_for(|state| state.nodes.contains_key(&self.me()) || state.departed.contains_key(&self.me()))
+            .await
+            .is_ok()
     }
 
     /// A user or token may have been created through another node a moment ago. Without a leader, the local state decides.

@@ -103,6 +103,7 @@ impl Inspection {
             joined: None,
             formed: true,
             outdone: None,
+            enforced_at: None,
             ..self.record
         })?;
         Ok(Recovered { incarnation: incarnation.0, recovery: recovery.to_string(), old_journal: old })
@@ -179,6 +180,7 @@ mod tests {
             cluster_version: ClusterVersion(1),
             recovery: None,
             outdone: None,
+            enforced_at: None,
         })
         .expect("writes");
         live(&data, Formation::Bootstrap)
