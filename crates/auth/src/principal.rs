@@ -97,6 +97,26 @@ impl Principal {
         self.grants.iter().any(|grant| grant.role >= role)
     }
 
+    /// Demands `role` for `name`; for everything if that is empty.
+    ///
+    /// # Errors
+    /// A sentence with the role that is missing.
+    pub fn require(&self, role: Role, name: &str) -> Result<(), String> {
+        match (self.may(role, name), name) {
+            (true, _) => Ok(()),
+            (false, "") => Err(self.lacks(&format!("{role} for everything"))),
+            (false, _) => Err(self.lacks(&format!("{role} for {:?}", name.chars().take(256).collect::<String>()))),
+        }
+    }
+
+    /// Says that they do not have the role `needed`, and which they have.
+    #[must_use]
+    pub fn lacks(&self, needed: &str) -> String {
+        let held: Vec<String> = self.grants.iter().map(Grant::to_string).collect();
+        let held = if held.is_empty() { "no role".to_owned() } else { format!("only {}", held.join(", ")) };
+        format!("this requires the role {needed}, but {} has {held}", self.name)
+    }
+
     /// Whether lists show them `name`.
     #[must_use]
     pub fn sees(&self, name: &str) -> bool {

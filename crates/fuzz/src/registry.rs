@@ -10,7 +10,8 @@ pub(crate) fn request(input: &[u8]) -> bool {
     let (method, path, query) = (text(), text(), text());
     let query = query.split('&').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.into(), value.into()));
     let body = parts.next().unwrap_or_default().to_vec().into();
-    let request = Request { method, path, query: query.collect(), body, extended: true };
+    let request =
+        Request { method, path, query: query.collect(), body, extended: true, caller: auth::Principal::local() };
     schemas::plan(&Store::default(), &request, &|_| Ok(Checked::default())).is_ok()
 }
 

@@ -309,6 +309,14 @@ pub enum Command {
         #[n(2)]
         expect: Option<KeyExpect>,
     },
+    /// For a caller whose roles are limited to a prefix.
+    #[n(101)]
+    GrantOwnedLease {
+        #[n(0)]
+        ttl_ms: u64,
+        #[n(1)]
+        owner: String,
+    },
     #[n(26)]
     GrantLease {
         /// Time to live, in milliseconds.
@@ -508,7 +516,11 @@ impl Command {
     pub fn changes_keys_only(&self) -> bool {
         matches!(
             self.body(),
-            Command::PutKey { .. } | Command::DeleteKeys { .. } | Command::GrantLease { .. } | Command::EndLease { .. }
+            Command::PutKey { .. }
+                | Command::DeleteKeys { .. }
+                | Command::GrantLease { .. }
+                | Command::GrantOwnedLease { .. }
+                | Command::EndLease { .. }
         )
     }
 }

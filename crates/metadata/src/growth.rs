@@ -96,6 +96,7 @@ impl Command {
                 | Command::ChangeImages { change: ImageChange::Put { .. } }
                 | Command::CreateToken { .. }
                 | Command::GrantLease { .. }
+                | Command::GrantOwnedLease { .. }
         )
     }
 
@@ -156,6 +157,7 @@ Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),
             | Command::SetQuotas { .. }
             | Command::PutKey { .. }
             | Command::GrantLease { .. }
+            | Command::GrantOwnedLease { .. }
             | Command::SetClusterVersion { .. }
             | Command::HoldVersion { .. }
             | Command::StartAudit

@@ -56,6 +56,9 @@ pub struct LeaseRecord {
     /// It was made by a put for one key, and goes with that key.
     #[n(3)]
     pub own: bool,
+    /// Who asked for it, if their roles are limited to a prefix.
+    #[n(4)]
+    pub owner: Option<String>,
 }
 
 /// What a change did to a key.
@@ -345,13 +348,16 @@ impl Metadata {
         }
         self.next.lease += 1;
         let id = LeaseId(self.next.lease);
-        self.kv.leases.insert(id, LeaseRecord { id, ttl_ms, granted: context.now, own });
+        self.kv.leases.insert(id, LeaseRecord { id, ttl_ms, granted: context.now, own, owner: None });
         Ok(id)
     }
 
-    pub(crate) fn grant_lease(&mut self, context: Context, ttl_ms: u64) -> CommandResult {
+    pub(crate) fn grant_lease(&mut self, context: Context, ttl_ms: u64, owner: Option<String>) -> CommandResult {
         match self.new_lease(context, ttl_ms, false) {
-            Ok(lease) => CommandResult::LeaseGranted { lease },
+            Ok(lease) => {
+                self.kv.leases[&lease].owner = owner;
+                CommandResult::LeaseGranted { lease }
+            }
             Err(refusal) => refusal,
         }
     }

@@ -56,7 +56,7 @@ impl Command {
             Command::CreateVm { spec, .. } if spec.options.is_some() => ClusterVersion::V3,
             Command::ReportVm { report, .. } if needs_options(report) => ClusterVersion::V3,
             Command::UpdateVm { .. } | Command::ExpireVm { .. } | Command::DeleteOrphanVm { .. } => ClusterVersion::V3,
-            Command::ChangeAccess { .. } => ClusterVersion::V3,
+            Command::ChangeAccess { .. } | Command::GrantOwnedLease { .. } => ClusterVersion::V3,
             Command::OpenSession { .. }
             | Command::AdmitNode { .. }
             | Command::UpdateNode { .. }

@@ -12,8 +12,8 @@
 //! ```
 
 mod access;
-mod audit;
 mod addresses;
+mod audit;
 mod config;
 mod console;
 mod data_dir;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use auth::{AuditEntry, Principal};
 use base::{ErrorCode, GroupId, Millis};
 use doors::rest::{Service, ServiceRequest};
 use engine::{Reply, Request, RequestError, Target};
 use futures::future::BoxFuture;
 use metadata::{Command, CommandResult, Metadata};
 use ops::{Authenticator, Credentials, OpError};
-use schemas::{Cluster, Error, MEDIA_TYPES, Registry};
+use schemas::{Cluster, Code, Error, MEDIA_TYPES, Registry};
 
 use crate::handle::NodeHandle;
 
@@ -16,10 +17,54 @@ use crate::handle::NodeHandle;
 pub(crate) const PREFIX: &str = "/schema-registry";
 
 pub(crate) fn service(handle: NodeHandle) -> Arc<dyn Service> {
-    Arc::new(OverHttp(Registry::new(handle.clone()), handle))
+    Arc::new(OverHttp { registry: Registry::new(handle.clone()), handle })
 }
 
-struct OverHttp(Registry, NodeHandle);
+struct OverHttp {
+    registry: Registry,
+    handle: NodeHandle,
+}
+
+/// Goes to the audit trail when it is dropped, so also if the client hangs up.
+struct Pending<'a> {
+    handle: &'a NodeHandle,
+    entry: Option<AuditEntry>,
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if let Some(entry) = self.entry.take() {
+            self.handle.audit().record(entry);
+        }
+    }
+}
+
+fn entry(action: &str, who: Option<&str>, credentials: &Credentials) -> AuditEntry {
+    AuditEntry { from: Some(credentials.source()), ..AuditEntry::new("schema-registry", action, who, None) }
+}
+
+impl OverHttp {
+    async fn caller(&self, credentials: &Credentials) -> Result<Principal, OpError> {
+        let record =
+            |error: &OpError| self.handle.audit().record(entry("login", None, credentials).refused(&error.message));
+        self.handle.authenticate(credentials).await.inspect_err(record)
+    }
+
+    async fn answer(&self, request: schemas::Request, credentials: &Credentials) -> Result<String, Error> {
+        let entry = entry(&request.method, Some(&request.caller.name), credentials).object(&request.path);
+        let changes = request.changes();
+        let mut pending = Pending { handle: &self.handle, entry: changes.then(|| entry.clone().unknown("abandoned")) };
+        let answer = self.registry.answer(request).await;
+        pending.entry = match &answer {
+            Err(error) if error.code == Code::Forbidden => Some(entry.refused(&error.message)),
+            _ if !changes => None,
+            Ok(_) => Some(entry),
+            Err(error) if error.status() == 500 => Some(entry.unknown((error.code as u16).to_string())),
+            Err(error) => Some(entry.failed((error.code as u16).to_string())),
+        };
+        answer
+    }
+}
 
 impl Service for OverHttp {
     fn media_types(&self) -> &'static [&'static str] {
@@ -27,7 +72,7 @@ impl Service for OverHttp {
     }
 
     fn admit<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<(), OpError>> {
-        Box::pin(async move { ops::require(&self.1.authenticate(credentials).await?, auth::Role::Operator, "") })
+        Box::pin(async move { self.caller(credentials).await.map(drop) })
     }
 
     fn call(
@@ -36,11 +81,14 @@ impl Service for OverHttp {
     ) -> BoxFuture<'_, (u16, String)> {
         let extended = headers.contains_key("confluent-accept-unknown-properties");
         Box::pin(async move {
-            if let Err(error) = self.admit(&credentials).await {
-                let status = doors::rest::status_of(error.code);
-                return (status, self.refusal(status, &error.message));
-            }
-            match self.0.answer(schemas::Request { method, path, query, body, extended }).await {
+            let caller = match self.caller(&credentials).await {
+                Ok(caller) => caller,
+                Err(error) => {
+                    let status = doors::rest::status_of(error.code);
+                    return (status, self.refusal(status, &error.message));
+                }
+            };
+            match self.answer(schemas::Request { method, path, query, body, extended, caller }, &credentials).await {
                 Ok(body) => (200, body),
                 Err(error) => (error.status(), Error::body(error.code as u16, &error.message).to_string()),
             }

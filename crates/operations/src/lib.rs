@@ -24,6 +24,7 @@ mod list_tests;
 mod lock;
 mod node;
 mod ports;
+mod rights;
 mod schema;
 mod secret;
 mod task;

@@ -26,11 +26,7 @@ pub enum Guard {
 /// # Errors
 /// `permission_denied`, with the role that is missing.
 pub fn require(principal: &Principal, role: Role, name: &str) -> Result<(), OpError> {
-    match (principal.may(role, name), name) {
-        (true, _) => Ok(()),
-        (false, "") => Err(denied(principal, &format!("{role} for everything"))),
-        (false, _) => Err(denied(principal, &format!("{role} for {:?}", excerpt(name)))),
-    }
+    principal.require(role, name).map_err(denied)
 }
 
 pub(crate) fn check(principal: &Principal, spec: &Spec, input: &Value) -> Result<(), OpError> {
@@ -40,19 +36,26 @@ pub(crate) fn check(principal: &Principal, spec: &Spec, input: &Value) -> Result
         Guard::Names(fields) => {
             fields.iter().try_for_each(|field| require(principal, role, input[field].as_str().unwrap_or_default()))
         }
-        Guard::Handler if !principal.may_somewhere(role) => Err(denied(principal, role.as_str())),
+        Guard::Handler if !principal.may_somewhere(role) => Err(denied(principal.lacks(role.as_str()))),
         Guard::Handler | Guard::Login | Guard::Public => Ok(()),
     }
 }
 
-fn denied(principal: &Principal, needed: &str) -> OpError {
-    let held: Vec<String> = principal.grants.iter().map(Grant::to_string).collect();
-    let held = if held.is_empty() { "no role".to_owned() } else { format!("only {}", held.join(", ")) };
-    let message = format!("this requires the role {needed}, but {} has {held}", principal.name);
+/// Drops the suggestion for a mistyped name if it would reveal an object that the caller cannot see.
+pub(crate) fn redact(grants: &[Grant], mut error: OpError) -> OpError {
+    let suggested = error.hint.as_deref().and_then(|hint| hint.strip_prefix("did you mean `"));
+    let hidden = |name| !grants.iter().any(|grant| grant.allows(Role::Viewer, name));
+    if error.code == ErrorCode::NotFound && suggested.is_some_and(hidden) {
+        error.hint = None;
+    }
+    error
+}
+
+fn denied(message: String) -> OpError {
     OpError::new(ErrorCode::PermissionDenied, message).hint("ask an administrator for that role")
 }
 
-/// As much of unchecked input as a message or the audit trail repeats.
+/// As much of unchecked input as the audit trail repeats.
 pub(crate) fn excerpt(text: &str) -> String {
     text.chars().take(256).collect()
 }

@@ -220,10 +220,11 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
     ) -> Result<Output, OpError> {
         // What the handler waits for also gives up at the deadline, and its error says why. Leave it a moment to do so.
         let until = self.clock.sleep_until(call.deadline.plus(limits::OPERATION_LAST_WORD));
+        let grants = call.principal.grants.clone();
         // The handler's first lines run inside the future too, so that their panics are caught as well.
         let handler = AssertUnwindSafe(async move { prepared(call).await }).catch_unwind();
         match select(Box::pin(handler), until).await {
-            Either::Left((Ok(result), _)) => result,
+            Either::Left((Ok(result), _)) => result.map_err(|error| authorize::redact(&grants, error)),
             Either::Left((Err(panic), _)) => {
                 account.record.panicked = true;
                 Err(panicked(&account.record.operation, panic.as_ref()))

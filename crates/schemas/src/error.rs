@@ -13,6 +13,7 @@ pub enum Code {
     NoSuchMethod = 405,
     Incompatible = 409,
     Unsupported = 422,
+    Forbidden = 40301,
     SubjectNotFound = 40401,
     VersionNotFound = 40402,
     SchemaNotFound = 40403,

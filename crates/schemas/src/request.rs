@@ -24,9 +24,19 @@ pub struct Request {
     pub body: Bytes,
     /// The client tolerates fields that older registries do not send: it says `Confluent-Accept-Unknown-Properties`.
     pub extended: bool,
+    pub caller: auth::Principal,
 }
 
 impl Request {
+    /// Whether it asks for a change. Look-ups and compatibility tests are POSTs too.
+    #[must_use]
+    pub fn changes(&self) -> bool {
+        match self.method.as_str() {
+            "POST" => self.segments().is_ok_and(|path| path.len() == 3),
+            method => !matches!(method, "GET" | "HEAD"),
+        }
+    }
+
     pub(crate) fn segments(&self) -> Result<Vec<String>, Error> {
         let segments = self.path.trim_matches('/').split('/').map(percent_decoded);
         segments.collect::<Option<_>>().ok_or_else(|| Code::BadRequest.because("The path is not percent-encoded UTF-8"))

@@ -26,6 +26,7 @@ pub struct Api {
     deadline_ms: Option<String>,
     /// As said to the node.
     idempotency_key: Option<String>,
+    authorization: Option<String>,
 }
 
 /// What the API said.
@@ -73,7 +74,7 @@ impl Api {
     #[must_use]
     pub fn with_limit(address: SocketAddr, limit: Duration) -> Self {
         let config = Agent::config_builder().timeout_global(Some(limit)).http_status_as_error(false).build();
-        Api { address, agent: config.into(), deadline_ms: None, idempotency_key: None }
+        Api { address, agent: config.into(), deadline_ms: None, idempotency_key: None, authorization: None }
     }
 
     /// As [`Api::at`], and the node too is to give up after `deadline`: it says why then.
@@ -96,6 +97,12 @@ impl Api {
         Api { idempotency_key: Some(key.to_owned()), ..self }
     }
 
+    /// The same, with this `Authorization` header.
+    #[must_use]
+    pub fn with_authorization(self, header: &str) -> Self {
+        Api { authorization: Some(header.to_owned()), ..self }
+    }
+
     /// GET.
     ///
     /// # Errors
@@ -110,7 +117,10 @@ impl Api {
     /// # Errors
     /// If there is no answer.
     pub fn text(&self, path: &str) -> anyhow::Result<Text> {
-        let mut answer = self.agent.get(self.url(path)).call().with_context(|| format!("GET {}", self.url(path)))?;
+        let mut answer = self
+            .with_headers(self.agent.get(self.url(path)))
+            .call()
+            .with_context(|| format!("GET {}", self.url(path)))?;
         let content_type = answer.headers().get("content-type").and_then(|it| it.to_str().ok()).unwrap_or_default();
         let (status, content_type) = (answer.status().as_u16(), content_type.to_owned());
         Ok(Text { status, content_type, body: answer.body_mut().read_to_string()? })
@@ -139,7 +149,10 @@ impl Api {
     /// # Errors
     /// If it ends before, or they do not come in time.
     pub fn lines(&self, path: &str, count: usize) -> anyhow::Result<Vec<String>> {
-        let answer = self.agent.get(self.url(path)).call().with_context(|| format!("GET {}", self.url(path)))?;
+        let answer = self
+            .with_headers(self.agent.get(self.url(path)))
+            .call()
+            .with_context(|| format!("GET {}", self.url(path)))?;
         let lines = BufReader::new(answer.into_body().into_reader()).lines().take(count);
         let lines = lines.collect::<Result<Vec<_>, _>>().with_context(|| format!("GET {}", self.url(path)))?;
         ensure!(lines.len() == count, "{} gave only {lines:?}", self.url(path));
@@ -152,7 +165,7 @@ impl Api {
     /// # Errors
     /// If there is no answer.
     pub(crate) fn follow(&self, path: &str, mut take: impl FnMut(&str) -> bool) -> anyhow::Result<Answer> {
-        let answer = self.agent.get(self.url(path)).call();
+        let answer = self.with_headers(self.agent.get(self.url(path))).call();
         let answer = match answer {
             Ok(answer) if answer.status().as_u16() == 200 => answer,
             other => return Self::read(other).with_context(|| format!("GET {}", self.url(path))),
@@ -174,7 +187,11 @@ impl Api {
     }
 
     fn with_headers<B>(&self, request: ureq::RequestBuilder<B>) -> ureq::RequestBuilder<B> {
-        let headers = [(DEADLINE_HEADER, &self.deadline_ms), (KEY_HEADER, &self.idempotency_key)];
+        let headers = [
+            (DEADLINE_HEADER, &self.deadline_ms),
+            (KEY_HEADER, &self.idempotency_key),
+            ("authorization", &self.authorization),
+        ];
         headers.into_iter().fold(request, |request, (name, value)| match value {
             Some(value) => request.header(name, value),
             None => request,

@@ -21,7 +21,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::Ports;
-use crate::common::command;
+use crate::common::{command, failure};
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
     vec![

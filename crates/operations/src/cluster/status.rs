@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{GroupId, NodeId};
 use engine::Request;
 use metadata::Metadata;
-use ops::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -16,6 +16,7 @@ use super::version::{self, VersionView};
 use crate::Ports;
 use crate::common::{NodeAnswer, ask_every_node, count, node_name};
 use crate::node::list::{NodeView, best_informed, views};
+use crate::rights;
 use crate::topic::leaders;
 use crate::vm::VmView;
 
@@ -78,6 +79,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster status", says: "the cluster on one screen" },
             Example { command: "muster status --output json", says: "the same for programs" },
         ])
+        .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .words(&["status"])
         .errors(crate::common::READ_ERRORS)
@@ -91,9 +93,10 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     if asked.is_empty() {
         return Err(not_a_member_yet(&call).await);
     }
-    let leaders = leaders(&asked);
+    let access_warnings = crate::access::report::warnings(&call, &metadata, &asked).await;
     let tls_warnings = crate::tls::warnings(&call, &metadata, &asked).await;
-    let topics = metadata.topics.values().map(|topic| {
+    let leaders = leaders(&asked);
+    let topics = metadata.topics.values().filter(|topic| rights::sees_topic(&call, &topic.name)).map(|topic| {
         let led: Vec<_> = topic.partitions.iter().map(|group| leaders.get(group)).collect();
         let view = crate::topic::view(&metadata, topic, 0);
         TopicStatus {
@@ -105,16 +108,18 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
             records: led.iter().map(|leader| leader.and_then(|(_, view)| view.high_watermark)).sum(),
         }
     });
-    let vms = metadata.vm_names.values().filter_map(|id| metadata.vms.get(id));
+    let vms =
+        metadata.vm_names.values().filter_map(|id| metadata.vms.get(id)).filter(|vm| call.principal.sees(&vm.name));
     Ok(Output {
         cluster: metadata.cluster.to_string(),
         incarnation: metadata.cluster_incarnation.0,
         answered_by: node_name(&metadata, core.me()),
-        fault_tolerance: fault_tolerance(&metadata, &asked),
+        fault_tolerance: fault_tolerance(&call, &metadata, &asked),
         warnings: uneven_timing(&asked)
             .into_iter()
-            .chain(lost_records(&metadata, &asked))
+            .chain(access_warnings)
             .chain(tls_warnings)
+            .chain(lost_records(&call, &metadata, &asked))
             .collect(),
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
@@ -154,7 +159,7 @@ fn meta_view(metadata: &Metadata, asked: &[NodeAnswer]) -> MetaView {
     }
 }
 
-fn fault_tolerance(metadata: &Metadata, asked: &[NodeAnswer]) -> String {
+fn fault_tolerance(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> String {
     let answers = || asked.iter().filter_map(|one| one.answer.as_ref().ok());
     // Not the nodes that are ready: without a majority none is, however many of them could vote.
     let running: BTreeSet<(GroupId, NodeId)> = answers()
@@ -167,7 +172,11 @@ fn fault_tolerance(metadata: &Metadata, asked: &[NodeAnswer]) -> String {
         Voters { name, nodes, reachable }
     };
     let meta = best_informed(asked).map(|status| status.meta_voters.clone()).unwrap_or_default();
-    let names: Vec<String> = metadata.partitions.values().map(|p| format!("{}/{}", p.topic, p.partition)).collect();
+    let name = |it: &metadata::PartitionRecord| match rights::sees_topic(call, &it.topic) {
+        true => format!("{}/{}", it.topic, it.partition),
+        false => "a partition".to_owned(),
+    };
+    let names: Vec<String> = metadata.partitions.values().map(name).collect();
     let partitions = metadata.partitions.iter().zip(&names).map(|((group, partition), name)| {
         let nodes = partition.replicas.iter().filter(|replica| replica.voter).map(|replica| replica.node);
         voters(name, *group, nodes.collect())
@@ -197,12 +206,15 @@ fn uneven_timing(asked: &[NodeAnswer]) -> Option<String> {
 }
 
 /// A warning for each partition with records that are damaged and that nobody else has.
-fn lost_records(metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<String> {
+fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<String> {
     let mut warnings = Vec::new();
     for one in asked {
         let groups = one.answer.as_ref().ok().into_iter().flat_map(|status| &status.groups);
         for (view, lost) in groups.filter_map(|view| Some((view, view.lost.as_ref()?))) {
             let Some(partition) = metadata.partitions.get(&view.group) else { continue };
+            if !rights::sees_topic(call, &partition.topic) {
+                continue;
+            }
             let ranges: Vec<_> = lost.iter().map(|lost| format!("{} to {}", lost.first, lost.next - 1)).collect();
             let (on, end) = lost.last().map_or((0, 0), |lost| (lost.next, lost.segment_end));
             warnings.push(format!(

@@ -1,7 +1,7 @@
 //! `cluster.version`: shows the cluster version, and what keeps it from rising.
 
 use metadata::Metadata;
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -46,6 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         Example { command: "muster cluster version", says: "is the upgrade complete, and which nodes are missing?" },
         Example { command: "muster cluster version --output json", says: "the same for programs" },
     ])
+    .guard(Guard::Handler)
     .scope(Scope::Leader)
     .errors(READ_ERRORS)
     .human(Human::Text(text))

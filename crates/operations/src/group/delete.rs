@@ -31,6 +31,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster group delete billing", says: "delete the group and its offsets" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Owner)
         .idempotency(Idempotency::Keyed)
         .errors(GROUP_ERRORS)

@@ -13,6 +13,7 @@ use super::GROUP_ERRORS;
 use super::membership::{Member, Membership};
 use crate::Ports;
 use crate::common::{ask_every_node, node_name, read, unexpected};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -72,6 +73,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("group.describe", "Show a consumer group", (Method::Get, "/v1/groups/{name}"), run)
         .docs("Shows its members, and for each partition how far it is and how many records it has yet to read.")
         .examples(&[Example { command: "muster group describe billing", says: "its members, offsets and lag" }])
+        .names(&["name"])
         .scope(Scope::EveryNode)
         .errors(GROUP_ERRORS)
         .positional(&["name"])
@@ -82,11 +84,15 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, false).await?;
     let group = input.name.clone();
-    let membership = Membership::of(&call, &metadata, &group).await?;
+    let mut membership = Membership::of(&call, &metadata, &group).await?;
     let offsets = GroupsRequest::Offsets { group: group.clone(), topics: None };
-    let GroupsReply::Offsets(offsets) = super::ask(&call, &metadata, &group, offsets).await? else {
+    let GroupsReply::Offsets(mut offsets) = super::ask(&call, &metadata, &group, offsets).await? else {
         return Err(unexpected());
     };
+    offsets.retain(|topic, _| rights::sees_topic(&call, topic));
+    for member in &mut membership.members {
+        member.assigned.retain(|(topic, _)| rights::sees_topic(&call, topic));
+    }
     let asked = ask_every_node(&call, &metadata).await;
     let leaders = crate::topic::leaders(&asked);
     let end = |topic: &str, partition: i32| {

@@ -2,7 +2,7 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use metadata::CoordinatorKind;
-use ops::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use ops::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -37,6 +37,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("group.list", "List consumer groups", (Method::Get, "/v1/groups"), run)
         .docs("Lists groups that have members or committed offsets.")
         .examples(&[Example { command: "muster group list", says: "all groups with their state" }])
+        .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .aliases(&["ls"])
         .human(Human::Text(text))
@@ -54,7 +55,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let mut groups = Vec::new();
     for reply in replies {
         let GroupsReply::Listed(listed) = reply else { continue };
-        groups.extend(listed.into_iter().map(|one| GroupEntry {
+        groups.extend(listed.into_iter().filter(|one| call.principal.sees(&one.group)).map(|one| GroupEntry {
             coordinator: coordinator(&one.group),
             name: one.group,
             state: one.state.as_str().to_owned(),
@@ -66,7 +67,8 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let mut unreachable: Vec<String> = failures.into_iter().map(|failed| failed.message).collect();
     unreachable.dedup();
     drop(leaders);
-    Ok(Output { groups, unreachable, nodes: of_nodes(&metadata, asked) })
+    let nodes = if call.principal.may_everywhere(Role::Viewer) { of_nodes(&metadata, asked) } else { Vec::new() };
+    Ok(Output { groups, unreachable, nodes })
 }
 
 fn text(output: &Value) -> String {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,6 +12,7 @@ use super::GROUP_ERRORS;
 use super::offsets::Progress;
 use crate::Ports;
 use crate::common::read;
+use crate::rights;
 use crate::topic::position::Position;
 
 #[derive(Deserialize, JsonSchema)]
@@ -58,6 +59,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         },
     ])
     .permission(Permission::Operate)
+    .names(&["name"])
+    .audited(&["topic", "to"])
     .scope(Scope::Owner)
     .idempotency(Idempotency::Idempotent)
     .errors(GROUP_ERRORS)
@@ -66,6 +69,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    rights::topic(&call, Role::Viewer, &input.topic)?;
     let to = Position::parse("to", &input.to)?;
     let metadata = read(&call, false).await?;
     let topic = crate::topic::find(&metadata, &input.topic)?;

@@ -38,6 +38,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Unlike `vm logs`, this includes unfinished lines such as prompts. The last 64 KiB are kept.")
         .examples(&[Example { command: "muster console read web", says: "the latest output" }])
         .idempotency(Idempotency::Read)
+        .names(&["name"])
         .positional(&["name"])
 }
 

@@ -33,6 +33,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("The first line starts a root shell, unless the guest is a whole system with a login of its own.")
         .examples(&[Example { command: "muster console write web Cg== --encoding base64", says: "press Enter" }])
         .idempotency(Idempotency::Keyed)
+        .names(&["name"])
         .positional(&["name", "data"])
 }
 

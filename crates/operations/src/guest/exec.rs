@@ -55,6 +55,7 @@ pub(super) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster vm exec web -- ps", says: "list its processes" }])
         .idempotency(Idempotency::Keyed)
+        .names(&["name"])
         .positional(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])

@@ -52,6 +52,7 @@ pub(super) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster command output web job", says: "its output from the beginning" }])
         .idempotency(Idempotency::Idempotent)
+        .names(&["name"])
         .positional(&["name", "id"])
 }
 

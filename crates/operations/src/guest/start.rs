@@ -48,6 +48,7 @@ pub(super) fn operation() -> Operation<Ports> {
             says: "start cat as the command job",
         }])
         .idempotency(Idempotency::Keyed)
+        .names(&["name"])
         .positional(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])

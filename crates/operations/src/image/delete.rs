@@ -30,6 +30,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("VMs that use the image are not affected. Nodes remove its file once no name and no VM refers to it.")
         .examples(&[Example { command: "muster image delete shop", says: "no new VM can use the image shop" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -45,7 +46,7 @@ async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError
         ErrorCode::NotFound => super::not_found(&before, &name),
         _ => error,
     })?;
-    let vms = before.images.get(&name).map(|record| super::users(&after, &record.image)).unwrap_or_default();
+    let vms = before.images.get(&name).map(|record| super::users(&call, &after, &record.image)).unwrap_or_default();
     Ok(Output { name, vms })
 }
 

@@ -42,6 +42,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .permission(Permission::Operate)
         .idempotency(Idempotency::Idempotent)
+        .names(&["name"])
         .errors(WRITE_ERRORS)
         .positional(&["name", "path"])
         .human(Human::Text(text))
@@ -53,6 +54,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
         OpError::field("upload", "is missing: a node does not read paths")
             .hint("send the file with PUT /v1/image-uploads/{upload} first")
     })?;
-    let origin = ImageOrigin::Upload { upload, tag: input.tag, fingerprint: input.fingerprint };
+    let origin = ImageOrigin::Upload {
+        upload: super::upload_id(&call, &upload),
+        tag: input.tag,
+        fingerprint: input.fingerprint,
+    };
     follow(call, ImageImport { name: input.name, source: input.path, origin }).await
 }

@@ -60,6 +60,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("image.inspect", "Show an image", (Method::Get, "/v1/images/{name}"), run)
         .docs("Shows where it came from, which nodes have it, which VMs use it, and what it runs by default.")
         .examples(&[Example { command: "muster image inspect shop", says: "everything about the image shop" }])
+        .names(&["name"])
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .positional(&["name"])
@@ -70,6 +71,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let record = super::find(&metadata, &input.name)?;
     let ImageConfig { entrypoint, command, env, user, workdir, stop_signal } = record.image.config.clone();
-    let (image, vms) = (super::view(&call, &metadata, &input.name, record), super::users(&metadata, &record.image));
+    let (image, vms) =
+        (super::view(&call, &metadata, &input.name, record), super::users(&call, &metadata, &record.image));
     Ok(Output { image, vms, entrypoint, command, env, user, workdir, stop_signal })
 }

@@ -1,6 +1,6 @@
 //! `image.list`: all imported images.
 
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("image.list", "List the imported images", (Method::Get, "/v1/images"), run)
         .docs("Shows which nodes have each image. The built-in image `minimal` is not listed.")
         .examples(&[Example { command: "muster image list", says: "every image with its size" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .aliases(&["ls"])
@@ -46,6 +47,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     Ok(Output {
-        images: metadata.images.iter().map(|(name, record)| super::view(&call, &metadata, name, record)).collect(),
+        images: metadata
+            .images
+            .iter()
+            .filter(|(name, _)| call.principal.sees(name))
+            .map(|(name, record)| super::view(&call, &metadata, name, record))
+            .collect(),
     })
 }

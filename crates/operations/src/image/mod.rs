@@ -11,7 +11,7 @@ pub(crate) mod upload;
 
 use compute::{ImageKind, ImageRef};
 use metadata::{IMAGE_BUILT_IN, ImageRecord, Metadata};
-use ops::{Call, OpError};
+use ops::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -58,8 +58,12 @@ fn view(call: &Call<Ports>, metadata: &Metadata, name: &str, record: &ImageRecor
 }
 
 /// The names of the VMs that boot that file.
-fn users(metadata: &Metadata, image: &ImageRef) -> Vec<String> {
-    metadata.image_users().filter(|(_, used)| used.digest == image.digest).map(|(vm, _)| vm.name.clone()).collect()
+fn users(call: &Call<Ports>, metadata: &Metadata, image: &ImageRef) -> Vec<String> {
+    metadata
+        .image_users()
+        .filter(|(vm, used)| used.digest == image.digest && call.principal.sees(&vm.name))
+        .map(|(vm, _)| vm.name.clone())
+        .collect()
 }
 
 /// What the `image` of a VM means at present; None for the built-in one.
@@ -81,6 +85,15 @@ pub(crate) fn resolve(metadata: &Metadata, name: &str) -> Result<Option<ImageRef
         .hint(hint))
 }
 
+/// Whether the caller may boot the image. [`resolve`] would show them the names of other images.
+pub(crate) fn authorize(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<(), OpError> {
+    if name == IMAGE_BUILT_IN || call.principal.may_everywhere(Role::Viewer) {
+        return Ok(());
+    }
+    ops::require(&call.principal, Role::Viewer, name)?;
+    find(metadata, name).map(drop)
+}
+
 fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a ImageRecord, OpError> {
     metadata.images.get(name).ok_or_else(|| not_found(metadata, name))
 }
@@ -92,4 +105,12 @@ fn not_found(metadata: &Metadata, name: &str) -> OpError {
         None => "see all images with `muster image list`".into(),
     };
     OpError::new(base::ErrorCode::NotFound, format!("there is no imported image {name:?}")).hint(hint)
+}
+
+/// Callers choose the ids of their uploads. Those whose roles have a prefix must not reach the uploads of others.
+fn upload_id(call: &Call<Ports>, id: &str) -> String {
+    match call.principal.may_everywhere(Role::Operator) {
+        true => id.to_owned(),
+        false => format!("{id} of {:?}", call.principal.name),
+    }
 }

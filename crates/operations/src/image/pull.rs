@@ -1,6 +1,6 @@
 //! `image.pull`: imports an image from a registry.
 
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Typed};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -39,6 +39,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .permission(Permission::Operate)
         .idempotency(Idempotency::Idempotent)
+        .guard(Guard::Handler)
+        .audited(&["name", "reference"])
         .errors(WRITE_ERRORS)
         .positional(&["reference"])
         .human(Human::Text(text))
@@ -46,6 +48,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     let (field, name) = input.name.map_or(("reference", input.reference.clone()), |name| ("name", name));
+    ops::require(&call.principal, Role::Operator, &name)
+        .map_err(|error| error.hint("give it a name within your prefix: `muster image pull REFERENCE --name NAME`"))?;
     check_name(field, &name)?;
     if input.username.is_some() != input.password.is_some() {
         return Err(OpError::field("username", "and `password` must be given together"));

@@ -1,7 +1,7 @@
 //! `image.upload`: sends a part of a file that is to be imported.
 
 use data_encoding::BASE64;
-use ops::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
+use ops::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster image upload build-17 UUZJ+w==", says: "the first four bytes" }])
         .permission(Permission::Operate)
         .idempotency(Idempotency::Idempotent)
+        .guard(Guard::Handler)
         .errors(WRITE_ERRORS)
         .positional(&["upload", "data"])
 }
@@ -47,5 +48,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     if input.offset == 0 {
         super::progress::check_version(&call).await?;
     }
-    Ok(Output { bytes: call.context.images.upload(input.upload, input.offset, data).await? })
+    Ok(Output { bytes: call.context.images.upload(super::upload_id(&call, &input.upload), input.offset, data).await? })
 }

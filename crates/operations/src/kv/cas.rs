@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::KeyExpect;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -47,6 +47,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv cas app/count 8 --expect 7", says: "change it from 7 to 8" },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

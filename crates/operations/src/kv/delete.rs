@@ -1,7 +1,7 @@
 //! `kv.delete`: deletes a key, or all keys with a prefix.
 
 use metadata::{Command, CommandResult, KeyExpect};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::{LIMITS, check_key};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command_result, count, unexpected};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -42,6 +43,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv delete app/ --prefix", says: "delete all keys that begin with app/" },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
+        .audited(&["prefix"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -52,6 +55,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let require = if input.prefix { rights::key_prefix } else { rights::key };
+    require(&call, Role::Operator, &input.key)?;
     check_key(&input.key)?;
     if input.prefix && input.revision.is_some() {
         return Err(OpError::field("revision", "cannot be combined with `prefix`"));

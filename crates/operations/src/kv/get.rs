@@ -1,12 +1,13 @@
 //! `kv.get`: reads a key.
 
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{KeyView, LIMITS, bytes_in, check_key, missing, value_text, view};
 use crate::Ports;
 use crate::common::{READ_ERRORS, read};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -31,6 +32,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv get app/color", says: "print the value only" },
             Example { command: "muster kv get app/color -o json", says: "with its revisions and lease" },
         ])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .limits(LIMITS)
@@ -39,6 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<KeyView, OpError> {
+    rights::key(&call, Role::Viewer, &input.key)?;
     check_key(&input.key)?;
     let metadata = read(&call, input.stale).await?;
     let record = metadata.kv.key(&input.key).ok_or_else(|| missing(&input.key))?;

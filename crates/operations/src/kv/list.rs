@@ -1,12 +1,13 @@
 //! `kv.list`: keys in order.
 
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{KeyView, LIMITS, view};
 use crate::Ports;
 use crate::common::{READ_ERRORS, page, read};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -62,6 +63,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv list", says: "all keys and their values" },
             Example { command: "muster kv list app/ --keys-only", says: "only keys that begin with app/, without values" },
         ])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .limits(LIMITS)
@@ -73,7 +75,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
-    let range = metadata.kv.range(&input.prefix, input.after.as_deref());
+    let range =
+        metadata.kv.range(&input.prefix, input.after.as_deref()).filter(|(key, _)| rights::sees_key(&call, key));
     let keys = range.map(|(key, record)| view(key, record, !input.keys_only));
     let (keys, more) = page(keys, Some(input.limit), KeyView::size);
     let next = keys.last().filter(|_| more).map(|last| last.key.clone());

@@ -12,13 +12,14 @@ use base::{ErrorCode, LeaseId};
 use bytes::Bytes;
 use data_encoding::BASE64;
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord};
-use ops::{Call, Limits, OpError};
+use ops::{Call, Limits, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{command_result, unexpected};
+use crate::rights;
 
 /// Programs call these often.
 pub(crate) const LIMITS: Limits = Limits {
@@ -145,6 +146,10 @@ pub(crate) async fn put(
     expect: Option<KeyExpect>,
     life: KeyLife,
 ) -> Result<Put, OpError> {
+    rights::key(call, Role::Operator, &key)?;
+    if let KeyLife::Bound(lease) = life {
+        rights::lease(call, lease).await?;
+    }
     let put = Command::PutKey { key: key.clone(), value, expect, life };
     match command_result(call, put).await? {
         CommandResult::KeyPut { revision, version, lease } => {

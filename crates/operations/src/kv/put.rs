@@ -1,6 +1,6 @@
 //! `kv.put`: sets a key.
 
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -40,6 +40,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv put app/config -", says: "read the value from standard input" },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

@@ -6,7 +6,7 @@ use base::ErrorCode;
 use base::limits::{API_WAITS_MAX, KV_VALUE_BYTES_MAX};
 use futures::StreamExt;
 use metadata::{KeyChange, KeyChanged, Metadata};
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
+use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::{KeyView, value_text, view};
 use crate::Ports;
 use crate::common::{READ_ERRORS, read};
+use crate::rights;
 
 /// Changes that are taken from the history at once; more only if they are of one revision, and those have no values. They are
 /// what a watcher that does not read holds.
@@ -73,6 +74,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv watch app/color --exact", says: "changes of this key only" },
             Example { command: "muster kv watch --from-revision 1200", says: "first the changes since revision 1200" },
         ])
+        .guard(Guard::Handler)
         .scope(Scope::Local)
         .errors(ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })
@@ -103,6 +105,9 @@ struct Watching {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
+    if input.exact {
+        rights::key(&call, Role::Viewer, &input.prefix)?;
+    }
     debug_assert!(READ_ERRORS.iter().all(|code| ERRORS.contains(code)));
     let metadata = read(&call, false).await?;
     let told = match input.from_revision {
@@ -164,7 +169,7 @@ impl Watching {
                 self.told = change.revision - 1;
                 break;
             }
-            if wanted(change) {
+            if wanted(change) && rights::sees_key(&self.call, &change.key) {
                 bytes += change.bytes();
                 self.ready.push_back(change.clone());
             }

@@ -1,7 +1,7 @@
 //! `lease.grant`: creates a lease.
 
 use metadata::{Command, CommandResult};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,6 +35,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster lease grant 30", says: "it ends 30 s after its last renewal" }])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -44,7 +45,12 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    match command_result(&call, Command::GrantLease { ttl_ms: u64::from(input.ttl_s) * 1_000 }).await? {
+    let ttl_ms = u64::from(input.ttl_s) * 1_000;
+    let grant = match call.principal.may_everywhere(Role::Operator) {
+        true => Command::GrantLease { ttl_ms },
+        false => Command::GrantOwnedLease { ttl_ms, owner: call.principal.name.clone() },
+    };
+    match command_result(&call, grant).await? {
         CommandResult::LeaseGranted { lease } => Ok(Output { lease: lease.0, ttl_s: input.ttl_s }),
         _ => Err(unexpected()),
     }

@@ -3,13 +3,14 @@
 use base::limits::API_CONNECTIONS_MAX;
 use base::{LeaseId, Millis, Mono};
 use futures::StreamExt;
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation, Permission, Scope, Typed};
+use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{KEEP_ERRORS, renew};
 use crate::Ports;
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -42,6 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster lease keep 7 --once", says: "renew it once" },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(ops::Idempotency::Idempotent)
         .errors(KEEP_ERRORS)
@@ -62,6 +64,7 @@ struct Keeping {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Renewed>, OpError> {
+    rights::lease(&call, LeaseId(input.lease)).await?;
     let next = call.clock.now().mono;
     let mut keeping = Keeping { call, input, next, ends: None, over: false };
     let first = keeping.renewed().await?;

@@ -3,13 +3,14 @@
 use std::ops::Bound;
 
 use base::LeaseId;
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, page, read};
 use crate::kv::LIMITS;
+use crate::rights;
 
 /// Keys shown of one lease.
 const KEYS_SHOWN_MAX: usize = 16;
@@ -60,6 +61,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("lease.list", "List the leases", (Method::Get, "/v1/leases"), run)
         .docs("Shows each lease with the keys that are bound to it. The remaining time is known to the leader only.")
         .examples(&[Example { command: "muster lease list", says: "all leases and their keys" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .limits(LIMITS)
@@ -78,7 +80,12 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         keys: metadata.kv.keys_of(record.id).take(KEYS_SHOWN_MAX).cloned().collect(),
     };
     let from = input.after.map_or(Bound::Unbounded, |after| Bound::Excluded(LeaseId(after)));
-    let leases = metadata.kv.leases.range((from, Bound::Unbounded)).map(|(_, record)| view(record));
+    let leases = metadata
+        .kv
+        .leases
+        .range((from, Bound::Unbounded))
+        .filter(|(lease, _)| rights::may_lease(&call, &metadata, Role::Viewer, **lease))
+        .map(|(_, record)| view(record));
     let size = |lease: &LeaseView| 128 + lease.keys.iter().map(String::len).sum::<usize>();
     let (leases, more) = page(leases, input.limit, size);
     let next = leases.last().filter(|_| more).map(|last| last.lease);

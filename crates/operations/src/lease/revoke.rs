@@ -2,7 +2,7 @@
 
 use base::LeaseId;
 use metadata::{Command, CommandResult};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command_result, count, unexpected};
 use crate::kv::LIMITS;
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +34,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Deletes all keys that are bound to the lease. A lock that is held through it becomes free.")
         .examples(&[Example { command: "muster lease revoke 7", says: "end lease 7 now" }])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -42,6 +44,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    rights::lease(&call, LeaseId(input.lease)).await?;
     match command_result(&call, Command::EndLease { lease: LeaseId(input.lease), expired: false }).await? {
         CommandResult::KeysDeleted { revision, count } => Ok(Output { lease: input.lease, deleted: count, revision }),
         _ => Err(unexpected()),

@@ -77,6 +77,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster lock acquire backup --ttl-s 600 --timeout-s 0", says: "fail at once if it is held" },
         ])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .resumes()

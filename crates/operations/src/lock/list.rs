@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use metadata::Metadata;
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("lock.list", "List the locks that are held", (Method::Get, "/v1/locks"), run)
         .docs("Shows who holds each lock and who waits for it. Locks that nobody holds are not listed.")
         .examples(&[Example { command: "muster lock list", says: "all held locks and their queues" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .limits(LIMITS)
@@ -74,7 +75,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let name = |key: &str| Some(key.strip_prefix(PREFIX)?.rsplit_once('/')?.0.to_owned());
     let names: BTreeSet<String> = metadata.kv.range(PREFIX, None).filter_map(|(key, _)| name(key)).collect();
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let locks = names.range((from, Bound::Unbounded)).filter_map(|name| view(&metadata, name));
+    let locks = names
+        .range((from, Bound::Unbounded))
+        .filter(|name| call.principal.sees(name))
+        .filter_map(|name| view(&metadata, name));
     let size = |lock: &LockView| 128 + lock.name.len() + lock.owner.len() + 8 * lock.waiting;
     let (locks, more) = page(locks, input.limit, size);
     let next = locks.last().filter(|_| more).map(|last| last.name.clone());

@@ -11,6 +11,7 @@ use super::{check_name, queue};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command_result, latest};
 use crate::kv::LIMITS;
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -37,6 +38,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .docs("Ends the lease. If it held the lock, the caller that has waited longest gets it.")
     .examples(&[Example { command: "muster lock release backup 7", says: "free the lock that lease 7 holds" }])
     .permission(Permission::Operate)
+    .names(&["name"])
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
@@ -57,6 +59,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         let message = format!("lease {lease} neither holds lock {} nor waits for it", input.name);
         return Err(OpError::new(ErrorCode::NotFound, message).hint("see who does with `muster lock list`"));
     }
+    rights::lease(&call, lease).await?;
     command_result(&call, Command::EndLease { lease, expired: false }).await?;
     Ok(Output { name: input.name })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use engine::NodeStatus;
 use metadata::Metadata;
-use ops::{Call, Cell, Column, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -101,6 +101,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              itself comes from this node's own copy of the cluster's state.",
         )
         .examples(&[Example { command: "muster node list", says: "all nodes with their state, addresses and size" }])
+        .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .aliases(&["ls"])
         .human(Human::Table { rows: "/nodes", columns: COLUMNS, empty: "no nodes yet" })

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +57,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("schema.list", "List the subjects of the schema registry", (Method::Get, "/v1/schemas"), run)
         .docs("Each subject is shown with its latest version. Soft-deleted versions are left out.")
         .examples(&[Example { command: "muster schema list", says: "all subjects" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .pages("subjects", "name")
@@ -67,17 +68,20 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let store = &read(&call, input.stale).await?.schemas;
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let subjects = store.subjects.range((from, Bound::Unbounded)).filter_map(|(name, subject)| {
-        let (version, latest) = subject.listed(false).next_back()?;
-        Some(SubjectView {
-            name: name.clone(),
-            version,
-            id: latest.id,
-            schema_type: store.schemas[&latest.id].format.name(),
-            compatibility: store.level(Some(name)).name(),
-            mode: store.mode(Some(name)).name(),
-        })
-    });
+    let subjects =
+        store.subjects.range((from, Bound::Unbounded)).filter(|(name, _)| call.principal.sees(name)).filter_map(
+            |(name, subject)| {
+                let (version, latest) = subject.listed(false).next_back()?;
+                Some(SubjectView {
+                    name: name.clone(),
+                    version,
+                    id: latest.id,
+                    schema_type: store.schemas[&latest.id].format.name(),
+                    compatibility: store.level(Some(name)).name(),
+                    mode: store.mode(Some(name)).name(),
+                })
+            },
+        );
     let (subjects, more) = page(subjects, input.limit, |subject| 160 + subject.name.len());
     let next = subjects.last().filter(|_| more).map(|last| last.name.clone());
     Ok(Output { subjects, next })

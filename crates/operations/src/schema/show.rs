@@ -42,6 +42,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster schema show orders-value", says: "the latest version" },
             Example { command: "muster schema show orders-value --at 1", says: "the first one" },
         ])
+        .names(&["subject"])
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .positional(&["subject"])

@@ -21,6 +21,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Refused while a VM or webhook refers to it.")
         .examples(&[Example { command: "muster secret delete db-password", says: "delete the secret db-password" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

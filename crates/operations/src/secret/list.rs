@@ -1,6 +1,6 @@
 //! `secret.list`: the secrets, without their values.
 
-use ops::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -37,6 +37,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("secret.list", "List the secrets", (Method::Get, "/v1/secrets"), run)
         .docs("Values are never shown.")
         .examples(&[Example { command: "muster secret list", says: "all secrets, and whether they are in use" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .aliases(&["ls"])
@@ -49,12 +50,13 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
-    let secrets = metadata.secrets.iter().map(|(name, secret)| SecretView {
-        name: name.clone(),
-        version: secret.version,
-        age_ms: age_ms(&call, secret.changed),
-        key_file: metadata.cluster_keys.get(&secret.value.key).is_some_and(|key| key.file_check.is_some()),
-        uses: metadata.secret_users(name).count(),
-    });
+    let secrets =
+        metadata.secrets.iter().filter(|(name, _)| call.principal.sees(name)).map(|(name, secret)| SecretView {
+            name: name.clone(),
+            version: secret.version,
+            age_ms: age_ms(&call, secret.changed),
+            key_file: metadata.cluster_keys.get(&secret.value.key).is_some_and(|key| key.file_check.is_some()),
+            uses: metadata.secret_users(name).count(),
+        });
     Ok(Output { secrets: secrets.collect() })
 }

@@ -35,6 +35,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("The value is stored encrypted, and no command shows it. VMs get a new value at their next start.")
         .examples(&[Example { command: "muster secret put db-password -", says: "read the value from standard input" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

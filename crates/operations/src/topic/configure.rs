@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::TopicView;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, age_ms, command};
+use crate::rights;
 
 /// The value that resets a setting.
 const DEFAULT: &str = "default";
@@ -42,6 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -50,6 +52,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
+    rights::topic(&call, Role::Operator, &input.name)?;
     if input.config.is_empty() {
         return Err(OpError::field("config", "is empty: name at least one setting"));
     }

@@ -11,7 +11,7 @@ use engine::{ReadPartition, Reply, Request, Target};
 use futures::future::try_join_all;
 use futures::stream::select_all;
 use futures::{StreamExt, TryStreamExt};
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
+use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,6 +24,7 @@ use super::records::RecordView;
 use crate::Ports;
 use crate::common::{failure, read, unexpected};
 use crate::group::offsets::{Progress, committed};
+use crate::rights;
 
 /// Bytes of records taken from a partition at once.
 const READ_BYTES: u32 = 256 << 10;
@@ -89,6 +90,7 @@ pub(crate) fn operation() -> Operation<Ports> {
                 says: "what came since the last call with this group",
             },
         ])
+        .guard(Guard::Handler)
         .scope(Scope::Owner)
         .errors(ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })
@@ -113,6 +115,12 @@ pub(crate) const ERRORS: &[ErrorCode] = &[
 ];
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<RecordView>, OpError> {
+    rights::topic(&call, Role::Viewer, &input.name)?;
+    if let Some(group) = &input.group {
+        // Starting elsewhere moves the group, as `group reset` does.
+        let role = if input.from.is_some() || input.tail.is_some() { Role::Operator } else { Role::Viewer };
+        ops::require(&call.principal, role, group)?;
+    }
     let metadata = read(&call, false).await?;
     let topic = super::find(&metadata, &input.name)?;
     if input.from.is_some() && input.tail.is_some() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::TopicId;
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::TopicView;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, failure};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -49,6 +50,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
+        .audited(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -58,6 +61,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
+    rights::topic(&call, Role::Operator, &input.name)?;
     stream::topic::check_name(&input.name).map_err(|error| OpError::field("name", format!("is not valid: {error}")))?;
     metadata::free_topic_name(&input.name)
         .map_err(|reason| OpError::field("name", format!("is not available: {reason}")))?;

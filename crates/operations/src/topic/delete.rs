@@ -1,13 +1,14 @@
 //! `topic.delete`: deletes a topic and its records.
 
 use metadata::{Command, EVENTS_TOPIC};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +31,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster topic delete orders", says: "delete the topic and all its records" }])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -39,6 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    rights::topic(&call, Role::Operator, &input.name)?;
     if input.name == EVENTS_TOPIC {
         return Err(OpError::field(
             "name",

@@ -1,7 +1,7 @@
 //! `topic.describe`: shows a topic and its partitions.
 
 use metadata::TopicRecord;
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -10,6 +10,7 @@ use stream::topic::Setting;
 use super::TopicView;
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, ask_every_node, node_name, read};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -83,6 +84,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         command: "muster topic describe muster.events",
         says: "its leaders, replicas, offsets and settings",
     }])
+    .guard(Guard::Handler)
     .scope(Scope::EveryNode)
     .errors(READ_ERRORS)
     .positional(&["name"])
@@ -91,6 +93,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    rights::topic(&call, Role::Viewer, &input.name)?;
     let metadata = read(&call, input.stale).await?;
     let topic = super::find(&metadata, &input.name)?;
     let asked = ask_every_node(&call, &metadata).await;

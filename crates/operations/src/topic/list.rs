@@ -2,13 +2,14 @@
 
 use std::ops::Bound;
 
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::TopicView;
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, page, read};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -46,6 +47,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              that of the partition with the fewest.",
         )
         .examples(&[Example { command: "muster topic list", says: "all topics" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .pages("topics", "name")
@@ -56,7 +58,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let topics = metadata.topics.range((from, Bound::Unbounded));
+    let topics = metadata.topics.range((from, Bound::Unbounded)).filter(|(name, _)| rights::sees_topic(&call, name));
     let topics = topics.map(|(_, topic)| super::view(&metadata, topic, age_ms(&call, topic.created)));
     let size =
         |topic: &TopicView| 384 + topic.name.len() + topic.config.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>();

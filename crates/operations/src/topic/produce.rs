@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::ErrorCode;
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, Target};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,6 +16,7 @@ use super::records::{given, partition_of};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, count, failure, read, unexpected};
 use crate::kv::{Encoding, LIMITS};
+use crate::rights;
 
 /// Producer ids of calls with an Idempotency-Key begin here: those of Kafka's producers, which begin with a session of the
 /// cluster, never come so far.
@@ -65,6 +66,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster topic produce orders - --lines", says: "write each line of standard input" },
         ])
         .permission(Permission::Operate)
+        .guard(Guard::Handler)
         .scope(Scope::Owner)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -75,6 +77,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    rights::topic(&call, Role::Operator, &input.name)?;
     call.context
         .core
         .metadata()

@@ -1,13 +1,14 @@
 //! `topic.reassign`: moves the replicas of a partition.
 
 use metadata::{Command, Reassignment};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, find_node, read, unexpected};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -55,6 +56,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         Example { command: "muster topic reassign orders --partition 0 --cancel", says: "back to where it was" },
     ])
     .permission(Permission::Operate)
+    .guard(Guard::Handler)
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
@@ -63,6 +65,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    rights::topic(&call, Role::Operator, &input.name)?;
     let metadata = read(&call, false).await?;
     let wanted = match (&input.to[..], input.cancel, input.automatic) {
         ([], true, false) => Reassignment::Cancel,

@@ -16,6 +16,7 @@ use super::VmView;
 use super::settings::{LOCAL, SHORT, Settings, default_options};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, command_again, latest, node_name};
+use crate::rights;
 
 /// How much of a call's time is kept for the creation itself, when it has to wait for a deletion.
 const CREATE_RESERVE: Millis = Millis(1_000);
@@ -49,6 +50,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm create web --wait", says: "create it and follow its progress until it runs" },
         ])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -63,6 +65,10 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
     metadata::valid_vm_name(&input.name).map_err(|reason| OpError::field("name", format!("is refused: {reason}")))?;
     let metadata = latest(&call).await?;
+    input.settings.authorize(&call, &metadata)?;
+    if let Some(lease) = input.owner {
+        rights::lease(&call, base::LeaseId(lease)).await?;
+    }
     let mut options = default_options();
     (options.program.attached, options.policy.owner) = (input.attached, input.owner);
     let mut spec = input.settings.create(&metadata, options)?;

@@ -43,6 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     )
     .docs("Judges every node by the rules of placement, and tells whether the VM fails over when its node is lost.")
     .examples(&[Example { command: "muster vm explain web", says: "why web is Pending, or where it would go next" }])
+    .names(&["name"])
     .scope(Scope::EveryNode)
     .errors(READ_ERRORS)
     .positional(&["name"])

@@ -93,6 +93,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.inspect", "Show one virtual machine", (Method::Get, "/v1/vms/{name}"), run)
         .docs("Shows the VM's settings, its node and why it was chosen, its phase with the reason, and its limits.")
         .examples(&[Example { command: "muster vm inspect web", says: "show everything about web" }])
+        .names(&["name"])
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .positional(&["name"])

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.list", "List the virtual machines", (Method::Get, "/v1/vms"), run)
         .docs("Shows each VM's phase as its node reported it last.")
         .examples(&[Example { command: "muster vm list", says: "every VM with its phase and node" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .pages("vms", "name")
@@ -60,7 +61,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let vms = metadata.vm_names.range((from, Bound::Unbounded)).filter_map(|(_, id)| metadata.vms.get(id));
+    let vms = metadata
+        .vm_names
+        .range((from, Bound::Unbounded))
+        .filter(|(name, _)| call.principal.sees(name))
+        .filter_map(|(_, id)| metadata.vms.get(id));
     let size =
         |vm: &VmView| 1_024 + vm.reason.len() + vm.exit_reason.as_ref().map_or(0, String::len) + vm.placement.len();
     let (vms, more) = page(vms.map(|vm| super::view(&call, &metadata, vm)), input.limit, size);

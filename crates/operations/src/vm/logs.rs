@@ -32,6 +32,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm logs web", says: "the whole console" },
             Example { command: "muster vm logs -f --tail 20 web", says: "the last 20 lines, then new ones as they come" },
         ])
+        .names(&["name"])
         .scope(Scope::Owner)
         .errors(READ_ERRORS)
         .limits(Limits { concurrent: 256, ..Limits::default() })

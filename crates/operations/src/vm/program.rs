@@ -70,6 +70,11 @@ struct File {
 }
 
 impl ProgramSettings {
+    /// The names of the secrets that it adds.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        self.secret.iter().flatten().map(|text| split_secret(text).1)
+    }
+
     /// Variables, files and secrets are added to those that are there; everything else replaces.
     pub fn apply(self, program: &mut Program) -> Result<(), OpError> {
         self.check()?;
@@ -160,8 +165,12 @@ impl File {
     }
 }
 
+fn split_secret(text: &str) -> (Option<&str>, &str) {
+    text.split_once('=').map_or((None, text), |(variable, name)| (Some(variable), name))
+}
+
 fn add_secret(secrets: &mut Vec<SecretUse>, text: &str) -> Result<(), OpError> {
-    let (variable, name) = text.split_once('=').map_or((None, text), |(variable, name)| (Some(variable), name));
+    let (variable, name) = split_secret(text);
     crate::secret::check_name("secret", name)?;
     if variable.is_some_and(|variable| variable.is_empty() || variable.contains(char::is_control)) {
         return Err(OpError::field("secret", "must be NAME or VARIABLE=NAME"));

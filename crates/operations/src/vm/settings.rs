@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::limits::VM_CPUS_EMULATED_MAX;
 use compute::{ImageKind, Network, Restart, VmOptions, VmSpec};
 use metadata::Metadata;
-use ops::{Local, OpError};
+use ops::{Local, OpError, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -102,6 +102,15 @@ pub(super) fn default_options() -> Box<VmOptions> {
 }
 
 impl Settings {
+    /// Whoever controls a VM can read its image, volumes and secrets, so naming them requires a role for each.
+    pub fn authorize(&self, call: &ops::Call<crate::Ports>, metadata: &Metadata) -> Result<(), OpError> {
+        let volumes = self.volume.iter().flatten().filter_map(|mount| mount.split(':').next());
+        volumes
+            .chain(self.program.secrets())
+            .try_for_each(|name| ops::require(&call.principal, Role::Operator, name))?;
+        self.image.iter().try_for_each(|image| crate::image::authorize(call, metadata, image))
+    }
+
     /// The specification of a new VM.
     pub fn create(self, metadata: &Metadata, options: Box<VmOptions>) -> Result<VmSpec, OpError> {
         let memory_mib = self.memory_mib;

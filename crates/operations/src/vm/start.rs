@@ -13,6 +13,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("If the VM has no node, one is chosen first. Each start counts up the VM's incarnation.")
         .examples(&[Example { command: "muster vm start web", says: "start web again" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)

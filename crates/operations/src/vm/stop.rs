@@ -13,6 +13,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Asks the guest to power off, and kills it if it does not within 10 s. The VM keeps its disk and stays stopped until it is started again.")
         .examples(&[Example { command: "muster vm stop web", says: "power off web" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)

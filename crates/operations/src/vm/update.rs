@@ -47,6 +47,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm update web -e MODE=live --unset env:DEBUG", says: "change its environment" },
         ])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
@@ -60,6 +61,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
+    input.settings.authorize(&call, &metadata)?;
     let vm = super::find(&metadata, &input.name)?;
     let mut spec = vm.spec.clone();
     input.unset.iter().try_for_each(|setting| unset(&mut spec, setting))?;

@@ -69,6 +69,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm wait web", says: "wait until web runs" },
             Example { command: "muster vm wait web --until gone --timeout-s 30", says: "wait until web is deleted" },
         ])
+        .names(&["name"])
         .scope(Scope::Local)
         .errors(ERRORS)
         .limits(Limits { concurrent: 256, ..Limits::default() })

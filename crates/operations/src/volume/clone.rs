@@ -35,6 +35,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster volume clone data old --snapshot monday", says: "the same from a snapshot" },
         ])
         .permission(Permission::Operate)
+        .names(&["name", "new_name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)

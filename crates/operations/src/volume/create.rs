@@ -43,6 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster volume create data --size 200G --node node2", says: "200 GiB on node2" },
         ])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

@@ -24,6 +24,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster volume delete data", says: "delete data with everything on it" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

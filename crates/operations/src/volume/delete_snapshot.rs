@@ -18,6 +18,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             says: "delete the snapshot monday of data",
         }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

@@ -26,6 +26,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("If its VM runs, the file system grows at once, otherwise at the next start. A volume cannot shrink.")
         .examples(&[Example { command: "muster volume grow data --size 20G", says: "data has 20 GiB afterwards" }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

@@ -60,6 +60,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("volume.inspect", "Show a volume and its snapshots", (Method::Get, "/v1/volumes/{name}"), run)
         .docs("Also asks the volume's node where the files are and how much space they take.")
         .examples(&[Example { command: "muster volume inspect data", says: "show everything about data" }])
+        .names(&["name"])
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .positional(&["name"])

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("volume.list", "List the volumes", (Method::Get, "/v1/volumes"), run)
         .docs("Shows each volume with its node and the VMs that it is attached to.")
         .examples(&[Example { command: "muster volume list", says: "every volume" }])
+        .guard(Guard::Handler)
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .pages("volumes", "name")
@@ -56,7 +57,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let all = metadata.volumes.range((from, Bound::Unbounded)).map(|(_, volume)| super::view(&call, &metadata, volume));
+    let all = metadata
+        .volumes
+        .range((from, Bound::Unbounded))
+        .filter(|(name, _)| call.principal.sees(name))
+        .map(|(_, volume)| super::view(&call, &metadata, volume));
     let (volumes, more) = page(all, input.limit, |volume| 320 + volume.reason.len() + 66 * volume.vms.len());
     let next = volumes.last().filter(|_| more).map(|last| last.name.clone());
     Ok(Output { volumes, next })

@@ -97,7 +97,11 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
         reason: reason.to_owned(),
         node: departed.unwrap_or_else(|| node_name(metadata, volume.node)),
         size_mib: volume.size_mib,
-        vms: metadata.volume_users(volume.id).map(|(vm, _)| vm.name.clone()).collect(),
+        vms: metadata
+            .volume_users(volume.id)
+            .map(|(vm, _)| vm.name.clone())
+            .filter(|name| call.principal.sees(name))
+            .collect(),
         snapshot_count: volume.snapshots.len(),
         age_ms: age_ms(call, volume.created),
     }

@@ -20,6 +20,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             says: "data holds again what it held then",
         }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)

@@ -21,6 +21,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             says: "keep what data holds now as monday",
         }])
         .permission(Permission::Operate)
+        .names(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)

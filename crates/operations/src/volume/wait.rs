@@ -12,6 +12,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::streaming("volume.wait", "Wait until a change of a volume is complete", route, run)
         .docs("Reports the progress of the latest change, such as a snapshot. Fails if that change has failed.")
         .examples(&[Example { command: "muster volume wait data", says: "follow a copy again after Ctrl-C" }])
+        .names(&["name"])
         .scope(Scope::Leader)
         .errors(WRITE_ERRORS)
         .positional(&["name"])

@@ -109,6 +109,7 @@ impl Call<'_> {
     }
 
     fn reference(&self, GivenReference { name, subject, version }: GivenReference) -> Result<Reference, Error> {
+        self.require(auth::Role::Viewer, &subject)?;
         let number = (version != -1).then_some(u32::try_from(version).unwrap_or(0));
         match self.version(&subject, number, number.is_some()) {
             Ok((version, _)) => Ok(Reference { name, subject, version }),

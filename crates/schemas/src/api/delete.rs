@@ -30,6 +30,7 @@ impl Call<'_> {
             (permanent || !version.deleted) && !(*name == subject && versions.binary_search(number).is_ok())
         });
         if let Some((name, number, _)) = blocking {
+            let name = if self.sees(name) { name } else { "another subject" };
             let message =
                 format!("One or more references exist to the schema, such as from version {number} of '{name}'");
             return Err(Code::Referenced.because(message));

@@ -4,6 +4,7 @@ mod candidate;
 mod delete;
 mod read;
 mod register;
+mod rights;
 mod settings;
 mod view;
 
@@ -53,6 +54,7 @@ pub fn plan(store: &Store, request: &Request, checker: Checker) -> Result<Plan, 
     let segments = request.segments()?;
     // `:.:` names the default context, which is the only one.
     let segments: Vec<_> = segments.iter().map(|segment| segment.strip_prefix(":.:").unwrap_or(segment)).collect();
+    call.authorize(&segments)?;
     match (request.method.as_str(), &segments[..]) {
         ("GET" | "HEAD", path) => call.get(path).map(Plan::answer),
         ("POST", ["subjects", subject]) => call.look_up(subject).map(Plan::answer),

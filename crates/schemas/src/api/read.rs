@@ -21,7 +21,7 @@ impl Call<'_> {
         let prefix = self.request.parameter("subjectPrefix").unwrap_or_default();
         let prefix = prefix.trim_start_matches(":*:").trim_start_matches(":.:");
         let all = self.store.subjects.iter().map(|(name, subject)| (name.as_str(), &**subject));
-        all.filter(move |(name, _)| name.starts_with(prefix))
+        all.filter(move |(name, _)| name.starts_with(prefix) && self.sees(name))
     }
 
     pub(super) fn subjects(&self) -> Result<Value, Error> {
@@ -58,8 +58,10 @@ impl Call<'_> {
     pub(super) fn by_id(&self, id: &str, part: &[&str]) -> Result<Value, Error> {
         let found = id.parse::<u32>().ok().and_then(|id| self.store.schemas.get_key_value(&id));
         let (id, schema) = found.ok_or_else(|| Code::SchemaNotFound.because(format!("Schema {id} not found")))?;
+        self.require_schema(*id)?;
         let deleted = self.with_deleted();
         let uses = self.store.versions().filter(|(_, _, version)| version.id == *id && (deleted || !version.deleted));
+        let uses = uses.filter(|(name, ..)| self.sees(name));
         Ok(match part {
             [] => self.schema_view(schema),
             ["schema"] => self.text(schema),
@@ -77,6 +79,7 @@ impl Call<'_> {
         let guid = HEXLOWER_PERMISSIVE.decode(guid.replace('-', "").as_bytes()).unwrap_or_default();
         let found = self.store.schemas.iter().find(|(_, schema)| schema.digest.0[..16] == guid);
         let (id, schema) = found.ok_or_else(no_such_schema)?;
+        self.require_schema(*id)?;
         match part {
             [] => Ok(self.schema_view(schema)),
             ["ids"] => Ok(json!([{ "context": ".", "id": id }])),
@@ -92,7 +95,7 @@ impl Call<'_> {
             ["referencedby"] => {
                 let live = self
                     .referrers(subject, &[number])
-                    .filter(|(_, _, version)| !version.deleted)
+                    .filter(|(name, _, version)| !version.deleted && self.sees(name))
                     .map(|(_, _, version)| version.id)
                     .collect::<BTreeSet<_>>();
                 self.request.page(live)?.collect()

@@ -64,6 +64,8 @@ impl Call<'_> {
 
     /// An import is not checked for compatibility, but it cannot give an id or a version another meaning.
     fn imported(&self, subject: &str, candidate: Candidate, id: u32, version: u32) -> Result<Schema, Error> {
+        // All subjects share the ids.
+        self.require(auth::Role::Operator, "")?;
         if self.store.schemas.get(&id).is_some_and(|stored| !candidate.matches(stored)) {
             return Err(Code::NotPermitted.because(format!("The id {id} belongs to another schema")));
         }

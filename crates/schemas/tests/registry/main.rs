@@ -49,6 +49,7 @@ fn plan(store: &Store, line: &str, body: &str) -> Result<Plan, Error> {
         query: query.collect(),
         body: body.to_owned().into(),
         extended: false,
+        caller: auth::Principal::local(),
     };
     schemas::plan(store, &request, &|check| check.run().map_err(|message| Error { code: Code::InvalidSchema, message }))
 }

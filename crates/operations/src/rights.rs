@@ -1,0 +1,66 @@
+//! Roles for objects that do not simply go by their own name: muster's topics, the keys of locks, and leases.
+
+use base::{ErrorCode, LeaseId};
+use metadata::{Metadata, topic_right};
+use ops::{Call, OpError, Role, require};
+
+use crate::common::latest;
+use crate::{Ports, lock};
+
+pub(crate) fn topic(call: &Call<Ports>, role: Role, topic: &str) -> Result<(), OpError> {
+    let (role, name) = topic_right(role, topic);
+    require(&call.principal, role, name)
+}
+
+pub(crate) fn sees_topic(call: &Call<Ports>, topic: &str) -> bool {
+    let (role, name) = topic_right(Role::Viewer, topic);
+    call.principal.may(role, name)
+}
+
+/// The keys of a lock go by the lock's name.
+fn name_of(key: &str) -> &str {
+    key.strip_prefix(lock::PREFIX).map_or(key, |rest| rest.split('/').next().unwrap_or(rest))
+}
+
+pub(crate) fn key(call: &Call<Ports>, role: Role, key: &str) -> Result<(), OpError> {
+    require(&call.principal, role, name_of(key))
+}
+
+/// For all keys that begin with `prefix`, which may include the keys of all locks.
+pub(crate) fn key_prefix(call: &Call<Ports>, role: Role, prefix: &str) -> Result<(), OpError> {
+    key(call, role, if lock::PREFIX.starts_with(prefix) { "" } else { prefix })
+}
+
+pub(crate) fn sees_key(call: &Call<Ports>, key: &str) -> bool {
+    call.principal.sees(name_of(key))
+}
+
+/// A lease goes by the keys, locks and VMs that end with it. While there are none, it belongs to whoever asked for it.
+pub(crate) fn may_lease(call: &Call<Ports>, metadata: &Metadata, role: Role, lease: LeaseId) -> bool {
+    let caller = &call.principal;
+    if caller.may_everywhere(role) {
+        return true;
+    }
+    let vms = metadata.vms.values().filter(|vm| vm.spec.owner() == Some(lease)).map(|vm| vm.name.as_str());
+    let mut names = metadata.kv.keys_of(lease).map(|key| name_of(key)).chain(vms).peekable();
+    match names.peek() {
+        Some(_) => names.all(|name| caller.may(role, name)),
+        None => metadata.kv.leases.get(&lease).is_some_and(|lease| lease.owner.as_ref() == Some(&caller.name)),
+    }
+}
+
+/// To renew or revoke a lease, or to bind something to it.
+pub(crate) async fn lease(call: &Call<Ports>, lease: LeaseId) -> Result<(), OpError> {
+    if call.principal.may_everywhere(Role::Operator) {
+        return Ok(());
+    }
+    let metadata = latest(call).await?;
+    if !metadata.kv.leases.contains_key(&lease) {
+        return Err(OpError::new(ErrorCode::NotFound, metadata::no_lease(lease)));
+    }
+    if !may_lease(call, &metadata, Role::Operator, lease) {
+        let message = format!("lease {lease} is outside the roles of {}", call.principal.name);
+        return Err(OpError::new(ErrorCode::PermissionDenied, message).hint("get your own with `muster lease grant`"));
+    }
+    Ok(())
+}
