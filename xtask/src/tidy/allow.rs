@@ -47,6 +47,12 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
+        path: "crates/beam/tests/nodes/harness.rs",
+        item: "sleep(",
+        reason: "it polls a condition under a deadline, as testkit does, which is blocking and above it",
+    },
+    Exception {
+        rule: "sleep-in-test",
         path: "crates/transport/tests/common/mod.rs",
         item: "sleep(",
         reason: "it polls a condition under a deadline, as testkit does, which is blocking and above it",

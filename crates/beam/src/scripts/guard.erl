@@ -7,7 +7,7 @@ Guard = self(),
 Bytes = ?WORKER_HEAP_BYTES + ?WORKER_HEAP_BYTES_PER_PROCESS * erlang:system_info(process_count),
 Heap = maps:map(
     fun(size, _) -> Bytes div erlang:system_info(wordsize); (Option, _) -> Option =/= error_logger end,
-    maps:with([size, kill, error_logger, include_shared_binaries], element(2, erlang:system_info(max_heap_size)))),
+    maps:with([size, kill, error_logger, include_shared_binaries], element(2, process_info(Guard, max_heap_size)))),
 Brief = fun(Term) -> list_to_binary(io_lib:format("~0P", [Term, 12], [{chars_limit, 300}])) end,
 Worker = spawn_opt(fun() ->
     Guard ! {done, try
