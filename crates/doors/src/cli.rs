@@ -81,6 +81,10 @@ pub fn arguments(spec: &Spec) -> Vec<Arg> {
         if let Some((name, schema)) = spec.fields().find(|(name, _)| name == field) {
             let arg = argument(name, schema).index(index + 1).value_name(name.to_uppercase().replace('_', "-"));
             all.push(arg.required(spec.requires(name)).last(spec.trailing == Some(name)));
+            if let Some((_, letter)) = spec.short.iter().find(|(short, _)| short == field) {
+                let arg = argument(name, schema).id(alternative(name)).long(flag(spec, name)).short(*letter);
+                all.push(arg.conflicts_with(*field).help("The same as the argument"));
+            }
         }
     }
     for (name, schema) in spec.fields().filter(|(name, _)| !is_positional(spec, name)) {
@@ -101,7 +105,16 @@ fn is_positional(spec: &Spec, field: &str) -> bool {
 }
 
 fn flag(spec: &Spec, field: &str) -> String {
-    if local::of(spec, field) == Some(ops::Local::Files) { "file".to_owned() } else { field.replace('_', "-") }
+    match local::of(spec, field) {
+        Some(ops::Local::Files) => "file".to_owned(),
+        Some(ops::Local::Secret) => field.replace('_', "-") + "-file",
+        _ => field.replace('_', "-"),
+    }
+}
+
+/// The id of the flag that stands in for a positional argument.
+fn alternative(field: &str) -> String {
+    format!("{field}_flag")
 }
 
 fn argument(name: &str, schema: &Value) -> Arg {
@@ -235,7 +248,7 @@ pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
     };
     let mut input = Map::new();
     for (name, schema) in spec.fields() {
-        let texts = given(name);
+        let texts = [given(name), given(&alternative(name))].concat();
         let value = match (local::of(spec, name), kind(schema)) {
             (Some(how), _) => {
                 local::value(how, &texts, &given(local::ENV_FILE)).map_err(|problem| OpError::field(name, problem))?

@@ -14,6 +14,7 @@ pub mod cli;
 pub mod http;
 pub mod limits;
 mod local;
+mod local_time;
 pub mod openapi;
 pub mod pages;
 pub mod render;

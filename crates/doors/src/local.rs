@@ -19,7 +19,8 @@ pub(crate) fn of(spec: &Spec, field: &str) -> Option<Local> {
 /// The flags for a field whose plain flag would be `arg`.
 pub(crate) fn arguments(how: Local, arg: Arg) -> Vec<Arg> {
     match how {
-        Local::Text => vec![arg.value_name("FILE")],
+        Local::Time => vec![arg.value_name("TIME")],
+        Local::Text | Local::Secret => vec![arg.value_name("FILE")],
         Local::Files => vec![arg.value_name("LOCAL:PATH[:MODE]")],
         Local::Environment => {
             let file = Arg::new(ENV_FILE).long("env-file").value_name("FILE").action(ArgAction::Append);
@@ -31,7 +32,8 @@ pub(crate) fn arguments(how: Local, arg: Arg) -> Vec<Arg> {
 /// The field's value, if anything was given. An error continues a sentence that begins with the flag.
 pub(crate) fn value(how: Local, given: &[String], env_files: &[String]) -> Result<Option<Value>, String> {
     let items: Vec<Value> = match how {
-        Local::Text => return given.first().map(|path| text(path).map(Value::from)).transpose(),
+        Local::Time => return given.first().map(|time| crate::local_time::complete(time).map(Value::from)).transpose(),
+        Local::Text | Local::Secret => return given.first().map(|path| text(path).map(Value::from)).transpose(),
         Local::Files => given.iter().map(|given| file(given)).collect::<Result<_, _>>()?,
         Local::Environment => {
             let mut all = Vec::new();

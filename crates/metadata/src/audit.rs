@@ -44,7 +44,11 @@ impl Metadata {
 
     /// Which of muster's own topics an existing one is.
     pub(crate) fn own_topic<'a>(&self, name: &'a str) -> Option<OwnTopic<'a>> {
-        OwnTopic::of(name).filter(|own| *own != OwnTopic::Audit || self.audit_started)
+        OwnTopic::of(name).filter(|own| match own {
+            OwnTopic::Audit => self.audit_started,
+            OwnTopic::Samples { cluster } => self.attachments.contains_key(*cluster),
+            OwnTopic::Events | OwnTopic::Console { .. } => true,
+        })
     }
 
     pub(crate) fn start_audit(&mut self, context: Context) -> CommandResult {

@@ -474,6 +474,14 @@ pub enum Command {
     /// Creates the topic of the audit trail, unless it exists.
     #[n(120)]
     StartAudit,
+    /// Attaches or detaches an Erlang cluster, moves its connections, or reports on it.
+    #[n(125)]
+    ChangeBeam {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        change: crate::BeamChange,
+    },
     /// Gives a topic more partitions.
     #[n(45)]
     GrowTopic {

@@ -46,6 +46,9 @@ impl Command {
                 let partition = PARTITION + ELASTIC_REPLICATION_FACTOR as u64 * REPLICA;
                 ALWAYS + u64::from((*partitions).min(TOPIC_PARTITIONS_MAX)) * partition
             }
+            Command::ChangeBeam { change: crate::BeamChange::Report { events, .. }, .. } => {
+                COPIES * bytes + (1 + events.len() as u64) * ALWAYS
+            }
             _ => COPIES * bytes + ALWAYS,
         }
     }
@@ -59,6 +62,7 @@ impl Command {
                 | Command::GrowTopic { .. }
                 | Command::CreateAssignedTopic { .. }
                 | Command::GrowAssignedTopic { .. }
+                | Command::ChangeBeam { change: crate::BeamChange::Attach { .. }, .. }
                 | Command::CreateVm { .. }
                 | Command::StartAudit
                 | Command::ChangeAccess { change: crate::AccessChange::SetMode { .. } }
@@ -89,6 +93,7 @@ impl Command {
                 | Command::GrowAssignedTopic { .. }
                 | Command::CreateVm { .. }
                 | Command::UpdateVm { .. }
+                | Command::ChangeBeam { change: crate::BeamChange::Attach { .. }, .. }
                 | Command::ChangeSecrets { change: crate::SecretChange::Put(..) | crate::SecretChange::AddKey(..) }
                 | Command::AdmitNode { .. }
                 | Command::SetQuotas { .. }
@@ -137,6 +142,7 @@ Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),
             Command::ChangeSchemas { change, .. } => matches!(change, Change::Delete { .. }),
             Command::ChangeVolume { change, .. } => change.frees_space(),
             Command::FinishVolumeTask { .. } => true,
+            Command::ChangeBeam { change, .. } => matches!(change, crate::BeamChange::Detach),
             // Reports of what has happened: a VM that ended can be deleted, a group that changed its members can shrink.
             Command::ReportVm { .. } | Command::ReplicaVoter { .. } => true,
             Command::ChangeSecrets { change } => matches!(change, crate::SecretChange::Delete(_)),

@@ -14,6 +14,7 @@ mod apply;
 mod assignment;
 mod audit;
 mod authorities;
+mod beam;
 mod broker_settings;
 mod command;
 mod coordinators;
@@ -48,6 +49,7 @@ pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, Use
 pub use assignment::{Assignment, Reassignment};
 pub use audit::AUDIT_TOPIC;
 pub use authorities::{AuthorityChange, AuthorityRecord};
+pub use beam::{Attachment, BeamChange, BeamEvent, BeamSettings, BeamTls, samples_topic};
 pub use broker_settings::BrokerSettings;
 pub use command::*;
 pub use coordinators::CoordinatorKind;

@@ -117,6 +117,8 @@ struct Snapshot {
     images: Option<BTreeMap<String, crate::ImageRecord>>,
     #[n(41)]
     image_copies: Option<BTreeMap<String, BTreeSet<NodeId>>>,
+    #[n(56)]
+    attachments: Option<BTreeMap<String, crate::Attachment>>,
     #[n(44)]
     volumes: Option<BTreeMap<String, compute::VolumeRecord>>,
     #[n(30)]
@@ -142,6 +144,7 @@ impl Metadata {
             nodes,
             broker_settings,
             authorities,
+            attachments,
             topics,
             partitions,
             coordinators,
@@ -180,6 +183,7 @@ impl Metadata {
             nodes: table(nodes),
             broker_settings: (!broker_settings.is_empty()).then(|| table(broker_settings)),
             authorities: (!authorities.is_empty()).then(|| authorities.clone()),
+            attachments: (!attachments.is_empty()).then(|| table(attachments)),
             topics: table(topics),
             partitions: table(partitions),
             cluster_keys: (!cluster_keys.is_empty()).then(|| table(cluster_keys)),
@@ -243,6 +247,7 @@ impl From<Snapshot> for Metadata {
             nodes: snapshot.nodes.into_iter().collect(),
             broker_settings: snapshot.broker_settings.into_iter().flatten().collect(),
             authorities: snapshot.authorities.unwrap_or_default(),
+            attachments: snapshot.attachments.into_iter().flatten().collect(),
             topics: snapshot.topics.into_iter().collect(),
             partitions: snapshot.partitions.into_iter().collect(),
             cluster_keys: snapshot.cluster_keys.into_iter().flatten().collect(),

@@ -27,6 +27,8 @@ pub struct Metadata {
     pub partitions: OrdMap<GroupId, PartitionRecord>,
     /// The groups of replicas that coordinate, by what they coordinate.
     pub coordinators: OrdMap<CoordinatorKind, Vec<GroupId>>,
+    /// Attached Erlang clusters.
+    pub attachments: OrdMap<String, crate::Attachment>,
     pub vms: OrdMap<VmId, VmRecord>,
     pub vm_names: OrdMap<String, VmId>,
     pub cluster_keys: OrdMap<u32, crate::ClusterKey>,

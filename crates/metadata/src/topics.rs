@@ -9,7 +9,9 @@ use serde_json::json;
 use stream::topic::{self, RETENTION_BYTES, RETENTION_MS, TopicError};
 
 use crate::apply::{Context, refuse};
+use crate::beam::SAMPLES_TOPIC_PREFIX;
 use crate::domains::spread;
+use crate::limits::{SAMPLE_RETENTION, SAMPLE_RETENTION_BYTES};
 use crate::{
     AUDIT_TOPIC, CommandResult, CoordinatorKind, EVENTS_TOPIC, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord,
     TopicRecord,
@@ -33,6 +35,7 @@ pub enum OwnTopic<'a> {
     Events,
     Audit,
     Console { vm: &'a str },
+    Samples { cluster: &'a str },
 }
 
 impl OwnTopic<'_> {
@@ -45,6 +48,9 @@ impl OwnTopic<'_> {
         if name == AUDIT_TOPIC {
             return Some(OwnTopic::Audit);
         }
+        if let Some(cluster) = name.strip_prefix(SAMPLES_TOPIC_PREFIX) {
+            return Some(OwnTopic::Samples { cluster });
+        }
         let vm = name.strip_prefix("vm.")?.strip_suffix(".console")?;
         (!vm.is_empty()).then_some(OwnTopic::Console { vm })
     }
@@ -55,13 +61,14 @@ impl OwnTopic<'_> {
             OwnTopic::Events => (EVENTS_MS, EVENTS_BYTES),
             OwnTopic::Audit => (AUDIT_RETENTION.0 as i64, AUDIT_RETENTION_BYTES as i64),
             OwnTopic::Console { .. } => (-1, CONSOLE_BYTES),
+            OwnTopic::Samples { .. } => (SAMPLE_RETENTION.0 as i64, SAMPLE_RETENTION_BYTES as i64),
         };
         vec![(RETENTION_MS.to_owned(), ms.to_string()), (RETENTION_BYTES.to_owned(), bytes.to_string())]
     }
 }
 
-/// Whether clients may make and write topics of that name: `muster.events`, `muster.audit` and `vm.*.console` are
-/// muster's own, so that what is read there is what happened, and what a guest printed.
+/// Whether clients may make and write topics of that name: `muster.events`, `muster.audit`, `muster.beam.*` and
+/// `vm.*.console` are muster's own, so that what is read there is what happened, and what a guest printed.
 ///
 /// # Errors
 /// With a sentence that says whose it is.
@@ -71,6 +78,7 @@ pub fn free_topic_name(name: &str) -> Result<(), String> {
         Some(OwnTopic::Events) => "the cluster's events".to_owned(),
         Some(OwnTopic::Audit) => "the audit trail".to_owned(),
         Some(OwnTopic::Console { vm }) => format!("the console of a VM named {vm}"),
+        Some(OwnTopic::Samples { cluster }) => format!("the samples of an Erlang cluster named {cluster}"),
     };
     Err(format!("the topic name {name} is kept for {what}: only muster makes and writes it"))
 }
@@ -264,6 +272,9 @@ impl Metadata {
             Some(OwnTopic::Events | OwnTopic::Audit) => Some(format!("{name} is built in and cannot be deleted")),
             Some(OwnTopic::Console { vm }) if self.vm_names.contains_key(vm) => {
                 Some(format!("{name} is the console of VM {vm}: it can be deleted once the VM is"))
+            }
+            Some(OwnTopic::Samples { cluster }) => {
+                Some(format!("{name} is in use: run `muster beam detach {cluster}` first"))
             }
             // Of a VM that is gone, the console stays until somebody deletes it.
             Some(OwnTopic::Console { .. }) | None => None,

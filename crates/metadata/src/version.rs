@@ -98,6 +98,7 @@ impl Command {
             | Command::ChangeAuthority { .. }
             | Command::ChangeImages { .. }
             | Command::Reassign { .. }
+            | Command::ChangeBeam { .. }
             | Command::ConfigureBroker { .. }
             | Command::ChangeSecrets { .. }
             | Command::ChangeWebhook { .. }

@@ -162,6 +162,7 @@ fn commands() -> Vec<Command> {
         Command::GrantLease { ttl_ms: 5_000 },
         Command::ChangeVolume { name: name(), change: VolumeChange::Grow(128) },
         Command::FinishVolumeTask { name: name(), task: 7, failure: Some((ErrorCode::DiskFull, "why".into())) },
+        Command::ChangeBeam { name: name(), change: metadata::BeamChange::Detach },
         Command::EndLease { lease: LeaseId(3), expired: true },
         Command::Once { key: OnceKey([4; 16]), command: Box::new(Command::DeleteTopic { name: name() }) },
         Command::ChangeSchemas { seen: 7, change: schema_changes()[1].clone() },

@@ -41,6 +41,7 @@ pub(crate) struct Views {
     pub audit: crate::audit::Backlog,
     leaders: RwLock<BTreeMap<GroupId, LeaderInfo>>,
     unreachable: RwLock<BTreeSet<NodeId>>,
+    pub beam: crate::beam::Holdings,
     lagging: RwLock<BTreeSet<(GroupId, NodeId)>>,
     readers: RwLock<BTreeMap<GroupId, Arc<PartitionReader>>>,
 }
@@ -58,6 +59,7 @@ impl Default for Views {
             audit: Default::default(),
             leaders: RwLock::default(),
             unreachable: RwLock::default(),
+            beam: crate::beam::Holdings::default(),
             lagging: RwLock::default(),
             readers: RwLock::default(),
         }

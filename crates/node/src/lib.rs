@@ -14,6 +14,7 @@
 mod access;
 mod addresses;
 mod audit;
+mod beam;
 mod config;
 mod console;
 mod data_dir;

@@ -13,6 +13,7 @@ use base::{ErrorCode, Mono, NodeId};
 use engine::RequestError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::stream::{BoxStream, StreamExt, TryStreamExt, once, try_unfold};
 use operations::{HostCall, Hosts};
 use runtime::Clock;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -90,6 +91,29 @@ impl Services {
 }
 
 impl Hosts for Services {
+    fn subscribe(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+    ) -> BoxStream<'static, Result<Vec<u8>, RequestError>> {
+        let services = self.clone();
+        let answers = once(async move {
+            let mut stream = services.open(node, service).await?;
+            write_frame(&mut stream, &request).await?;
+            io::Result::Ok(try_unfold(stream, |mut stream| async {
+                io::Result::Ok(Some((read_frame(&mut stream).await?, stream)))
+            }))
+        });
+        let name = self.handle.metadata().name_of(node, &node.to_string()).to_owned();
+        let lost = move |error| RequestError {
+            code: ErrorCode::Unreachable,
+            message: format!("node {name} cannot be reached: {error}"),
+            leader: None,
+        };
+        answers.try_flatten().map_err(lost).boxed()
+    }
+
     fn exchange(
         &self,
         node: NodeId,

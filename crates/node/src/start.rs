@@ -448,6 +448,7 @@ impl Parts {
         crate::access::report::serve(&ground.handle, &services, config);
         let (handle, ports) = (&ground.handle, listeners.ports());
         let images = vms::serve(&vms::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports })?;
+        crate::beam::serve(handle, &vault, &services, &tree)?;
         start_vm_tasks(&tree, &vmm, (vm_action_queue, vm_event_queue), vm_reports, console_lines)?;
         let lines = console::write_when_ready(ground.handle.clone(), record.incarnation, console_queue);
         tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;

@@ -1,8 +1,10 @@
-//! Calls to the host that has a VM, an image or a volume. They do not pass the core, and nothing repeats them.
+//! Calls to the host that has a VM, an image, a volume or the connections to an Erlang cluster. They do not pass the
+//! core, and nothing repeats them.
 
 use base::{ErrorCode, Mono, NodeId};
 use engine::RequestError;
 use futures::future::BoxFuture;
+use futures::stream::{BoxStream, StreamExt};
 use minicbor::{Decode, Encode};
 
 /// A request that a host answers.
@@ -22,9 +24,22 @@ pub trait Hosts: Send + Sync {
         request: Vec<u8>,
         deadline: Mono,
     ) -> BoxFuture<'_, Result<Vec<u8>, RequestError>>;
+
+    /// The same for a request with many answers. Read on only until the last one, or an error.
+    fn subscribe(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+    ) -> BoxStream<'static, Result<Vec<u8>, RequestError>>;
 }
 
 impl dyn Hosts {
+    /// Asks `node` for a stream of answers. The host notices when the stream is dropped.
+    pub fn follow<C: HostCall>(&self, node: NodeId, call: &C) -> BoxStream<'static, Result<C::Answer, RequestError>> {
+        self.subscribe(node, C::SERVICE, wire::encode(call).into()).map(|answer| decode_message(&answer?)?).boxed()
+    }
+
     /// Asks `node`.
     ///
     /// # Errors
@@ -51,6 +66,15 @@ pub fn decode_message<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, Requ
 pub struct NoHosts;
 
 impl Hosts for NoHosts {
+    fn subscribe(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+    ) -> BoxStream<'static, Result<Vec<u8>, RequestError>> {
+        futures::stream::once(NoHosts.exchange(node, service, request, Mono(0))).boxed()
+    }
+
     fn exchange(
         &self,
         node: NodeId,

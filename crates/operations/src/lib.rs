@@ -9,6 +9,7 @@
 mod access;
 mod api_token;
 mod audit;
+mod beam;
 mod cluster;
 mod common;
 mod group;
@@ -42,6 +43,8 @@ mod volume;
 mod webhook;
 
 pub use access::report::{AccessReport, GetAccessReport, open_listeners_warning};
+pub use beam::calls::{AskHolder, BEAM_SECRET, BeamOutcome, BeamRequest, ProbeCluster, TraceOnHolder, known_nodes};
+pub use beam::history::{sample_at, sample_record};
 pub use guest::{GuestCommand, ReadConsole, WriteConsole};
 pub use hosts::{HostCall, Hosts, NoHosts, decode_message};
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
@@ -124,6 +127,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(secret::operations());
     all.extend(webhook::operations());
     all.extend(tls::operations());
+    all.extend(beam::operations());
     all.extend(volume::operations());
     all
 }

@@ -1,7 +1,7 @@
 //! An operation: its spec and its handler.
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base::{ErrorCode, Mono};
 use futures::future::BoxFuture;
@@ -40,6 +40,17 @@ pub struct Call<C> {
     pub once: Option<Once>,
     /// Of the call in this process, as in the audit trail.
     pub id: u64,
+    pub(crate) resolved: Resolved,
+}
+
+/// Input fields as the handler understood them.
+pub(crate) type Resolved = Arc<Mutex<Vec<(&'static str, String)>>>;
+
+impl<C> Call<C> {
+    /// Tells the audit trail what an input field stands for, such as one that was left out.
+    pub fn resolved(&self, field: &'static str, value: &str) {
+        self.resolved.lock().unwrap_or_else(PoisonError::into_inner).push((field, crate::authorize::excerpt(value)));
+    }
 }
 
 pub(crate) type Prepared<C> = Box<dyn FnOnce(Call<C>) -> BoxFuture<'static, Result<Output, OpError>> + Send>;

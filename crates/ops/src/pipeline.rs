@@ -1,8 +1,8 @@
 //! How every call is carried out, whichever interface it came through.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::task::Poll;
 
 use base::{ErrorCode, Millis, Mono, limits};
@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::authorize::{self, Guard, excerpt, require};
 use crate::idempotency::{Claim, Results, Turn};
 use crate::limit::{Limiter, Permit};
-use crate::operation::{Call, ItemStream, Operation, Output, Prepared};
+use crate::operation::{Call, ItemStream, Operation, Output, Prepared, Resolved};
 use crate::{
     Authenticator, Clock, Credentials, Ended, Idempotency, Limits, Observer, Once, OpError, Permission, Principal,
     Record, Registry, Spec, Stage,
@@ -139,6 +139,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             idempotency_key: invocation.idempotency_key,
             once,
             id: account.record.id,
+            resolved: account.resolved.clone(),
         };
         match self.run(prepared, call, allowed, &mut account).await {
             Ok(output) => Ok(self.deliver(output, permit, turn.filter(|_| !spec.resumes), account)),
@@ -261,6 +262,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             clock: Arc::clone(&self.clock),
             observer: Arc::clone(&self.observer),
             closed: false,
+            resolved: Resolved::default(),
             record: Record {
                 id: self.calls.fetch_add(1, Ordering::Relaxed) + 1,
                 door: invocation.door,
@@ -371,6 +373,7 @@ struct Account {
     clock: Arc<dyn Clock>,
     observer: Arc<dyn Observer>,
     closed: bool,
+    resolved: Resolved,
 }
 
 impl Account {
@@ -406,6 +409,10 @@ impl Account {
     fn close(&mut self, ended: Ended) {
         if std::mem::replace(&mut self.closed, true) {
             return;
+        }
+        for (field, value) in self.resolved.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            self.record.input.retain(|(given, _)| *given != field);
+            self.record.input.push((field, value));
         }
         self.record.ended = ended;
         let now = self.clock.now().mono;

@@ -179,6 +179,10 @@ pub struct FollowUp {
 pub enum Local {
     /// The flag names a file, and the field gets its text.
     Text,
+    /// The same, but the flag is `--FIELD-file`, so that nobody puts the value itself on a command line.
+    Secret,
+    /// A local time such as `03:12` gets its day and the offset of the caller's time zone.
+    Time,
     /// A list of `NAME=VALUE`. A name alone takes the caller's value, and `--env-file` reads more from files.
     Environment,
     /// A list of files with path, mode and content, each given as `--file LOCAL:PATH[:MODE]`.
@@ -290,7 +294,7 @@ pub struct Spec {
     pub aliases: &'static [&'static str],
     /// Input fields that are positional arguments, in order; the others are flags.
     pub positional: &'static [&'static str],
-    /// One-letter forms of flags: (input field, letter).
+    /// One-letter forms of flags: (input field, letter). A positional field with a letter can also be given as a flag.
     pub short: &'static [(&'static str, char)],
     pub follow_up: Option<FollowUp>,
     /// The input field that the command line reads from standard input if it is `-`.

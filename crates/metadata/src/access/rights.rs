@@ -50,12 +50,14 @@ impl Metadata {
 
 /// The role that is needed, and for which name, to use `topic` as `role`. The empty name stands for everything.
 ///
-/// A console belongs to its VM, whatever its topic's name begins with. muster's other topics are about everything.
+/// A console belongs to its VM, and samples to their Erlang cluster, whatever the topic's name begins with.
+/// muster's other topics are about everything.
 #[must_use]
 pub fn topic_right(role: Role, topic: &str) -> (Role, &str) {
     match OwnTopic::of(topic) {
         Some(OwnTopic::Audit) => (Role::Admin, ""),
         Some(OwnTopic::Console { vm }) => (role, vm),
+        Some(OwnTopic::Samples { cluster }) => (role, cluster),
         Some(_) => (role, ""),
         None => (role, topic),
     }

@@ -2,6 +2,8 @@
 
 #![allow(dead_code, reason = "each crate that includes this uses a part of it")]
 
+mod beam;
+
 use std::collections::BTreeSet;
 
 use base::{
@@ -75,6 +77,9 @@ pub fn later(state: &Metadata) -> Metadata {
     apply(&mut state, Command::ChangeWebhook { name: "hook".into(), change });
     let change = metadata::SecretChange::Put("password".into(), auth::Sealed::default());
     apply(&mut state, Command::ChangeSecrets { change });
+    for change in beam::changes(state.applied + 1) {
+        apply(&mut state, Command::ChangeBeam { name: "shop".into(), change });
+    }
     for (change, failure) in of_a_volume() {
         if let CommandResult::VolumeTask { task } =
             apply(&mut state, Command::ChangeVolume { name: "data".into(), change })

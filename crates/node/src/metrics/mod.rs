@@ -65,6 +65,7 @@ impl Scraper {
         let waiting = REQUEST_QUEUE - self.handle.queue.capacity().min(REQUEST_QUEUE);
         core(&mut out, stats.as_deref(), waiting, &metadata);
         tables(&mut out, &metadata);
+        crate::beam::metrics::write(&mut out, &self.handle.views.beam);
         tasks(&mut out, &self.supervisor.list());
         self.transport.count_waiting();
         self.registry.render_into(&mut out);
@@ -98,6 +99,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     process::write(&mut out, Path::new("/"), &[("core".to_owned(), (0.0, 0.0))].into());
     core(&mut out, Some(&stats), 0, metadata);
     tables(&mut out, metadata);
+    crate::beam::metrics::write_example(&mut out);
     tasks(&mut out, std::slice::from_ref(task));
     registry.render_into(&mut out);
     out.finish()

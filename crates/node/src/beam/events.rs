@@ -1,0 +1,39 @@
+//! The tracker's events under the names and fields of `muster.events`.
+
+use beam::Event;
+use metadata::BeamEvent;
+use metadata::limits::SAMPLE_PROCESS_EVENTS_MAX;
+
+/// Names come from the Erlang nodes, and all events of a sample must fit into one command.
+const TEXT_COLUMNS_MAX: usize = 512;
+
+/// Keeps all events about nodes, but only the first ones about processes: a crash loop must not flood the topic.
+pub(super) fn to_publish(events: Vec<Event>) -> Vec<BeamEvent> {
+    let (mut kept, of_processes): (Vec<_>, Vec<_>) =
+        events.into_iter().map(convert).partition(|event| event.pid.is_none());
+    kept.extend(of_processes.into_iter().take(SAMPLE_PROCESS_EVENTS_MAX));
+    kept
+}
+
+fn convert(event: Event) -> BeamEvent {
+    let short = |text: String| ops::human::shorten(&text, TEXT_COLUMNS_MAX);
+    let reason = short(event.to_string());
+    let new =
+        |name: &str, erlang_node| BeamEvent { name: name.to_owned(), reason, erlang_node, ..BeamEvent::default() };
+    match event {
+        Event::NodeFound { node } => new("beam.node_found", Some(node)),
+        Event::NodeLost { node, .. } => new("beam.node_lost", Some(node)),
+        Event::NodeRestarted { node } => new("beam.node_restarted", Some(node)),
+        Event::Partition { .. } => new("beam.partition", None),
+        Event::SplitBrain { groups, .. } => BeamEvent { groups: Some(groups), ..new("beam.split_brain", None) },
+        Event::Healed { .. } => new("beam.healed", None),
+        Event::ProcessRestarted { node, name, old_pid, new_pid } => {
+            let [process, old_pid, pid] = [name, old_pid, new_pid].map(short).map(Some);
+            BeamEvent { process, old_pid, pid, ..new("beam.process_restarted", Some(node)) }
+        }
+        Event::QueueGrowing { node, pid, name, length } => {
+            let (process, pid) = (name.map(short), Some(short(pid)));
+            BeamEvent { process, pid, queue: Some(length), ..new("beam.queue_growing", Some(node)) }
+        }
+    }
+}

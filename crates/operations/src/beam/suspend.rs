@@ -1,0 +1,33 @@
+//! `beam.suspend` and its inverse, `beam.resume`.
+
+use ops::{Call, Example, Human, Method, Operation};
+
+use super::calls::BeamRequest;
+use super::{ProcessInput, act, text};
+use crate::Ports;
+
+pub(super) fn suspend() -> Operation<Ports> {
+    let run = |call: Call<Ports>, input: ProcessInput| async move {
+        act(&call, &input, BeamRequest::Suspend(input.target())).await
+    };
+    let route = (Method::Post, "/v1/beam/suspend");
+    super::for_operators(Operation::new("beam.suspend", "Suspend an Erlang process", route, run))
+        .docs("It must be a gen_server or another OTP behaviour. Its messages queue up until `muster beam resume`.")
+        .examples(&[Example { command: "muster beam suspend Shop.Mailer", says: "stop it from handling messages" }])
+        .audited(ProcessInput::FIELDS)
+        .positional(&["process"])
+        .human(Human::Text(|output| text::typed(output, |it| text::affected("suspended", &it))))
+}
+
+pub(super) fn resume() -> Operation<Ports> {
+    let run = |call: Call<Ports>, input: ProcessInput| async move {
+        act(&call, &input, BeamRequest::Resume(input.target())).await
+    };
+    let route = (Method::Post, "/v1/beam/resume");
+    super::for_operators(Operation::new("beam.resume", "Resume a suspended Erlang process", route, run))
+        .docs("It continues with the messages that have queued up.")
+        .examples(&[Example { command: "muster beam resume Shop.Mailer", says: "let it handle messages again" }])
+        .audited(ProcessInput::FIELDS)
+        .positional(&["process"])
+        .human(Human::Text(|output| text::typed(output, |it| text::affected("resumed", &it))))
+}

@@ -1,0 +1,75 @@
+//! `beam.top`: the largest or busiest processes of all nodes.
+
+use std::time::Duration;
+
+use beam::{Process, SortBy, Top, TopOptions};
+use ops::{Call, Example, Human, Method, OpError, Operation, human};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::calls::BeamRequest;
+use super::holder::{Attached, time_left};
+use super::text;
+use crate::Ports;
+
+const LIMIT_DEFAULT: u32 = 20;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The attached Erlang cluster. Needed if there are several.
+    cluster: Option<String>,
+    /// What to rank by.
+    #[serde(default)]
+    by: SortBy,
+    /// How many processes to show; 20 by default.
+    #[schemars(range(min = 1, max = beam::limits::TOP_MAX))]
+    limit: Option<u32>,
+    /// Only this Erlang node.
+    node: Option<String>,
+    /// When ranking by reductions, count them for this long instead of since each process started.
+    #[schemars(range(min = 1))]
+    window_ms: Option<u64>,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    let summary = "Rank the processes of all Erlang nodes";
+    super::for_viewers(Operation::new("beam.top", summary, (Method::Get, "/v1/beam/top"), run))
+        .docs("Each node sorts its own processes and sends only the top ones.")
+        .examples(&[
+            Example { command: "muster beam top", says: "the 20 with the most memory" },
+            Example { command: "muster beam top --by queue -n 5", says: "the 5 longest message queues" },
+            Example { command: "muster beam top --by reductions --window-ms 1s", says: "what is busy right now" },
+        ])
+        .positional(&["cluster"])
+        .short(&[("cluster", 'c'), ("limit", 'n')])
+        .human(Human::Text(|output| text::typed(output, render)))
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Top, OpError> {
+    if input.window_ms.is_some() && input.by != SortBy::Reductions {
+        return Err(OpError::field("window_ms", "requires `by` reductions"));
+    }
+    if input.window_ms >= Some(time_left(&call).0) {
+        return Err(OpError::field("window_ms", "must end before the deadline").hint("allow more time with --deadline"));
+    }
+    let (limit, window) = (input.limit.unwrap_or(LIMIT_DEFAULT), input.window_ms.map(Duration::from_millis));
+    let request = BeamRequest::Top(TopOptions { node: input.node, by: input.by, limit, window });
+    Attached::view(&call, input.cluster.as_deref()).await?.ask(request).await
+}
+
+fn render(top: Top) -> String {
+    let row = |it: Process| {
+        let (name, memory) = (it.name.unwrap_or(it.initial_call), text::size(it.memory_bytes));
+        vec![it.node, it.pid, name, memory, it.reductions.to_string(), it.queue.to_string(), it.current_function]
+    };
+    let rows: Vec<_> = top.processes.into_iter().map(row).collect();
+    text::paragraphs([
+        human::table(
+            &["NODE", "PID", "NAME OR INITIAL CALL", "MEMORY", "REDUCTIONS", "QUEUE", "CURRENT FUNCTION"],
+            &rows,
+        ),
+        format!("{} of {} processes", rows.len(), top.total),
+        text::silent(&top.silent),
+    ])
+}

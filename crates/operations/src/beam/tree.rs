@@ -1,0 +1,86 @@
+//! `beam.tree`: supervision trees.
+
+use beam::{Tree, TreeEntry, TreeOptions};
+use ops::{Call, Example, Human, Method, OpError, Operation};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::calls::BeamRequest;
+use super::holder::Attached;
+use super::text;
+use crate::Ports;
+
+/// Deeper levels are not indented further.
+const INDENT_MAX: u32 = 64;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The attached Erlang cluster. Needed if there are several.
+    cluster: Option<String>,
+    /// Only this Erlang node.
+    node: Option<String>,
+    /// Only this application.
+    app: Option<String>,
+    /// Only the tree under this supervisor: a pid or a registered name.
+    root: Option<String>,
+    /// How many levels to show below each root.
+    depth: Option<u32>,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    let summary = "Show the supervision trees of all Erlang nodes";
+    super::for_viewers(Operation::new("beam.tree", summary, (Method::Get, "/v1/beam/tree"), run))
+        .docs("A supervisor that does not answer is shown without its children, and with the reason.")
+        .examples(&[Example { command: "muster beam tree --app shop", says: "one application on every node" }])
+        .positional(&["cluster"])
+        .human(Human::Text(|output| text::typed(output, render)))
+}
+
+async fn run(call: Call<Ports>, Input { cluster, node, app, root, depth }: Input) -> Result<Tree, OpError> {
+    let request = BeamRequest::Tree(TreeOptions { node, application: app, root, depth });
+    Attached::view(&call, cluster.as_deref()).await?.ask(request).await
+}
+
+fn render(tree: Tree) -> String {
+    let trees = tree.entries.chunk_by(|_, next| next.depth > 0).map(|entries| {
+        let application = entries[0].application.as_ref().map(|name| format!("{name} on ")).unwrap_or_default();
+        text::section(&format!("{application}{}", entries[0].node), branches(entries))
+    });
+    let truncated = text::section("Too large to show in full (use --app, --root or --depth)", tree.truncated);
+    let empty = tree.entries.is_empty().then(|| "no supervision trees".to_owned());
+    text::paragraphs(trees.chain(empty).chain([truncated, text::silent(&tree.silent)]))
+}
+
+/// Drawn from the bottom up, because a branch's shape depends on whether siblings follow.
+fn branches(entries: &[TreeEntry]) -> Vec<String> {
+    let (mut lines, mut continues) = (Vec::new(), Vec::new());
+    for entry in entries.iter().rev() {
+        continues.resize(entry.depth.min(INDENT_MAX) as usize, false);
+        let mut line = String::new();
+        if let Some((own, ancestors)) = continues.split_last_mut() {
+            line.extend(ancestors.iter().map(|continues| if *continues { "│  " } else { "   " }));
+            line.push_str(if std::mem::replace(own, true) { "├─ " } else { "└─ " });
+        }
+        lines.push(line + &label(entry));
+    }
+    lines.reverse();
+    lines
+}
+
+fn label(TreeEntry { id, name, pid, note, .. }: &TreeEntry) -> String {
+    let other_id = id.as_ref().filter(|_| name.is_some() && name != id).map(|id| format!("(id {id})"));
+    let parts = [name.clone().or(id.clone()), pid.clone(), other_id, note.as_ref().map(|note| format!("[{note}]"))];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_branch_continues_only_to_a_later_sibling() {
+        let entries = [0, 1, 2, 2, 1, 2].map(|depth| TreeEntry { depth, id: Some("x".into()), ..TreeEntry::default() });
+        assert_eq!(branches(&entries), ["x", "├─ x", "│  ├─ x", "│  └─ x", "└─ x", "   └─ x"]);
+    }
+}
