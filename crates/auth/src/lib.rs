@@ -2,6 +2,7 @@
 //!
 //! The API and Kafka share all of it. Invariants: time and random bytes are handed in, and no `Debug` shows a secret.
 
+pub mod acl;
 mod anonymous;
 mod audit;
 pub mod limits;

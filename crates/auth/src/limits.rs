@@ -16,6 +16,12 @@ pub const PASSWORD_BYTES_MIN: usize = 8;
 pub const PASSWORD_BYTES_MAX: usize = 1_024;
 /// Client certificates of one user that have not expired.
 pub const USER_CERTIFICATES_MAX: usize = 32;
+/// ACLs of a cluster.
+pub const ACLS_MAX: usize = 20_000;
+/// Length of the user or the resource name in an ACL.
+pub const ACL_NAME_BYTES_MAX: usize = 256;
+/// ACLs that are created or deleted in one step. A larger request takes several.
+pub const ACL_CHANGES_MAX: usize = 100;
 /// API tokens of a cluster.
 pub const API_TOKENS_MAX: usize = 2_000;
 /// API tokens, logins and invitations together.

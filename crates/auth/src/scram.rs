@@ -125,7 +125,9 @@ impl ScramCredential {
         ScramCredential { mechanism, iterations: ITERATIONS_DEFAULT, salt, stored_key: vec![], server_key: vec![] }
     }
 
-    fn matches(&self, password: &str) -> bool {
+    /// Whether this is its password. Takes a few milliseconds.
+    #[must_use]
+    pub fn matches(&self, password: &str) -> bool {
         let derived = ScramCredential::derive(self.mechanism, password, &self.salt, self.iterations);
         derived.stored_key.ct_eq(&self.stored_key).into()
     }

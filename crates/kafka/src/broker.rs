@@ -7,7 +7,7 @@ use engine::{Reply, Request, RequestError, Target};
 use metadata::Metadata;
 use tokio::sync::watch;
 
-use crate::PartitionReader;
+use crate::{PartitionReader, Security};
 
 /// A node, as its Kafka listener sees it. Clones are handles to the same node.
 pub trait Broker: Clone + Send + Sync + 'static {
@@ -43,6 +43,9 @@ pub trait Broker: Clone + Send + Sync + 'static {
 
     /// The partition's reader, if this node has a replica.
     fn reader(&self, group: GroupId) -> Option<Arc<PartitionReader>>;
+
+    /// TLS, passwords, tokens and the audit trail.
+    fn security(&self) -> Arc<dyn Security>;
 
     /// Changes whenever [`Broker::metadata`] or [`Broker::leader`] may return something else.
     fn changes(&self) -> watch::Receiver<u64>;

@@ -8,24 +8,41 @@ use kafka_protocol::protocol::StrBytes;
 use runtime::Counter;
 use tokio::time::Instant;
 
+use crate::access::Login;
 use crate::api::fetch::sessions::Sessions;
 use crate::quotas::Meter;
 
 /// What the requests of one connection share.
 pub(crate) struct ConnectionState {
     pub(crate) host: IpAddr,
+    pub(crate) login: Login,
+    /// The group whose offsets it has last set without being a member.
+    committed_to: Mutex<String>,
     sessions: Mutex<Sessions>,
     muted_until: Mutex<Option<Instant>>,
     throttled: Counter,
 }
 
 impl ConnectionState {
-    pub(crate) fn new(host: IpAddr, throttled: Counter) -> ConnectionState {
-        ConnectionState { host, sessions: Mutex::default(), muted_until: Mutex::default(), throttled }
+    pub(crate) fn new(host: IpAddr, login: Login, throttled: Counter) -> ConnectionState {
+        ConnectionState {
+            host,
+            login,
+            committed_to: Mutex::default(),
+            sessions: Mutex::default(),
+            muted_until: Mutex::default(),
+            throttled,
+        }
     }
 
     pub(crate) fn sessions(&self) -> MutexGuard<'_, Sessions> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a commit from outside of a group is the first in a row to this one.
+    pub(crate) fn first_commit_to(&self, group: &str) -> bool {
+        let mut last = self.committed_to.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *last, group.to_owned()) != group
     }
 
     /// Until when no further request is started, because of a quota.

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::limits::{KAFKA_CONNECTION_BYTES_MAX, KAFKA_PIPELINE_MAX};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::stream::FuturesOrdered;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryFutureExt};
 use kafka_protocol::messages::ApiKey;
+use tls::WriteHalf;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::net::tcp::WriteHalf;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::access::{Login, PendingLogin, Sasl, is_enforced};
 use crate::client::ConnectionState;
 use crate::dispatch::{self, Outcome, Refused, Started};
 use crate::frame::{FrameError, FrameReader, Reserved};
@@ -30,6 +31,12 @@ const WRITE_BYTES: usize = 256 << 10;
 pub(crate) enum Closed {
     #[error("the client sent nothing for {0}")]
     Idle(base::Millis),
+    #[error(transparent)]
+    Tls(#[from] tls::AcceptError),
+    #[error("the login failed")]
+    LoginFailed,
+    #[error("the client did not log in in time")]
+    LoginOverdue,
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -63,16 +70,37 @@ struct Account {
     _memory: Reserved,
 }
 
+/// Waits for the client's first byte, and for its TLS handshake if it begins one.
+async fn accept<B: Broker>(
+    shared: &Shared<B>,
+    stream: TcpStream,
+    host: IpAddr,
+    pending: PendingLogin,
+) -> Result<(tls::Stream, Arc<ConnectionState>), Closed> {
+    let idle = shared.config.idle_timeout;
+    let accepted = timeout(Duration::from_millis(idle.0), shared.security.acceptor().accept(stream));
+    let stream = accepted.await.map_err(|_| Closed::Idle(idle))??;
+    if stream.client_certificate().is_some() {
+        shared.catch_up.wait(&shared.broker).await;
+    }
+    let login = Login::new(&shared.broker.metadata(), host, &stream, pending);
+    Ok((stream, Arc::new(ConnectionState::new(host, login, shared.metrics.throttled.clone()))))
+}
+
 /// Serves one client until it disconnects or has to be disconnected. Reads no more than it may buffer.
 pub(crate) async fn serve<B: Broker>(
     shared: Arc<Shared<B>>,
-    mut stream: TcpStream,
+    stream: TcpStream,
     host: IpAddr,
+    pending: PendingLogin,
 ) -> Result<(), Closed> {
+    let (mut stream, state) = accept(&shared, stream, host, pending).await?;
     let (from, mut to) = stream.split();
-    let state = Arc::new(ConnectionState::new(host, shared.metrics.throttled.clone()));
+    let mut sasl = Sasl::new(&shared, &state.login);
+    let must_log_in = || state.login.is_pending() && is_enforced(&shared.broker.metadata());
     let reader = FrameReader::new(from, shared.config.frame_bytes_max, &shared.requests, host);
-    let frames = futures::stream::unfold(reader, |mut it| async { Some((it.next().await.transpose()?, it)) });
+    let frames =
+        futures::stream::unfold(reader, |mut it| async { Some((it.next(must_log_in).await.transpose()?, it)) });
     let mut frames = std::pin::pin!(frames);
     let mut under_way = FuturesOrdered::new();
     let mut accounts: VecDeque<Account> = VecDeque::new();
@@ -86,7 +114,7 @@ pub(crate) async fn serve<B: Broker>(
         if let Some((frame, memory)) = waiting.take_if(|(frame, _)| may_start(frame)) {
             let bytes = frame.len();
             // Boxed, so that idle connections do not carry it.
-            let Started { api, outcome } = Box::pin(dispatch::start(&shared, &state, frame)).await?;
+            let Started { api, outcome } = Box::pin(dispatch::start(&shared, &state, &mut sasl, frame)).await?;
             under_way.push_back(outcome);
             accounts.push_back(Account { api, began: last_activity, bytes, _memory: memory });
             continue;
@@ -140,6 +168,12 @@ impl Output {
                 }
                 answer.encode(&mut self.bytes).map_err(Closed::Encode)
             }
+            Outcome::Bare(message) => {
+                self.bytes.put_u32(message.len() as u32);
+                self.bytes.put_slice(message.as_bytes());
+                Ok(())
+            }
+            Outcome::LoginFailed(last) => self.put(*last).and(Err(Closed::LoginFailed)),
             Outcome::Silence => Ok(()),
             Outcome::Close(reason) => Err(Closed::Request(reason)),
         }
@@ -153,6 +187,6 @@ impl Output {
                 return Err(std::io::ErrorKind::WriteZero.into());
             }
         }
-        Ok(())
+        transfer.step(to.flush().map_ok(|()| 0)).await.map(drop)
     }
 }

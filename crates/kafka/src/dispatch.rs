@@ -10,7 +10,9 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use metadata::QuotaKind;
 
+use crate::access::{NotAdmitted, Sasl};
 use crate::api::{admin, groups, transactions};
+use crate::call::Call;
 use crate::client::{Client, ConnectionState};
 use crate::listener::Shared;
 use crate::memory::Lease;
@@ -32,6 +34,10 @@ pub(crate) enum Outcome {
     Silence,
     /// The connection must be closed, for this reason.
     Close(String),
+    /// A SASL message without Kafka's header.
+    Bare(String),
+    /// The connection is closed after this.
+    LoginFailed(Box<Outcome>),
 }
 
 /// Appends a body to a frame.
@@ -97,6 +103,8 @@ impl Context {
 /// Why a request is not started. The connection is closed, as Kafka does.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
+    #[error(transparent)]
+    NotAdmitted(#[from] NotAdmitted),
     #[error("a request of {bytes} bytes is too short to be one of Kafka's")]
     Short { bytes: usize },
     #[error("unsupported kind of request (API key {api_key}, version {version})")]
@@ -113,8 +121,12 @@ pub(crate) enum Refused {
 pub(crate) async fn start<B: Broker>(
     shared: &Arc<Shared<B>>,
     connection: &Arc<ConnectionState>,
+    sasl: &mut Sasl<'_, B>,
     frame: Bytes,
 ) -> Result<Started, Refused> {
+    if sasl.expects_bare_message() {
+        return Ok(now(ApiKey::SaslAuthenticate, sasl.bare_message(&frame).await));
+    }
     let Some([a, b, c, d, id @ ..]) = frame.first_chunk::<8>() else {
         return Err(Refused::Short { bytes: frame.len() });
     };
@@ -134,10 +146,18 @@ pub(crate) async fn start<B: Broker>(
     let decoded = |error: String| Refused::Decode { api, version, reason: error };
     let header =
         RequestHeader::decode(&mut frame, api.request_header_version(version)).map_err(|e| decoded(e.to_string()))?;
+    if let Some(outcome) = route_login(shared, sasl, api, context, &mut frame).await.map_err(decoded)? {
+        return Ok(now(api, outcome));
+    }
+    sasl.admit(api)?;
+    let call = Arc::new(Call::new(shared, connection, api)?);
     let id = header.client_id.unwrap_or_default();
-    let time = shared.meters.of(&shared.broker.metadata(), &id, QuotaKind::RequestNanos);
+    if call.caller.is_anonymous() {
+        connection.login.list_as_anonymous(&*shared.security, &id);
+    }
+    let time = shared.meters.of(&shared.broker.metadata(), call.caller.user(), &id, QuotaKind::RequestNanos);
     let client = Client { id, connection: connection.clone(), time };
-    let routed = route(shared, api, context, client.clone(), &mut frame);
+    let routed = route(call, api, context, client.clone(), &mut frame);
     let started = timed(client.time.clone(), routed).await.map_err(decoded)?;
     debug_assert_eq!(frame.len(), left, "{api:?} {version}: the shape is not that of the decoder");
     if client.time.is_none() {
@@ -146,60 +166,72 @@ pub(crate) async fn start<B: Broker>(
     Ok(small(api, timed(client.time.clone(), started.outcome).inspect(move |_| _ = client.throttle(None))))
 }
 
+/// The only requests that need no login. `None` for any other.
+async fn route_login<B: Broker>(
+    shared: &Shared<B>,
+    sasl: &mut Sasl<'_, B>,
+    api: ApiKey,
+    context: Context,
+    body: &mut Bytes,
+) -> Result<Option<Outcome>, String> {
+    let version = context.version;
+    Ok(Some(match api {
+        ApiKey::ApiVersions => {
+            let coordinators = shared.broker.metadata().too_early(ClusterVersion::V3).is_none();
+            api::api_versions::answer(context, &decode(body, version)?, coordinators)
+        }
+        ApiKey::SaslHandshake => sasl.handshake(context, decode(body, version)?).await,
+        ApiKey::SaslAuthenticate => sasl.authenticate(context, decode(body, version)?).await,
+        _ => return Ok(None),
+    }))
+}
+
 async fn route<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     api: ApiKey,
     context: Context,
     client: Client,
     body: &mut Bytes,
 ) -> Result<Started, String> {
-    let shared = shared.clone();
     let version = context.version;
     Ok(match api {
-        ApiKey::ApiVersions => {
-            let coordinators = shared.broker.metadata().too_early(ClusterVersion::V3).is_none();
-            now(api, api::api_versions::answer(context, &decode(body, version)?, coordinators))
-        }
-        ApiKey::Metadata => small(api, api::metadata::answer(shared, context, decode(body, version)?)),
-        ApiKey::CreateTopics => small(api, api::create_topics::answer(shared, context, decode(body, version)?)),
-        ApiKey::CreatePartitions => small(api, api::create_partitions::answer(shared, context, decode(body, version)?)),
-        ApiKey::DeleteTopics => small(api, api::delete_topics::answer(shared, context, decode(body, version)?)),
-        ApiKey::DeleteRecords => small(api, api::delete_records::answer(shared, context, decode(body, version)?)),
-        ApiKey::InitProducerId => small(api, api::init_producer_id::answer(shared, context, decode(body, version)?)),
-        ApiKey::DescribeConfigs => now(api, api::describe_configs::answer(&shared, context, &decode(body, version)?)),
-        ApiKey::AlterConfigs => small(api, api::alter_configs::answer(shared, context, decode(body, version)?)),
+        ApiKey::Metadata => small(api, api::metadata::answer(call, context, decode(body, version)?)),
+        ApiKey::CreateTopics => small(api, api::create_topics::answer(call, context, decode(body, version)?)),
+        ApiKey::CreatePartitions => small(api, api::create_partitions::answer(call, context, decode(body, version)?)),
+        ApiKey::DeleteTopics => small(api, api::delete_topics::answer(call, context, decode(body, version)?)),
+        ApiKey::DeleteRecords => small(api, api::delete_records::answer(call, context, decode(body, version)?)),
+        ApiKey::InitProducerId => small(api, api::init_producer_id::answer(call, context, decode(body, version)?)),
+        ApiKey::DescribeConfigs => now(api, api::describe_configs::answer(&call, context, &decode(body, version)?)),
+        ApiKey::AlterConfigs => small(api, api::alter_configs::answer(call, context, decode(body, version)?)),
         ApiKey::IncrementalAlterConfigs => {
-            small(api, api::alter_configs::answer_incremental(shared, context, decode(body, version)?))
+            small(api, api::alter_configs::answer_incremental(call, context, decode(body, version)?))
         }
-        ApiKey::ListOffsets => small(api, api::list_offsets::answer(shared, context, decode(body, version)?)),
+        ApiKey::ListOffsets => small(api, api::list_offsets::answer(call, context, decode(body, version)?)),
         ApiKey::OffsetForLeaderEpoch => {
-            small(api, api::offset_for_leader_epoch::answer(shared, context, decode(body, version)?))
+            small(api, api::offset_for_leader_epoch::answer(call, context, decode(body, version)?))
         }
         ApiKey::Produce => {
-            let meter = shared.meters.of(&shared.broker.metadata(), &client.id, QuotaKind::ProducedBytes);
+            let meter =
+                call.meters.of(&call.broker.metadata(), call.caller.user(), &client.id, QuotaKind::ProducedBytes);
             let for_bytes = client.throttle(meter.map(|meter| meter.charge(body.len() as u64)));
             let throttle_ms = move || client.throttle(None).max(for_bytes);
-            Started { api, outcome: api::produce::start(&shared, context, throttle_ms, decode(body, version)?).await }
+            Started { api, outcome: api::produce::start(&call, context, throttle_ms, decode(body, version)?).await }
         }
-        ApiKey::DescribeClientQuotas => {
-            small(api, api::client_quotas::describe(shared, context, decode(body, version)?))
-        }
-        ApiKey::AlterClientQuotas => small(api, api::client_quotas::alter(shared, context, decode(body, version)?)),
-        ApiKey::DescribeProducers => {
-            small(api, api::describe_producers::answer(shared, context, decode(body, version)?))
-        }
-        ApiKey::DescribeCluster => now(api, api::describe_cluster::answer(&shared, context, &decode(body, version)?)),
+        ApiKey::DescribeClientQuotas => small(api, api::client_quotas::describe(call, context, decode(body, version)?)),
+        ApiKey::AlterClientQuotas => small(api, api::client_quotas::alter(call, context, decode(body, version)?)),
+        ApiKey::DescribeProducers => small(api, api::describe_producers::answer(call, context, decode(body, version)?)),
+        ApiKey::DescribeCluster => now(api, api::describe_cluster::answer(&call, context, &decode(body, version)?)),
         ApiKey::DescribeTopicPartitions => {
-            now(api, api::describe_topic_partitions::answer(&shared, context, &decode(body, version)?))
+            now(api, api::describe_topic_partitions::answer(&call, context, &decode(body, version)?))
         }
-        ApiKey::Fetch => small(api, api::fetch::answer(shared, context, client, decode(body, version)?)),
-        _ => return route_coordinated(shared, api, context, &client, body),
+        ApiKey::Fetch => small(api, api::fetch::answer(call, context, client, decode(body, version)?)),
+        _ => return route_coordinated(call, api, context, &client, body),
     })
 }
 
 /// Requests about consumer groups and transactions.
 fn route_coordinated<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     api: ApiKey,
     context: Context,
     client: &Client,
@@ -207,74 +239,75 @@ fn route_coordinated<B: Broker>(
 ) -> Result<Started, String> {
     let version = context.version;
     Ok(match api {
-        ApiKey::ListTransactions => small(api, transactions::list::answer(shared, context, decode(body, version)?)),
+        ApiKey::ListTransactions => small(api, transactions::list::answer(call, context, decode(body, version)?)),
         ApiKey::DescribeTransactions => {
-            small(api, transactions::describe::answer(shared, context, decode(body, version)?))
+            small(api, transactions::describe::answer(call, context, decode(body, version)?))
         }
         ApiKey::WriteTxnMarkers => {
-            small(api, transactions::write_markers::answer(shared, context, decode(body, version)?))
+            small(api, transactions::write_markers::answer(call, context, decode(body, version)?))
         }
         ApiKey::AddPartitionsToTxn => {
-            small(api, transactions::add_partitions::start(&shared, context, decode(body, version)?))
+            small(api, transactions::add_partitions::start(&call, context, decode(body, version)?))
         }
-        ApiKey::AddOffsetsToTxn => {
-            small(api, transactions::add_offsets::start(&shared, context, decode(body, version)?))
-        }
-        ApiKey::EndTxn => small(api, transactions::end::start(&shared, context, decode(body, version)?)),
+        ApiKey::AddOffsetsToTxn => small(api, transactions::add_offsets::start(&call, context, decode(body, version)?)),
+        ApiKey::EndTxn => small(api, transactions::end::start(&call, context, decode(body, version)?)),
         ApiKey::TxnOffsetCommit => {
-            small(api, transactions::offset_commit::start(&shared, context, decode(body, version)?))
+            small(api, transactions::offset_commit::start(&call, context, decode(body, version)?))
         }
-        ApiKey::FindCoordinator => {
-            small(api, groups::find_coordinator::answer(shared, context, decode(body, version)?))
+        ApiKey::FindCoordinator => small(api, groups::find_coordinator::answer(call, context, decode(body, version)?)),
+        ApiKey::JoinGroup => small(api, groups::join::start(&call, context, client, decode(body, version)?)),
+        ApiKey::SyncGroup => small(api, groups::sync::start(&call, context, decode(body, version)?)),
+        ApiKey::Heartbeat => small(api, groups::heartbeat::start(&call, context, decode(body, version)?)),
+        ApiKey::LeaveGroup => small(api, groups::leave::start(&call, context, decode(body, version)?)),
+        ApiKey::OffsetCommit => {
+            small(api, groups::offset_commit::start(&call, context, client, decode(body, version)?))
         }
-        ApiKey::JoinGroup => small(api, groups::join::start(&shared, context, client, decode(body, version)?)),
-        ApiKey::SyncGroup => small(api, groups::sync::start(&shared, context, decode(body, version)?)),
-        ApiKey::Heartbeat => small(api, groups::heartbeat::start(&shared, context, decode(body, version)?)),
-        ApiKey::LeaveGroup => small(api, groups::leave::start(&shared, context, decode(body, version)?)),
-        ApiKey::OffsetCommit => small(api, groups::offset_commit::start(&shared, context, decode(body, version)?)),
-        ApiKey::OffsetFetch => small(api, groups::offset_fetch::start(&shared, context, decode(body, version)?)),
-        ApiKey::ListGroups => small(api, groups::list::start(&shared, context, decode(body, version)?)),
-        ApiKey::DescribeGroups => small(api, groups::describe::start(&shared, context, decode(body, version)?)),
-        ApiKey::DeleteGroups => small(api, groups::delete::groups(&shared, context, decode(body, version)?)),
-        ApiKey::OffsetDelete => small(api, groups::delete::offsets(&shared, context, decode(body, version)?)),
+        ApiKey::OffsetFetch => small(api, groups::offset_fetch::start(&call, context, decode(body, version)?)),
+        ApiKey::ListGroups => small(api, groups::list::start(&call, context, decode(body, version)?)),
+        ApiKey::DescribeGroups => small(api, groups::describe::start(&call, context, decode(body, version)?)),
+        ApiKey::DeleteGroups => small(api, groups::delete::groups(&call, context, decode(body, version)?)),
+        ApiKey::OffsetDelete => small(api, groups::delete::offsets(&call, context, decode(body, version)?)),
         ApiKey::ConsumerGroupDescribe => {
-            small(api, groups::consumer_describe::answer(shared, context, decode(body, version)?))
+            small(api, groups::consumer_describe::answer(call, context, decode(body, version)?))
         }
         ApiKey::ConsumerGroupHeartbeat => {
-            small(api, groups::consumer_heartbeat::start(&shared, context, client, decode(body, version)?))
+            small(api, groups::consumer_heartbeat::start(&call, context, client, decode(body, version)?))
         }
-        _ => return route_admin(shared, api, context, body),
+        _ => return route_admin(call, api, context, body),
     })
 }
 
 /// Requests of the tools that operate a cluster.
 fn route_admin<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     api: ApiKey,
     context: Context,
     body: &mut Bytes,
 ) -> Result<Started, String> {
     let version = context.version;
     Ok(match api {
-        ApiKey::DescribeAcls => now(api, admin::security::describe_acls(context, &decode(body, version)?)),
-        ApiKey::CreateAcls => now(api, admin::security::create_acls(context, &decode(body, version)?)),
-        ApiKey::DeleteAcls => now(api, admin::security::delete_acls(context, &decode(body, version)?)),
-        ApiKey::AlterReplicaLogDirs => now(api, admin::log_dirs::alter(&shared, context, &decode(body, version)?)),
-        ApiKey::DescribeLogDirs => small(api, admin::log_dirs::describe(shared, context, decode(body, version)?)),
-        ApiKey::ElectLeaders => small(api, admin::elect_leaders::answer(shared, context, decode(body, version)?)),
+        ApiKey::DescribeAcls => small(api, admin::acls::describe(call, context, decode(body, version)?)),
+        ApiKey::CreateAcls => small(api, admin::acls::create(call, context, decode(body, version)?)),
+        ApiKey::DeleteAcls => small(api, admin::acls::delete(call, context, decode(body, version)?)),
+        ApiKey::AlterReplicaLogDirs => now(api, admin::log_dirs::alter(&call, context, &decode(body, version)?)),
+        ApiKey::DescribeLogDirs => small(api, admin::log_dirs::describe(call, context, decode(body, version)?)),
+        ApiKey::ElectLeaders => small(api, admin::elect_leaders::answer(call, context, decode(body, version)?)),
         ApiKey::AlterPartitionReassignments => {
-            small(api, admin::reassignments::alter(shared, context, decode(body, version)?))
+            small(api, admin::reassignments::alter(call, context, decode(body, version)?))
         }
         ApiKey::ListPartitionReassignments => {
-            small(api, admin::reassignments::list(shared, context, decode(body, version)?))
+            small(api, admin::reassignments::list(call, context, decode(body, version)?))
         }
         ApiKey::DescribeUserScramCredentials => {
-            now(api, admin::security::describe_users(context, decode(body, version)?))
+            small(api, admin::scram_credentials::describe(call, context, decode(body, version)?))
         }
-        ApiKey::DescribeQuorum => small(api, admin::quorum::answer(shared, context, decode(body, version)?)),
-        ApiKey::UpdateFeatures => now(api, admin::features::update(&shared, context, &decode(body, version)?)),
+        ApiKey::AlterUserScramCredentials => {
+            small(api, admin::scram_credentials::alter(call, context, decode(body, version)?))
+        }
+        ApiKey::DescribeQuorum => small(api, admin::quorum::answer(call, context, decode(body, version)?)),
+        ApiKey::UpdateFeatures => now(api, admin::features::update(&call, context, &decode(body, version)?)),
         ApiKey::ListConfigResources => {
-            now(api, admin::config_resources::answer(&shared, context, decode(body, version)?))
+            now(api, admin::config_resources::answer(&call, context, decode(body, version)?))
         }
         other => return Err(format!("{other:?} has no handler")),
     })

@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::limits::KAFKA_LOGIN_BYTES_MAX;
 use crate::memory::{Lease, Pool, Transfer};
 
 /// All the buffer that an idle connection has. Large frames are read past it.
@@ -21,8 +22,10 @@ const PRODUCE: [u8; 2] = [0, 0];
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    #[error("a request claims to have {length} bytes, the maximum is {max}: is this a Kafka client, without TLS?")]
+    #[error("a request claims to have {length} bytes, the maximum is {max}: is this a Kafka client?")]
     Length { length: i32, max: usize },
+    #[error("a request has more than {KAFKA_LOGIN_BYTES_MAX} bytes, and its client has not logged in")]
+    BeforeLogin,
     #[error("the connection ended in the middle of a request, after {have} bytes")]
     Truncated { have: usize },
     #[error("cannot read from the client")]
@@ -50,19 +53,31 @@ impl<'a, R: AsyncRead + Unpin> FrameReader<'a, R> {
     }
 
     /// The next frame, or `None` at the end of the stream. Must not be cancelled.
-    pub(crate) async fn next(&mut self) -> Result<Option<(Bytes, Reserved)>, FrameError> {
-        if self.from.fill_buf().await?.is_empty() {
-            return Ok(None);
-        }
+    ///
+    /// A client that `must_log_in` when its frame arrives may only send small ones, and takes none of the shared memory.
+    pub(crate) async fn next(
+        &mut self,
+        must_log_in: impl Fn() -> bool,
+    ) -> Result<Option<(Bytes, Reserved)>, FrameError> {
+        match self.from.fill_buf().await {
+            Ok([]) => return Ok(None),
+            // Many clients close TLS without announcing it.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+            filled => filled?,
+        };
         let length = self.from.read_i32().await?;
         let error = || FrameError::Length { length, max: self.frame_bytes_max };
         let length = usize::try_from(length).ok().filter(|bytes| *bytes <= self.frame_bytes_max).ok_or_else(error)?;
+        let must_log_in = must_log_in();
+        if must_log_in && length > KAFKA_LOGIN_BYTES_MAX {
+            return Err(FrameError::BeforeLogin);
+        }
         let mut api_key = [0; 2];
         let api_key = &mut api_key[..length.min(2)];
         self.from.read_exact(api_key).await?;
         // Records are not decoded.
         let elements = if *api_key == PRODUCE { 0 } else { KAFKA_REQUEST_ELEMENTS_MAX.min(length / ELEMENT_BYTES.0) };
-        let reserved = self.reserve(length + elements * ELEMENT_BYTES.1).await;
+        let reserved = self.reserve(if must_log_in { 0 } else { length + elements * ELEMENT_BYTES.1 }).await;
         let mut frame = Vec::with_capacity(length.min(CHUNK_BYTES));
         frame.extend_from_slice(api_key);
         let mut transfer = Transfer::new(&reserved.shared);
@@ -112,11 +127,11 @@ mod tests {
             let pool = pool(1 << 30);
             let mut reader = FrameReader::new(from, 200_000, &pool, HOST);
             for bytes in [0, 1, 200_000, 3] {
-                let (frame, _) = reader.next().await.unwrap().unwrap();
+                let (frame, _) = reader.next(|| false).await.unwrap().unwrap();
                 assert_eq!(frame, vec![7; bytes], "pieces of {piece}");
             }
             writer.await.unwrap().unwrap();
-            assert!(reader.next().await.unwrap().is_none());
+            assert!(reader.next(|| false).await.unwrap().is_none());
         }
     }
 
@@ -124,14 +139,14 @@ mod tests {
     async fn lengths_are_bounded_and_not_trusted() {
         for length in [-1, i32::MIN, 1001, i32::MAX] {
             let bytes = length.to_be_bytes();
-            let error = FrameReader::new(&bytes[..], 1000, &pool(0), HOST).next().await.err().unwrap();
+            let error = FrameReader::new(&bytes[..], 1000, &pool(0), HOST).next(|| false).await.err().unwrap();
             assert!(matches!(error, FrameError::Length { max: 1000, .. }), "{error}");
         }
         // A promise of 100 MB with 3 bytes behind it.
         let bytes = [&100_000_000i32.to_be_bytes()[..], b"abc"].concat();
         let pool = pool(base::limits::KAFKA_REQUESTS_BYTES_MAX);
         let room = pool.lease(HOST).room();
-        let error = FrameReader::new(&bytes[..], 100_000_000, &pool, HOST).next().await.err().unwrap();
+        let error = FrameReader::new(&bytes[..], 100_000_000, &pool, HOST).next(|| false).await.err().unwrap();
         assert!(matches!(error, FrameError::Truncated { have: 7 }), "{error}");
         assert_eq!(pool.lease(HOST).room(), room, "its memory is free again");
     }

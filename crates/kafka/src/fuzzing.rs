@@ -52,6 +52,7 @@ fn decode_body(api: ApiKey, version: i16, body: &mut Bytes) -> bool {
         DescribeUserScramCredentialsRequest DescribeQuorumRequest UpdateFeaturesRequest DescribeClusterRequest
         DescribeProducersRequest DescribeTransactionsRequest ListTransactionsRequest ConsumerGroupHeartbeatRequest
         ConsumerGroupDescribeRequest ListConfigResourcesRequest DescribeTopicPartitionsRequest
+        SaslHandshakeRequest SaslAuthenticateRequest AlterUserScramCredentialsRequest
     }
     panic!("{api:?} is served, and missing in this list")
 }

@@ -2,9 +2,9 @@
 //! that uses Kafka's request types.
 //!
 //! ```text
-//!  TcpStream -> FrameReader -> shape check -> decode -> api::* --+--> Broker::request (the engine)
+//!  TLS or TCP -> frame -> shape check -> login check -> api::* --+--> Broker::request (the engine)
 //!                                                                +--> PartitionReader (fetches)
-//!  TcpStream <- encode <- answers in request order <-------------+
+//!  TLS or TCP <- encode <- answers in request order <------------+
 //! ```
 //!
 //! One task per connection reads, starts requests, and writes answers in request order. What a request does
@@ -15,8 +15,10 @@
 //! Invariants: this crate keeps nothing beyond a connection but how much clients use; a version is
 //! advertised only if it fully works; no failure is ever answered as a success; a leader is never guessed.
 
+mod access;
 mod api;
 mod broker;
+mod call;
 mod client;
 mod connection;
 mod dispatch;
@@ -24,6 +26,7 @@ mod errors;
 mod frame;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod limits;
 mod listener;
 mod memory;
 mod metrics;
@@ -37,6 +40,7 @@ mod shape;
 mod topics;
 mod versions;
 
+pub use access::Security;
 pub use broker::Broker;
 pub use listener::{Listener, ListenerConfig};
 #[doc(hidden)]

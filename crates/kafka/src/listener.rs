@@ -11,12 +11,17 @@ use base::limits::{
     FETCH_SESSIONS_BYTES_MAX, GROUP_WAITS_MAX, KAFKA_CONNECTIONS_MAX, KAFKA_FRAME_BYTES_MAX, KAFKA_IDLE_TIMEOUT,
     KAFKA_REQUESTS_BYTES_MAX, KAFKA_RESPONSES_BYTES_MAX, KAFKA_SPARED_FILES,
 };
-use runtime::{CancellationToken, Gauge, Registry};
+use runtime::{CancellationToken, Clock, Gauge, Registry};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinSet};
 use tracing::{debug, error, info, warn};
 
+use crate::access::{CatchUp, PendingLogin, PendingLogins, Reporter, Security, is_enforced};
+use crate::connection::Closed;
+use crate::dispatch::Refused;
+use crate::frame::FrameError;
+use crate::limits::{KAFKA_LOGIN_TIMEOUT, KAFKA_PENDING_LOGINS_MAX};
 use crate::memory::Pool;
 use crate::metrics::Metrics;
 use crate::producer_ids::ProducerIds;
@@ -28,6 +33,8 @@ use crate::{Broker, connection};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that the kernel holds until they are accepted. After a failover, all clients connect at once.
 const BACKLOG: u32 = 4_096;
+/// How often overdue logins are looked for.
+const SWEEP: Duration = Duration::from_secs(1);
 
 /// How the listener behaves.
 #[derive(Clone, Debug)]
@@ -44,10 +51,14 @@ pub struct ListenerConfig {
     pub default_partitions: u32,
     /// Simultaneous connections. One host may have three quarters of them.
     pub connections_max: usize,
-    /// Bytes of one request. The same for all clients, because there is no authentication yet.
+    /// Bytes of one request.
     pub frame_bytes_max: usize,
     /// A connection without requests is closed after this time.
     pub idle_timeout: Millis,
+    /// Time in which a connection has to log in, once logins are enforced.
+    pub login_timeout: Millis,
+    /// SASL clients have to authenticate again after this time.
+    pub session_lifetime: Option<Millis>,
 }
 
 impl ListenerConfig {
@@ -63,6 +74,8 @@ impl ListenerConfig {
             connections_max: KAFKA_CONNECTIONS_MAX,
             frame_bytes_max: KAFKA_FRAME_BYTES_MAX,
             idle_timeout: KAFKA_IDLE_TIMEOUT,
+            login_timeout: KAFKA_LOGIN_TIMEOUT,
+            session_lifetime: None,
         }
     }
 
@@ -78,6 +91,9 @@ impl ListenerConfig {
 /// What all connections share.
 pub(crate) struct Shared<B> {
     pub(crate) broker: B,
+    pub(crate) security: Arc<dyn Security>,
+    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) catch_up: CatchUp,
     pub(crate) config: ListenerConfig,
     pub(crate) directory: Directory,
     pub(crate) producer_ids: ProducerIds,
@@ -108,6 +124,9 @@ impl<B: Broker> Listener<B> {
         let (socket, metrics) = (socket.listen(BACKLOG)?, Metrics::new(registry));
         let [requests, responses, sessions] = metrics.memory.clone();
         let shared = Shared {
+            security: broker.security(),
+            reporter: Arc::new(Reporter::new(broker.security(), metrics.denied.clone())),
+            catch_up: CatchUp::default(),
             broker,
             config,
             directory: Directory::default(),
@@ -135,6 +154,8 @@ impl<B: Broker> Listener<B> {
         let (mut open, max) = (OpenConnections::default(), self.shared.config.connections_max);
         let mut connections = JoinSet::new();
         let mut full = false;
+        let (logins, mut sweep) = (PendingLogins::default(), tokio::time::interval(SWEEP));
+        let enforced = || is_enforced(&self.shared.broker.metadata());
         loop {
             tokio::select! {
                 biased;
@@ -143,6 +164,12 @@ impl<B: Broker> Listener<B> {
                     open.remove(ended.as_ref().map_or_else(|panic| panic.id(), |(task, ())| *task));
                     if let Err(panic) = ended.map_err(|e| e.to_string()) {
                         error!(%panic, "the task of a Kafka connection panicked");
+                    }
+                }
+                _ = sweep.tick(), if !connections.is_empty() => {
+                    sweep.reset();
+                    if enforced() {
+                        logins.close_older_than(self.shared.config.login_timeout, Clock.now().mono);
                     }
                 }
                 accepted = self.socket.accept() => {
@@ -164,7 +191,11 @@ impl<B: Broker> Listener<B> {
                     }
                     full = false;
                     self.shared.metrics.accepted.inc();
-                    let task = connections.spawn(serve(self.shared.clone(), stream, peer, shutdown.clone()));
+                    let pending = logins.enter(peer.ip(), Clock.now().mono);
+                    if enforced() {
+                        logins.make_room(KAFKA_PENDING_LOGINS_MAX.min(max / 2));
+                    }
+                    let task = connections.spawn(serve(self.shared.clone(), stream, peer, pending, shutdown.clone()));
                     open.add(task.id(), peer.ip());
                 }
             }
@@ -200,20 +231,32 @@ impl OpenConnections {
     }
 }
 
-async fn serve<B: Broker>(shared: Arc<Shared<B>>, stream: TcpStream, peer: SocketAddr, shutdown: CancellationToken) {
+async fn serve<B: Broker>(
+    shared: Arc<Shared<B>>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    pending: PendingLogin,
+    shutdown: CancellationToken,
+) {
     if let Err(error) = stream.set_nodelay(true) {
         debug!(%peer, %error, "cannot set TCP_NODELAY");
     }
     let _counted = Counted::new(&shared.metrics.connections);
-    tokio::select! {
-        () = shutdown.cancelled() => {}
-        ended = connection::serve(shared.clone(), stream, peer.ip()) => match ended {
-            Ok(()) => debug!(%peer, "Kafka connection ended"),
-            Err(closed) => {
-                shared.metrics.closed.inc();
-                warn!(%peer, reason = %closed.full(), "Kafka connection closed");
-            }
+    let (overdue, host) = (pending.close.clone(), peer.ip().to_canonical());
+    let ended = tokio::select! {
+        () = shutdown.cancelled() => return,
+        () = overdue.cancelled() => Err(Closed::LoginOverdue),
+        ended = connection::serve(shared.clone(), stream, host, pending) => ended,
+    };
+    let Err(closed) = ended else { return debug!(%peer, "Kafka connection ended") };
+    shared.metrics.closed.inc();
+    match closed {
+        // Reported where they happened.
+        Closed::LoginFailed | Closed::Refused(Refused::NotAdmitted(_)) => {}
+        Closed::LoginOverdue | Closed::Tls(_) | Closed::Frame(FrameError::BeforeLogin) => {
+            shared.reporter.connection_refused(host, closed.full());
         }
+        _ => warn!(%peer, reason = %closed.full(), "Kafka connection closed"),
     }
 }
 

@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     pub refused: Counter,
     /// By this side, for what the client did or did not do.
     pub closed: Counter,
+    pub denied: Counter,
     pub throttled: Counter,
     /// Of requests, responses and fetch sessions.
     pub memory: [Gauge; 3],
@@ -46,7 +47,11 @@ impl Metrics {
             ),
             closed: counter(
                 "muster_kafka_connections_closed_total",
-                "Connections closed by this node because the client was idle, sent a malformed request, or did not read its responses.",
+                "Connections closed by this node because the client was idle, did not log in, sent a malformed request, or did not read its responses.",
+            ),
+            denied: counter(
+                "muster_kafka_access_denied_total",
+                "Failed logins of Kafka clients, and requests refused for lack of a login or a right.",
             ),
             throttled: counter(
                 "muster_kafka_throttles_total",

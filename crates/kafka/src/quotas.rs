@@ -13,8 +13,6 @@ use base::limits::{QUOTA_DELAY_MAX, QUOTA_METERS_MAX};
 use metadata::{Metadata, QuotaKind, QuotaName};
 use tokio::time::Instant;
 
-/// Kafka's name for whoever has not logged in.
-const ANONYMOUS: &str = "ANONYMOUS";
 const DELAY_MAX: Duration = Duration::from_millis(QUOTA_DELAY_MAX.0);
 /// How often empty buckets are forgotten.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -34,7 +32,7 @@ impl Bucket {
 
 #[derive(Default)]
 struct Buckets {
-    /// By the hash of a client id, which may have 32 KiB. `None` is shared by all clients.
+    /// By the hash of user and client id, which may have 32 KiB. `None` is shared by those for whom there is no room.
     all: BTreeMap<(QuotaKind, Option<u64>), Bucket>,
     swept: Option<Instant>,
 }
@@ -48,9 +46,10 @@ pub(crate) struct Meters {
 
 impl Meters {
     /// `None`: the client has no such quota.
-    pub(crate) fn of(&self, metadata: &Metadata, client_id: &str, kind: QuotaKind) -> Option<Meter> {
-        let (entity, rate) = metadata.quota(ANONYMOUS, client_id, kind)?;
-        let client = (entity.client_id != QuotaName::Absent).then(|| self.hasher.hash_one(client_id));
+    pub(crate) fn of(&self, metadata: &Metadata, user: &str, client_id: &str, kind: QuotaKind) -> Option<Meter> {
+        let (entity, rate) = metadata.quota(user, client_id, kind)?;
+        let part = |name: QuotaName, text| (name != QuotaName::Absent).then_some(text);
+        let client = Some(self.hasher.hash_one((part(entity.user, user), part(entity.client_id, client_id))));
         Some(Meter { buckets: self.buckets.clone(), kind, client, rate })
     }
 }

@@ -219,6 +219,15 @@ const LIST_PARTITION_REASSIGNMENTS: &[Field] = &[always(Fixed(4)), always(Struct
 const DESCRIBE_USER_SCRAM_CREDENTIALS: &[Field] = &[always(StructArray(USER_NAME))];
 const USER_NAME: &[Field] = &[always(Text)];
 
+const ALTER_USER_SCRAM_CREDENTIALS: &[Field] =
+    &[always(StructArray(SCRAM_DELETION)), always(StructArray(SCRAM_UPSERTION))];
+const SCRAM_DELETION: &[Field] = &[always(Text), always(Fixed(1))];
+const SCRAM_UPSERTION: &[Field] = &[always(Text), always(Fixed(1 + 4)), always(Blob), always(Blob)];
+
+const SASL_HANDSHAKE: &[Field] = &[always(Text)];
+
+const SASL_AUTHENTICATE: &[Field] = &[always(Blob)];
+
 const DESCRIBE_QUORUM: &[Field] = &[always(StructArray(QUORUM_TOPIC))];
 const QUORUM_TOPIC: &[Field] = &[always(Text), always(StructArray(QUORUM_PARTITION))];
 const QUORUM_PARTITION: &[Field] = &[always(Fixed(4))];
@@ -331,6 +340,9 @@ fn schema(api: ApiKey) -> Option<(&'static [Field], i16)> {
         ApiKey::ElectLeaders => (ELECT_LEADERS, 2),
         ApiKey::AlterPartitionReassignments => (ALTER_PARTITION_REASSIGNMENTS, 0),
         ApiKey::ListPartitionReassignments => (LIST_PARTITION_REASSIGNMENTS, 0),
+        ApiKey::SaslHandshake => (SASL_HANDSHAKE, i16::MAX),
+        ApiKey::SaslAuthenticate => (SASL_AUTHENTICATE, 2),
+        ApiKey::AlterUserScramCredentials => (ALTER_USER_SCRAM_CREDENTIALS, 0),
         ApiKey::DescribeUserScramCredentials => (DESCRIBE_USER_SCRAM_CREDENTIALS, 0),
         ApiKey::DescribeQuorum => (DESCRIBE_QUORUM, 0),
         ApiKey::UpdateFeatures => (UPDATE_FEATURES, 0),

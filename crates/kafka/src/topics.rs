@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use auth::acl::ResourceType;
 use base::{GroupId, Millis, NodeId, TopicId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
@@ -11,7 +12,8 @@ use metadata::{Metadata, NodeRecord, TopicRecord};
 use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
-use crate::listener::Shared;
+use crate::access::Caller;
+use crate::call::Call;
 
 /// Kafka's ids are 16 bytes, zero for none.
 pub(crate) type Uuid = uuid::Uuid;
@@ -61,37 +63,31 @@ impl TopicRef {
     }
 }
 
-/// The cluster at one moment.
+/// The cluster at one moment, as one caller may use it.
 pub(crate) struct View {
     pub(crate) metadata: Arc<Metadata>,
     names: Option<Names>,
+    pub(crate) caller: Arc<Caller>,
 }
 
 impl View {
+    /// The topic, if the caller has the right that its request needs. Without it, a name is refused whether it exists or not.
     pub(crate) fn topic(&self, topic: &TopicRef) -> Result<&TopicRecord, ResponseError> {
-        match topic {
-            TopicRef::Name(name) => {
-                self.metadata.topics.get(name.as_str()).ok_or(ResponseError::UnknownTopicOrPartition)
-            }
-            TopicRef::Id(id) => {
-                let name = self.names.as_ref().and_then(|names| names.get(id));
-                name.and_then(|name| self.metadata.topics.get(name)).ok_or(ResponseError::UnknownTopicId)
-            }
-        }
+        let name = self.name(topic).ok_or(ResponseError::UnknownTopicId)?;
+        self.caller.authorize(ResourceType::Topic, name)?;
+        self.metadata.topics.get(name).ok_or(ResponseError::UnknownTopicOrPartition)
     }
 
     /// The name that a request means, whether there is such a topic or not.
     pub(crate) fn name<'a>(&'a self, topic: &'a TopicRef) -> Option<&'a str> {
         match topic {
             TopicRef::Name(name) => Some(name),
-            TopicRef::Id(_) => self.topic(topic).ok().map(|topic| topic.name.as_str()),
+            TopicRef::Id(id) => self.names.as_ref()?.get(id).map(String::as_str),
         }
     }
 
     pub(crate) fn partition(&self, topic: &TopicRef, partition: i32) -> Result<GroupId, ResponseError> {
-        let partitions = &self.topic(topic)?.partitions;
-        let group = usize::try_from(partition).ok().and_then(|partition| partitions.get(partition));
-        group.copied().ok_or(ResponseError::UnknownTopicOrPartition)
+        partition_of(self.topic(topic)?, partition)
     }
 
     /// The leader epoch of a term of the partition, as clients know it.
@@ -109,6 +105,11 @@ impl View {
     pub(crate) fn brokers(&self, is_up: impl Fn(NodeId) -> bool) -> impl Iterator<Item = BrokerAddress> {
         self.metadata.nodes.values().filter(move |node| is_up(node.member.node)).filter_map(BrokerAddress::of)
     }
+}
+
+pub(crate) fn partition_of(topic: &TopicRecord, partition: i32) -> Result<GroupId, ResponseError> {
+    let group = usize::try_from(partition).ok().and_then(|partition| topic.partitions.get(partition));
+    group.copied().ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
 /// Where a node's Kafka listener is.
@@ -148,12 +149,12 @@ pub(crate) struct Leader {
     pub(crate) epoch: i32,
 }
 
-impl<B: Broker> Shared<B> {
+impl<B: Broker> Call<B> {
     /// The cluster now, with topic ids if the request uses them.
     pub(crate) fn view(&self, by_id: bool) -> View {
         let metadata = self.broker.metadata();
         let names = by_id.then(|| self.directory.names(&metadata));
-        View { metadata, names }
+        View { metadata, names, caller: self.caller.clone() }
     }
 
     /// The partition's leader, if it is known and can be reached by clients.

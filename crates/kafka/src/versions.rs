@@ -1,5 +1,6 @@
 //! Which requests this listener serves, and in which versions.
 
+use auth::acl::{AclOperation, ResourceType};
 use kafka_protocol::messages::ApiKey;
 
 /// One kind of request and the versions that work.
@@ -33,6 +34,7 @@ pub(crate) const SUPPORTED: &[Supported] = &[
     from_to(ApiKey::SyncGroup, 0, 5),
     from_to(ApiKey::DescribeGroups, 0, 6),
     from_to(ApiKey::ListGroups, 0, 5),
+    from_to(ApiKey::SaslHandshake, 0, 1),
     from_to(ApiKey::ApiVersions, 0, 4),
     from_to(ApiKey::CreateTopics, 2, 7),
     from_to(ApiKey::DeleteTopics, 1, 6),
@@ -51,6 +53,7 @@ pub(crate) const SUPPORTED: &[Supported] = &[
     from_to(ApiKey::AlterConfigs, 0, 2),
     from_to(ApiKey::AlterReplicaLogDirs, 1, 2),
     from_to(ApiKey::DescribeLogDirs, 1, 4),
+    from_to(ApiKey::SaslAuthenticate, 0, 2),
     from_to(ApiKey::CreatePartitions, 0, 3),
     from_to(ApiKey::DeleteGroups, 0, 2),
     from_to(ApiKey::ElectLeaders, 0, 2),
@@ -61,6 +64,7 @@ pub(crate) const SUPPORTED: &[Supported] = &[
     from_to(ApiKey::DescribeClientQuotas, 0, 1),
     from_to(ApiKey::AlterClientQuotas, 0, 1),
     from_to(ApiKey::DescribeUserScramCredentials, 0, 0),
+    from_to(ApiKey::AlterUserScramCredentials, 0, 0),
     from_to(ApiKey::DescribeQuorum, 0, 2),
     from_to(ApiKey::UpdateFeatures, 0, 2),
     from_to(ApiKey::DescribeCluster, 0, 2),
@@ -80,6 +84,8 @@ pub struct ServedRequest {
     pub api_key: i16,
     pub min_version: i16,
     pub max_version: i16,
+    /// The operation that it needs on each type of resource.
+    pub needs: &'static [(ResourceType, AclOperation)],
 }
 
 /// Every kind of request that the listener serves, in the order of their API keys.
@@ -89,6 +95,7 @@ pub fn served_requests() -> impl Iterator<Item = ServedRequest> {
         api_key: served.api as i16,
         min_version: served.min,
         max_version: served.max,
+        needs: crate::access::needs(served.api).unwrap_or_default(),
     })
 }
 

@@ -103,6 +103,11 @@ impl Metadata {
             Command::DeleteOrphanVm { vm } => self.change_vm_by_id(context, *vm, |vm| delete(vm, context.now)),
             Command::ExplainVm { vm, reason } => self.explain_vm(context, *vm, reason),
             Command::ReportVm { node, report } => self.report_vm(context, *node, report),
+            Command::CreateAcls { acls } => self.create_acls(acls),
+            Command::DeleteAcls { acls } => self.delete_acls(acls),
+            Command::SetScramCredentials { user, set, remove } => {
+                self.set_scram_credentials(context, user, set, remove)
+            }
             Command::SetQuotas { entity, changes } => self.set_quotas(entity, changes),
             Command::TrimOutbox { through } => self.trim_outbox(*through),
             Command::PutKey { key, value, expect, life } => self.put_key(context, key, value, expect.as_ref(), *life),

@@ -410,6 +410,28 @@ pub enum Command {
         #[n(2)]
         replace: bool,
     },
+    /// Adds those of the ACLs that do not exist yet.
+    #[n(115)]
+    CreateAcls {
+        #[n(0)]
+        acls: Vec<auth::acl::Acl>,
+    },
+    /// Removes those of the ACLs that exist.
+    #[n(116)]
+    DeleteAcls {
+        #[n(0)]
+        acls: Vec<auth::acl::Acl>,
+    },
+    /// Changes a user's password for single mechanisms. A user who does not exist is created, without a role.
+    #[n(117)]
+    SetScramCredentials {
+        #[n(0)]
+        user: String,
+        #[n(1)]
+        set: Vec<auth::scram::ScramCredential>,
+        #[n(2)]
+        remove: Vec<auth::scram::ScramMechanism>,
+    },
     /// Sets quotas of Kafka clients, or removes them (`None`).
     #[n(60)]
     SetQuotas {

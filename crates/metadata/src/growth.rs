@@ -97,6 +97,8 @@ impl Command {
                 | Command::ChangeSecrets { change: crate::SecretChange::Put(..) | crate::SecretChange::AddKey(..) }
                 | Command::AdmitNode { .. }
                 | Command::SetQuotas { .. }
+                | Command::CreateAcls { .. }
+                | Command::SetScramCredentials { .. }
                 | Command::ChangeSchemas { change: Change::Register { .. } | Change::Configure { .. }, .. }
                 | Command::ChangeImages { change: ImageChange::Put { .. } }
                 | Command::CreateToken { .. }
@@ -114,6 +116,7 @@ impl Command {
             Command::DeleteTopic { .. }
             | Command::DeleteVm { .. }
             | Command::DeleteKeys { .. }
+            | Command::DeleteAcls { .. }
             | Command::EndLease { .. }
             | Command::RevokeToken { .. }
             // Replacing a key that has leaked cannot wait.
@@ -161,6 +164,8 @@ Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),
             | Command::AssignVm { .. }
             | Command::ExplainVm { .. }
             | Command::SetQuotas { .. }
+            | Command::CreateAcls { .. }
+            | Command::SetScramCredentials { .. }
             | Command::PutKey { .. }
             | Command::GrantLease { .. }
             | Command::GrantOwnedLease { .. }

@@ -121,6 +121,8 @@ struct Snapshot {
     attachments: Option<BTreeMap<String, crate::Attachment>>,
     #[n(44)]
     volumes: Option<BTreeMap<String, compute::VolumeRecord>>,
+    #[n(54)]
+    acls: Option<Vec<auth::acl::Acl>>,
     #[n(30)]
     quotas: Option<BTreeMap<crate::QuotaEntity, crate::Quotas>>,
     #[n(37)]
@@ -155,6 +157,7 @@ impl Metadata {
             vm_names: _, // Follows from `vms`.
             access,
             tokens,
+            acls,
             quotas,
             images,
             image_copies,
@@ -194,6 +197,7 @@ impl Metadata {
             users: (!access.users.is_empty()).then(|| table(&access.users)),
             access_tokens: (!access.tokens.is_empty()).then(|| table(&access.tokens)),
             tokens: table(tokens),
+            acls: (acls.count() > 0).then(|| acls.iter().cloned().collect()),
             quotas: (!quotas.is_empty()).then(|| table(quotas)),
             images: (!images.is_empty()).then(|| table(images)),
             image_copies: (!image_copies.is_empty()).then(|| table(image_copies)),
@@ -261,6 +265,7 @@ impl From<Snapshot> for Metadata {
                 tokens: snapshot.access_tokens.into_iter().flatten().collect(),
             },
             tokens: snapshot.tokens.into_iter().collect(),
+            acls: snapshot.acls.into_iter().flatten().collect(),
             quotas: snapshot.quotas.into_iter().flatten().collect(),
             images: snapshot.images.into_iter().flatten().collect(),
             image_copies: snapshot.image_copies.into_iter().flatten().collect(),

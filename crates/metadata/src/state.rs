@@ -36,6 +36,7 @@ pub struct Metadata {
     pub webhooks: OrdMap<String, crate::WebhookRecord>,
     pub access: crate::Access,
     pub tokens: OrdMap<u64, TokenRecord>,
+    pub acls: auth::acl::Acls,
     pub quotas: OrdMap<crate::QuotaEntity, crate::Quotas>,
     /// None, the certificate authority, or it and its successor.
     pub authorities: Vec<crate::AuthorityRecord>,

@@ -96,6 +96,9 @@ impl Command {
             Command::ReplaceReplica { .. }
             | Command::SetQuotas { .. }
             | Command::ChangeAuthority { .. }
+            | Command::CreateAcls { .. }
+            | Command::SetScramCredentials { .. }
+            | Command::DeleteAcls { .. }
             | Command::ChangeImages { .. }
             | Command::Reassign { .. }
             | Command::ChangeBeam { .. }

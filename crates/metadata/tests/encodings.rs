@@ -39,6 +39,23 @@ fn report(event: VmReportEvent) -> Command {
     Command::ReportVm { node: NodeId(1), report }
 }
 
+fn acls() -> Vec<auth::acl::Acl> {
+    vec![auth::acl::Acl {
+        user: "ann".into(),
+        resource_type: auth::acl::ResourceType::Topic,
+        name: "name".into(),
+        pattern_type: auth::acl::PatternType::Prefixed,
+        operation: auth::acl::AclOperation::Read,
+        permission: auth::acl::AclPermission::Allow,
+        host: Some([10, 0, 0, 1].into()),
+    }]
+}
+
+fn set_scram_credentials() -> Command {
+    let set = auth::scram::ScramRecord::new("password", &[1; 16]).credentials().to_vec();
+    Command::SetScramCredentials { user: "name".into(), set, remove: vec![] }
+}
+
 fn set_quotas() -> Command {
     Command::SetQuotas {
         entity: metadata::QuotaEntity {
@@ -117,6 +134,9 @@ fn commands() -> Vec<Command> {
         report(VmReportEvent::Exited { reason: "why".into() }),
         Command::TrimOutbox { through: 12 },
         set_quotas(),
+        Command::CreateAcls { acls: acls() },
+        Command::DeleteAcls { acls: acls() },
+        set_scram_credentials(),
         Command::ChangeImages { change: image_changes()[1].clone() },
         Command::ChangeAuthority {
             change: metadata::AuthorityChange::Prepare(metadata::AuthorityRecord {

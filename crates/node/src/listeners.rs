@@ -70,6 +70,7 @@ impl Listeners {
             data_dir,
             auto_create_topics: config.kafka_auto_create_topics,
             follower_fetching: config.kafka_follower_fetching,
+            session_lifetime: config.kafka_reauthenticate_after,
             default_partitions: config.kafka_default_partitions,
             ..ListenerConfig::new(kafka).within_open_files(files)
         };

@@ -60,6 +60,10 @@ impl kafka::Broker for NodeHandle {
         NodeHandle::reader(self, group)
     }
 
+    fn security(&self) -> Arc<dyn kafka::Security> {
+        Arc::new(self.clone())
+    }
+
     fn changes(&self) -> watch::Receiver<u64> {
         self.views.changes.subscribe()
     }

@@ -57,6 +57,7 @@ const WITHIN_LAYER: &[(&str, &str, &str)] = &[
     ("journal", "wire", "the journal stores payloads in the encodings of `wire`"),
     ("multiraft", "wire", "Raft messages and entries have their shapes in `wire`"),
     ("ops", "auth", "callers of operations and Kafka clients have the same identities"),
+    ("coordinator", "auth", "what a pattern matches depends on who has subscribed to it"),
     ("coordinator", "wire", "its commands and requests are encoded as `wire` does it"),
 ];
 

@@ -19,6 +19,7 @@ mod turn;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
+use auth::acl::Subject;
 use base::limits::{
     COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, GROUP_ID_BYTES_MAX, GROUP_SESSION_TIMEOUT_MAX,
     GROUP_SESSION_TIMEOUT_MIN,
@@ -57,7 +58,12 @@ pub trait Topics {
     /// The names of all topics.
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_>;
 
-    /// Differs from what it was if a topic came, went, or got more partitions since.
+    /// Those of `names` that a member may describe.
+    fn visible_to<'a>(&self, _subject: Option<&Subject>, names: &'a [String]) -> Vec<&'a String> {
+        names.iter().collect()
+    }
+
+    /// Differs from what it was if a topic came, went, got more partitions or changed its visibility since.
     fn version(&self) -> u64;
 }
 

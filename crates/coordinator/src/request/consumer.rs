@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use auth::acl::Subject;
 use minicbor::{Decode, Encode};
 
 use super::GroupState;
@@ -38,6 +39,9 @@ pub struct ConsumerHeartbeat {
     /// What it owns now.
     #[n(11)]
     pub topic_partitions: Option<Assignment>,
+    /// Who it is, if it has logged in.
+    #[n(12)]
+    pub subject: Option<Subject>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]

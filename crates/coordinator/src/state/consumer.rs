@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use auth::acl::Subject;
 use base::TopicId;
 use imbl::{OrdMap, OrdSet};
 use minicbor::{Decode, Encode};
@@ -64,6 +65,9 @@ pub struct MemberMetadata {
     /// It uses the classic protocol, until the whole group is moved.
     #[n(8)]
     pub classic: Option<ClassicMember>,
+    /// Who it is, if it has a pattern and a login: the pattern matches only topics that it may describe.
+    #[n(9)]
+    pub subject: Option<Subject>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -139,7 +143,9 @@ impl MemberMetadata {
         let names = self.subscribed_topic_names.iter().map(|name| name.len() + TEXT_BYTES);
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
         let protocols = protocols.map(|protocol| protocol.name.len() + protocol.metadata.len() + TEXT_BYTES);
-        names.chain(protocols).chain(options).sum::<usize>() + texts
+        let subject = self.subject.iter().flat_map(|it| it.grants.iter().map(|grant| &grant.prefix).chain([&it.user]));
+        let subject = subject.map(|text| text.len() + TEXT_BYTES);
+        names.chain(protocols).chain(options).chain(subject).sum::<usize>() + texts
     }
 }
 

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use auth::acl::{AclOperation, ResourceType, Subject};
 use base::{ErrorCode, GroupId, Now, TopicId, hash64};
 use coordinator::{
     Action, Coordinator, Groups, GroupsRequest, InTransaction, Marker, Ticket, Token, Topics, TransactionAction,
@@ -91,9 +92,14 @@ impl Topics for KnownTopics<'_> {
         Box::new(self.0.topics.keys().map(String::as_str))
     }
 
+    fn visible_to<'a>(&self, subject: Option<&Subject>, names: &'a [String]) -> Vec<&'a String> {
+        let rights = self.0.kafka_rights(subject.cloned());
+        names.iter().filter(|name| rights.check(AclOperation::Describe, ResourceType::Topic, name).is_ok()).collect()
+    }
+
     fn version(&self) -> u64 {
         // What comes has a new number, and what goes is missing.
-        hash64(&[self.0.groups_given_out(), self.0.partitions.len() as u64])
+        hash64(&[self.0.groups_given_out(), self.0.partitions.len() as u64, self.0.acls.digest()])
     }
 }
 

@@ -18,9 +18,9 @@ use stream::topic::{self, TopicError, ValueType};
 use crate::Broker;
 use crate::api::admin::broker_configs;
 use crate::api::create_topics::{Failure, command_result};
-use crate::api::describe_configs::{BROKER, TOPIC};
+use crate::api::describe_configs::{BROKER, TOPIC, authorize};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// What is done to a setting (Kafka's `AlterConfigOp.OpType`).
 const SET: i8 = 0;
@@ -45,11 +45,7 @@ struct Operation {
 }
 
 /// Replaces all settings.
-pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
-    context: Context,
-    request: AlterConfigsRequest,
-) -> Outcome {
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: AlterConfigsRequest) -> Outcome {
     let alterations = request.resources.into_iter().map(|resource| {
         let set = |config: alter_configs_request::AlterableConfig| Operation {
             key: config.name,
@@ -59,7 +55,7 @@ pub(crate) async fn answer<B: Broker>(
         let operations = resource.configs.into_iter().map(set).collect();
         Alteration { resource_type: resource.resource_type, name: resource.resource_name, operations, replace: true }
     });
-    let altered = alter_all(&shared, alterations.collect(), request.validate_only).await;
+    let altered = alter_all(&call, alterations.collect(), request.validate_only).await;
     let responses = altered.into_iter().map(|(alteration, code, message)| {
         alter_configs_response::AlterConfigsResourceResponse::default()
             .with_error_code(code)
@@ -72,7 +68,7 @@ pub(crate) async fn answer<B: Broker>(
 
 /// Changes only what is named.
 pub(crate) async fn answer_incremental<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: IncrementalAlterConfigsRequest,
 ) -> Outcome {
@@ -85,7 +81,7 @@ pub(crate) async fn answer_incremental<B: Broker>(
         let operations = resource.configs.into_iter().map(operation).collect();
         Alteration { resource_type: resource.resource_type, name: resource.resource_name, operations, replace: false }
     });
-    let altered = alter_all(&shared, alterations.collect(), request.validate_only).await;
+    let altered = alter_all(&call, alterations.collect(), request.validate_only).await;
     let responses = altered.into_iter().map(|(alteration, code, message)| {
         incremental_alter_configs_response::AlterConfigsResourceResponse::default()
             .with_error_code(code)
@@ -98,7 +94,7 @@ pub(crate) async fn answer_incremental<B: Broker>(
 
 /// Each alteration with its error code, 0 for none, and the reason.
 async fn alter_all<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     alterations: Vec<Alteration>,
     validate_only: bool,
 ) -> Vec<(Alteration, i16, Option<StrBytes>)> {
@@ -113,7 +109,7 @@ async fn alter_all<B: Broker>(
                 "the request contains this resource more than once".to_owned(),
             ));
         }
-        alter(shared, alteration, validate_only).await
+        alter(call, alteration, validate_only).await
     });
     let outcomes = join_all(outcomes).await;
     let told = alterations.into_iter().zip(outcomes).map(|(alteration, outcome)| match outcome {
@@ -123,12 +119,9 @@ async fn alter_all<B: Broker>(
     told.collect()
 }
 
-async fn alter<B: Broker>(
-    shared: &Arc<Shared<B>>,
-    alteration: &Alteration,
-    validate_only: bool,
-) -> Result<(), Failure> {
-    let metadata = shared.broker.metadata();
+async fn alter<B: Broker>(call: &Arc<Call<B>>, alteration: &Alteration, validate_only: bool) -> Result<(), Failure> {
+    authorize(&call.caller, alteration.resource_type, &alteration.name)?;
+    let metadata = call.broker.metadata();
     let command = match alteration.resource_type {
         TOPIC => of_topic(&metadata, alteration)?,
         BROKER => {
@@ -141,7 +134,7 @@ async fn alter<B: Broker>(
         }
     };
     if !validate_only {
-        command_result(shared, command, REQUEST_DEADLINE_DEFAULT).await?;
+        command_result(call, command, REQUEST_DEADLINE_DEFAULT).await?;
     }
     Ok(())
 }

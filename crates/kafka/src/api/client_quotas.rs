@@ -16,8 +16,8 @@ use metadata::{Command, QuotaEntity, QuotaKind, QuotaName, Quotas};
 use super::admin::catch_up;
 use super::create_topics::{Failure, command_result};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -38,16 +38,16 @@ fn invalid(message: impl Into<String>) -> Failure {
 }
 
 pub(crate) async fn describe<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: DescribeClientQuotasRequest,
 ) -> Outcome {
     // A change may just have been made through another node. Without a majority, what this one knows will do.
-    let _ = catch_up(&shared, TOPIC_READY_WAIT).await;
+    let _ = catch_up(&call, TOPIC_READY_WAIT).await;
     let response = DescribeClientQuotasResponse::default();
-    context.answer(match filter(&request) {
+    context.answer(match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| filter(&request)) {
         Ok(filter) => {
-            let metadata = shared.broker.metadata();
+            let metadata = call.broker.metadata();
             let found = metadata.quotas.iter().filter(|(entity, _)| matches(&filter, request.strict, entity));
             response.with_error_message(None).with_entries(Some(found.map(entry).collect()))
         }
@@ -105,15 +105,15 @@ fn entry((entity, quotas): (&QuotaEntity, &Quotas)) -> described::EntryData {
 }
 
 pub(crate) async fn alter<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: AlterClientQuotasRequest,
 ) -> Outcome {
     let mut entries = Vec::new();
     for entry in request.entries {
-        let failure = match command(&entry) {
+        let failure = match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| command(&entry)) {
             Ok(_) if request.validate_only => None,
-            Ok(command) => command_result(&shared, command, REQUEST_DEADLINE_DEFAULT).await.err(),
+            Ok(command) => command_result(&call, command, REQUEST_DEADLINE_DEFAULT).await.err(),
             Err(failure) => Some(failure),
         };
         let names = entry.entity.into_iter().map(|part| {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use base::limits::TOPIC_READY_WAIT;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
@@ -15,11 +16,11 @@ use metadata::{Command, Metadata};
 use super::admin::{invalid_assignment, node_ids};
 use super::create_topics::{Failure, command_result, deadline};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: CreatePartitionsRequest,
 ) -> Outcome {
@@ -29,7 +30,7 @@ pub(crate) async fn answer<B: Broker>(
     }
     let results = request.topics.iter().map(|topic| async {
         let added = match times.get(topic.name.as_str()) {
-            Some(1) => add(&shared, &request, topic).await,
+            Some(1) => add(&call, &request, topic).await,
             _ => Err((ResponseError::InvalidRequest, "the request contains this topic more than once".to_owned())),
         };
         let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
@@ -44,15 +45,16 @@ pub(crate) async fn answer<B: Broker>(
 }
 
 async fn add<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     request: &CreatePartitionsRequest,
     topic: &CreatePartitionsTopic,
 ) -> Result<(), Failure> {
-    let command = check(&shared.broker.metadata(), topic)?;
+    call.caller.authorize(ResourceType::Topic, &topic.name)?;
+    let command = check(&call.broker.metadata(), topic)?;
     if !request.validate_only {
         let deadline = deadline(request.timeout_ms);
-        command_result(shared, command, deadline).await?;
-        shared.wait_until(TOPIC_READY_WAIT.min(deadline), |view| shared.has_leaders(view, &topic.name)).await;
+        command_result(call, command, deadline).await?;
+        call.wait_until(TOPIC_READY_WAIT.min(deadline), |view| call.has_leaders(view, &topic.name)).await;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use auth::acl::{AclOperation, ResourceType};
 use base::limits::{REQUEST_DEADLINE_DEFAULT, REQUEST_DEADLINE_MAX, TOPIC_READY_WAIT};
 use base::{ErrorCode, GroupId, Millis, NodeId, TopicId};
 use engine::{Reply, Request, Target};
@@ -20,8 +21,9 @@ use stream::topic::{self, TopicError};
 
 use super::admin::{invalid_assignment, node_ids};
 use super::describe_configs::SOURCE_DEFAULT;
+use crate::access::changes;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::{Uuid, View};
 use crate::{Broker, errors};
 
@@ -44,29 +46,30 @@ pub(crate) struct NewTopic {
 pub(crate) type Failure = (ResponseError, String);
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     mut request: CreateTopicsRequest,
 ) -> Outcome {
     for topic in request.topics.iter_mut().filter(|it| it.num_partitions == -1 && it.assignments.is_empty()) {
-        topic.num_partitions = shared.config.default_partitions.cast_signed();
+        topic.num_partitions = call.config.default_partitions.cast_signed();
     }
     let deadline = deadline(request.timeout_ms);
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
     }
-    let view = shared.view(false);
+    let view = call.view(false);
     let checked = request.topics.iter().map(|topic| {
         if times.get(topic.name.as_str()).is_some_and(|times| *times > 1) {
             return Err((ResponseError::InvalidRequest, "the request contains this topic more than once".to_owned()));
         }
+        call.caller.authorize_creation(&topic.name)?;
         check(topic, &view)
     });
     let checked: Vec<Result<NewTopic, Failure>> = checked.collect();
     let results = checked.into_iter().map(|topic| async {
         let topic = topic?;
-        let id = if request.validate_only { None } else { Some(create(&shared, topic.clone(), deadline).await?) };
+        let id = if request.validate_only { None } else { Some(create(&call, topic.clone(), deadline).await?) };
         Ok::<_, Failure>((topic, id))
     });
     let results = join_all(results).await;
@@ -74,11 +77,18 @@ pub(crate) async fn answer<B: Broker>(
     if !made.is_empty() {
         // The topics exist. It is no failure if some have no leaders yet when the time is up.
         let wait = TOPIC_READY_WAIT.min(deadline);
-        shared.wait_until(wait, |view| made.iter().all(|name| shared.has_leaders(view, name))).await;
+        call.wait_until(wait, |view| made.iter().all(|name| call.has_leaders(view, name))).await;
     }
     let nodes = view.metadata.nodes.len();
     let describe = |(topic, result): (&CreatableTopic, Result<(NewTopic, Option<TopicId>), Failure>)| match result {
-        Ok((made, id)) => success(made, id, nodes),
+        Ok((made, id)) if call.caller.may(AclOperation::DescribeConfigs, ResourceType::Topic, &made.name) => {
+            success(made, id, nodes)
+        }
+        Ok((made, id)) => success(made, id, nodes)
+            .with_configs(Some(Vec::new()))
+            .with_num_partitions(-1)
+            .with_replication_factor(-1)
+            .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code()),
         Err((error, message)) => CreatableTopicResult::default()
             .with_name(topic.name.clone())
             .with_error_code(error.code())
@@ -162,7 +172,7 @@ fn assignments(topic: &CreatableTopic, view: &View) -> Result<Vec<Vec<NodeId>>, 
 
 /// Creates one topic.
 pub(crate) async fn create<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     topic: NewTopic,
     deadline: Millis,
 ) -> Result<TopicId, Failure> {
@@ -172,7 +182,7 @@ pub(crate) async fn create<B: Broker>(
         true => Command::CreateTopic { name, topic_id, partitions, replication_factor, config },
         false => Command::CreateAssignedTopic { name, topic_id, assignments, config },
     };
-    match command_result(shared, command, deadline).await? {
+    match command_result(call, command, deadline).await? {
         CommandResult::TopicCreated { topic_id, .. } => Ok(topic_id),
         other => Err((ResponseError::UnknownServerError, format!("unexpected result: {other:?}"))),
     }
@@ -180,17 +190,26 @@ pub(crate) async fn create<B: Broker>(
 
 /// Has `__meta` apply a command, and waits until this node knows the outcome: what a client asks next is answered here.
 pub(crate) async fn command_result<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     command: Command,
     deadline: Millis,
 ) -> Result<CommandResult, Failure> {
+    let change = changes::of_command(&call.broker.metadata(), &command).map(|objects| call.caller.audit(objects));
+    let result = propose(call, command, deadline).await;
+    if let Some(change) = change {
+        change.end(result.as_ref().err().map(|(error, _)| *error));
+    }
+    result
+}
+
+async fn propose<B: Broker>(call: &Call<B>, command: Command, deadline: Millis) -> Result<CommandResult, Failure> {
     let request = Request::Command(command);
-    match shared.broker.request(Target::Leader(GroupId::META), deadline, request).await {
+    match call.broker.request(Target::Leader(GroupId::META), deadline, request).await {
         Ok(Reply::Command { result: CommandResult::Refused { code, message }, .. }) => {
             Err((errors::admin(code), message))
         }
         Ok(Reply::Command { index, result }) => {
-            shared.wait_until(deadline, |view| view.metadata.applied >= index).await;
+            call.wait_until(deadline, |view| view.metadata.applied >= index).await;
             Ok(result)
         }
         Ok(other) => Err((errors::admin(ErrorCode::Internal), format!("unexpected reply: {other:?}"))),

@@ -14,22 +14,18 @@ use kafka_protocol::messages::delete_records_response::{
 
 use crate::Broker;
 use crate::api::create_topics::deadline;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::errors;
-use crate::listener::Shared;
 use crate::topics::TopicRef;
 
-pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
-    context: Context,
-    request: DeleteRecordsRequest,
-) -> Outcome {
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: DeleteRecordsRequest) -> Outcome {
     let deadline = deadline(request.timeout_ms);
     let topics = request.topics.into_iter().map(|topic| {
-        let shared = shared.clone();
+        let call = call.clone();
         async move {
             let wanted = TopicRef::Name(topic.name.0.clone());
-            let partitions = topic.partitions.iter().map(|partition| delete(&shared, &wanted, partition, deadline));
+            let partitions = topic.partitions.iter().map(|partition| delete(&call, &wanted, partition, deadline));
             DeleteRecordsTopicResult::default().with_partitions(join_all(partitions).await).with_name(topic.name)
         }
     });
@@ -37,12 +33,12 @@ pub(crate) async fn answer<B: Broker>(
 }
 
 async fn delete<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     topic: &TopicRef,
     partition: &DeleteRecordsPartition,
     deadline: Millis,
 ) -> DeleteRecordsPartitionResult {
-    let result = start_at(shared, topic, partition, deadline).await;
+    let result = start_at(call, topic, partition, deadline).await;
     let response = DeleteRecordsPartitionResult::default().with_partition_index(partition.partition_index);
     match result {
         Ok(low_watermark) => response.with_low_watermark(low_watermark),
@@ -51,12 +47,12 @@ async fn delete<B: Broker>(
 }
 
 async fn start_at<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     topic: &TopicRef,
     partition: &DeleteRecordsPartition,
     deadline: Millis,
 ) -> Result<i64, ResponseError> {
-    let view = shared.view(true);
+    let view = call.view(true);
     let group = view.partition(topic, partition.partition_index)?;
     // What muster writes there is deleted by its own settings only.
     let name = view.topic(topic)?.name.clone();
@@ -66,10 +62,13 @@ async fn start_at<B: Broker>(
     }
     drop(view);
     let request = Request::DeleteRecords { group, offset: partition.offset };
-    match shared.broker.request(Target::Leader(group), deadline, request).await {
+    let change = call.caller.audit(vec![name]);
+    let result = match call.broker.request(Target::Leader(group), deadline, request).await {
         Ok(Reply::RecordsDeleted { log_start_offset }) => Ok(log_start_offset),
         Ok(_) => Err(errors::read(ErrorCode::Internal)),
         Err(error) if error.code == ErrorCode::OffsetOutOfRange => Err(ResponseError::OffsetOutOfRange),
         Err(error) => Err(errors::read(error.code)),
-    }
+    };
+    change.end(result.err());
+    result
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use auth::acl::ResourceType;
 use base::limits::{self, ELASTIC_REPLICATION_FACTOR, FETCH_BYTES_MAX};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_response::{
@@ -12,10 +13,11 @@ use kafka_protocol::protocol::StrBytes;
 use stream::topic::{self, Effect, Setting, ValueType};
 
 use crate::Broker;
+use crate::access::{Caller, listener_name};
 use crate::api::admin::{broker_configs, features};
 use crate::api::create_topics::{Failure, SOURCE_TOPIC};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::View;
 
 /// Kinds of resources that have settings (Kafka's `ConfigResource.Type`).
@@ -32,20 +34,21 @@ pub(super) const SOURCE_DEFAULT: i8 = 5;
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE_LOGGER: i8 = 6;
 
-pub(crate) fn answer<B: Broker>(shared: &Shared<B>, context: Context, request: &DescribeConfigsRequest) -> Outcome {
-    let view = shared.view(false);
+pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: &DescribeConfigsRequest) -> Outcome {
+    let view = call.view(false);
     // An answer is much longer than its question: who repeats one gets one answer.
     let mut asked = BTreeSet::new();
     let resources = request.resources.iter().filter(|it| asked.insert((it.resource_type, it.resource_name.as_str())));
     let results = resources.map(|resource| {
-        let described = match resource.resource_type {
+        let authorized = authorize(&call.caller, resource.resource_type, &resource.resource_name);
+        let described = authorized.and_then(|()| match resource.resource_type {
             TOPIC => of_topic(&view, &resource.resource_name),
-            BROKER => of_broker(shared, &view, &resource.resource_name),
+            BROKER => of_broker(call, &view, &resource.resource_name),
             BROKER_LOGGER => broker_configs::named(&view.metadata, &resource.resource_name).map(|_| of_logger()),
             GROUP => Ok(of_groups()),
             CLIENT_METRICS => Ok(Vec::new()),
             other => Err((ResponseError::InvalidRequest, format!("there is no resource type {other}"))),
-        };
+        });
         let result = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
@@ -65,6 +68,16 @@ pub(crate) fn answer<B: Broker>(shared: &Shared<B>, context: Context, request: &
         result.with_error_message(None).with_configs(configs)
     });
     context.answer(DescribeConfigsResponse::default().with_results(results.collect()))
+}
+
+/// All settings but those of topics and groups count as the cluster's.
+pub(super) fn authorize(caller: &Caller, resource_type: i8, name: &str) -> Result<(), Failure> {
+    let authorized = match resource_type {
+        TOPIC => caller.authorize(ResourceType::Topic, name),
+        GROUP => caller.authorize(ResourceType::Group, name),
+        _ => caller.authorize_cluster(),
+    };
+    Ok(authorized?)
 }
 
 fn of_topic(view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
@@ -130,7 +143,7 @@ const LIMITS: [(&str, ValueType, u64); 9] = [
 /// What tools look for before they create topics or show a cluster. A node is configured when it starts, so that all but its
 /// throttles is read-only.
 fn of_broker<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
     name: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
@@ -140,14 +153,18 @@ fn of_broker<B: Broker>(
     let broker = broker.ok_or_else(|| (ResponseError::InvalidRequest, format!("there is no broker {name}")))?;
     let host = if broker.host.contains(':') { format!("[{}]", &*broker.host) } else { broker.host.to_string() };
     let own = [
-        ("advertised.listeners", ValueType::String, format!("PLAINTEXT://{host}:{}", broker.port)),
+        (
+            "advertised.listeners",
+            ValueType::String,
+            format!("{}://{host}:{}", listener_name(&view.metadata), broker.port),
+        ),
         ("broker.id", ValueType::Int, broker.id.to_string()),
         ("node.id", ValueType::Int, broker.id.to_string()),
     ];
     let rack = broker.rack.map(|rack| ("broker.rack", ValueType::String, rack.to_string()));
     // Only its own is known to a node, which is the one that clients ask.
-    let me = shared.broker.session().and_then(|session| view.metadata.sessions.get(&session)).map(|it| it.node);
-    let directory = (me == node).then(|| ("log.dirs", ValueType::String, shared.config.data_dir.display().to_string()));
+    let me = call.broker.session().and_then(|session| view.metadata.sessions.get(&session)).map(|it| it.node);
+    let directory = (me == node).then(|| ("log.dirs", ValueType::String, call.config.data_dir.display().to_string()));
     let own = own
         .into_iter()
         .chain(rack)
@@ -156,16 +173,16 @@ fn of_broker<B: Broker>(
 
     let replicas = ELASTIC_REPLICATION_FACTOR.min(view.metadata.nodes.len());
     let defaults = [
-        ("auto.create.topics.enable", ValueType::Boolean, shared.config.auto_create_topics.to_string()),
+        ("auto.create.topics.enable", ValueType::Boolean, call.config.auto_create_topics.to_string()),
         ("auto.leader.rebalance.enable", ValueType::Boolean, "true".to_owned()),
-        ("connections.max.idle.ms", ValueType::Long, shared.config.idle_timeout.0.to_string()),
+        ("connections.max.idle.ms", ValueType::Long, call.config.idle_timeout.0.to_string()),
         ("default.replication.factor", ValueType::Int, replicas.to_string()),
         ("delete.topic.enable", ValueType::Boolean, "true".to_owned()),
         ("fetch.max.bytes", ValueType::Int, FETCH_BYTES_MAX.to_string()),
         ("inter.broker.protocol.version", ValueType::String, features::PROTOCOL_RELEASE.to_owned()),
-        ("max.connections", ValueType::Int, shared.config.connections_max.to_string()),
-        ("num.partitions", ValueType::Int, shared.config.default_partitions.to_string()),
-        ("socket.request.max.bytes", ValueType::Int, shared.config.frame_bytes_max.to_string()),
+        ("max.connections", ValueType::Int, call.config.connections_max.to_string()),
+        ("num.partitions", ValueType::Int, call.config.default_partitions.to_string()),
+        ("socket.request.max.bytes", ValueType::Int, call.config.frame_bytes_max.to_string()),
         ("unclean.leader.election.enable", ValueType::Boolean, "false".to_owned()),
     ];
     let of_topics = topic::effective_settings()

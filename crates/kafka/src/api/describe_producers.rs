@@ -11,13 +11,13 @@ use kafka_protocol::messages::describe_producers_response::{PartitionResponse, P
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId, TopicName};
 use stream::ActiveProducer;
 
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::TopicRef;
 use crate::{Broker, errors};
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: DescribeProducersRequest,
 ) -> Outcome {
@@ -26,13 +26,13 @@ pub(crate) async fn answer<B: Broker>(
     for topic in request.topics {
         wanted.entry(topic.name).or_default().extend(topic.partition_indexes);
     }
-    let view = shared.view(false);
+    let view = call.view(false);
     let mut topics = Vec::new();
     for (name, indexes) in wanted {
         let (topic, mut partitions) = (TopicRef::Name(name.0.clone()), Vec::new());
         for index in indexes {
             let response = PartitionResponse::default().with_partition_index(index);
-            let found = async { producers(&shared, view.partition(&topic, index)?).await };
+            let found = async { producers(&call, view.partition(&topic, index)?).await };
             partitions.push(match found.await {
                 Ok(producers) => response.with_active_producers(producers.iter().map(describe).collect()),
                 Err(error) => response.with_error_code(error.code()),
@@ -43,11 +43,8 @@ pub(crate) async fn answer<B: Broker>(
     context.answer(DescribeProducersResponse::default().with_topics(topics))
 }
 
-pub(super) async fn producers<B: Broker>(
-    shared: &Shared<B>,
-    group: GroupId,
-) -> Result<Vec<ActiveProducer>, ResponseError> {
-    match shared.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::Producers { group }).await {
+pub(super) async fn producers<B: Broker>(call: &Call<B>, group: GroupId) -> Result<Vec<ActiveProducer>, ResponseError> {
+    match call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::Producers { group }).await {
         Ok(Reply::Producers(producers)) => Ok(producers),
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(error) => Err(errors::read(error.code)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use auth::acl::ResourceType;
 use base::limits::KAFKA_DESCRIBED_PARTITIONS_MAX;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_response::{
@@ -11,18 +12,14 @@ use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::metadata::{TOPIC_OPERATIONS, find};
+use super::metadata::find;
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::TopicRef;
 
-pub(crate) fn answer<B: Broker>(
-    shared: &Shared<B>,
-    context: Context,
-    request: &DescribeTopicPartitionsRequest,
-) -> Outcome {
-    let view = shared.view(false);
+pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: &DescribeTopicPartitionsRequest) -> Outcome {
+    let view = call.view(false);
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
     let cursor = request.cursor.as_ref().map(|cursor| (cursor.topic_name.as_str(), cursor.partition_index));
@@ -33,13 +30,14 @@ pub(crate) fn answer<B: Broker>(
     }
     if names.is_empty() {
         names.extend(view.metadata.topics.keys().map(String::as_str));
+        names.retain(|name| call.caller.sees(ResourceType::Topic, name));
     }
     let start = cursor.unwrap_or_default();
     let mut left =
         usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, KAFKA_DESCRIBED_PARTITIONS_MAX);
     for &name in names.range(start.0..) {
         let topic_name = TopicName(StrBytes::from_string(name.to_owned()));
-        let found = find(shared, &view, &TopicRef::Name(topic_name.0.clone()), TOPIC_OPERATIONS, false);
+        let found = find(call, &view, &TopicRef::Name(topic_name.0.clone()), true, false);
         let mut rest = found.partitions.into_iter().filter(|it| (name, it.partition_index) >= start);
         let partitions: Vec<Partition> = rest.by_ref().take(left).map(partition).collect();
         left -= partitions.len();

@@ -28,11 +28,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::error;
 
 use self::racks::Served;
+use crate::call::Call;
 use crate::client::Client;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::memory::Lease;
-use crate::topics::{TopicRef, View};
+use crate::topics::{TopicRef, View, partition_of};
 use crate::{Broker, PartitionReader, errors};
 
 /// Since when topics are named by id.
@@ -85,40 +85,58 @@ fn bytes_max(request: &FetchRequest) -> usize {
 }
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     client: Client,
     mut request: FetchRequest,
 ) -> Outcome {
     let (by_id, connection) = (context.version >= TOPIC_IDS_SINCE, &client.connection);
-    let session = connection.sessions().expand(&mut request, by_id, shared.sessions.lease(connection.host));
+    let session = connection.sessions().expand(&mut request, by_id, call.sessions.lease(connection.host));
     let session = match session {
         Ok(session) => session,
         Err(error) => return context.answer(FetchResponse::default().with_error_code(error.code())),
     };
-    let view = shared.view(by_id);
-    let meter = shared.meters.of(&view.metadata, &client.id, QuotaKind::FetchedBytes);
-    let mut asked = asked(&shared, &view, &request, context.version);
-    racks::choose(&shared, view, &request.rack_id, &mut asked);
+    let view = call.view(by_id);
+    let meter = call.meters.of(&view.metadata, call.caller.user(), &client.id, QuotaKind::FetchedBytes);
+    let mut asked = asked(&call, &view, &request, context.version);
+    let applied = view.metadata.applied;
+    racks::choose(&call, view, &request.rack_id, &mut asked);
     // Only the quota of bytes withholds records: a client at its quota of time would never get any.
     let delay = meter.as_ref().map(|meter| meter.charge(0)).filter(|delay| !delay.is_zero());
-    let (mut lease, mut budget) = (shared.responses.lease(connection.host), None);
+    let (mut lease, mut budget) = (call.responses.lease(connection.host), None);
     if delay.is_none() {
         wait(&asked, &request).await;
         let per_second = meter.as_ref().and_then(|meter| usize::try_from(meter.rate).ok());
         budget = reserve(&mut lease, &asked, bytes_max(&request).min(per_second.unwrap_or(usize::MAX))).await;
     }
-    let got = read(&shared, &asked, budget).await;
+    // Rights may have been revoked during the wait.
+    if call.broker.metadata().applied != applied {
+        match call.renewed(connection) {
+            Ok(call) => withhold(&call.view(by_id), &request, context.version, &mut asked),
+            Err(reason) => return Outcome::Close(reason.to_string()),
+        }
+    }
+    let got = read(&call, &asked, budget).await;
     if let Some(meter) = meter {
         meter.charge(got.iter().flat_map(|got| &got.result).map(|records| records.len() as u64).sum());
     }
-    let mut response = respond(&shared, context, &request, &asked, got).with_session_id(session);
+    let mut response = respond(&call, context, &request, &asked, got).with_session_id(session);
     connection.sessions().trim(&mut response);
     let mut outcome = context.answer(response.with_throttle_time_ms(client.throttle(delay)));
     if let Outcome::Answer(answer) = &mut outcome {
         answer.lease = Some(lease);
     }
     outcome
+}
+
+/// Fails the partitions that the caller may no longer read.
+fn withhold(view: &View, request: &FetchRequest, version: i16, asked: &mut [RequestedPartition]) {
+    for one in asked {
+        let topic = &request.topics[one.topic];
+        if let Err(error) = view.topic(&TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE)) {
+            one.source = Err((None, error));
+        }
+    }
 }
 
 /// How many bytes of records there is memory for; `None` if not even for one batch, or if there are no records.
@@ -136,13 +154,13 @@ async fn reserve(lease: &mut Lease, asked: &[RequestedPartition], bytes_max: usi
 }
 
 fn respond<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: &FetchRequest,
     asked: &[RequestedPartition],
     got: Vec<Got>,
 ) -> FetchResponse {
-    let view = shared.view(false);
+    let view = call.view(false);
     let mut leaders = BTreeSet::new();
     let named = request
         .topics
@@ -150,7 +168,7 @@ fn respond<B: Broker>(
         .map(|t| FetchableTopicResponse::default().with_topic(t.topic.clone()).with_topic_id(t.topic_id));
     let mut responses: Vec<FetchableTopicResponse> = named.collect();
     for (asked, got) in asked.iter().zip(got) {
-        let data = describe(shared, &view, context.version, asked, got, &mut leaders);
+        let data = describe(call, &view, context.version, asked, got, &mut leaders);
         if let Some(topic) = responses.get_mut(asked.topic) {
             topic.partitions.push(data);
         }
@@ -167,16 +185,17 @@ fn respond<B: Broker>(
     response
 }
 
-fn asked<B: Broker>(shared: &Shared<B>, view: &View, request: &FetchRequest, version: i16) -> Vec<RequestedPartition> {
+fn asked<B: Broker>(call: &Call<B>, view: &View, request: &FetchRequest, version: i16) -> Vec<RequestedPartition> {
     let isolation = isolation(request.isolation_level);
     let mut out = Vec::new();
     for (at, topic) in request.topics.iter().enumerate() {
         let reference = TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE);
-        let batch_bytes_max = view.topic(&reference).map_or(0, |topic| WriteRules::of(&topic.config).batch_bytes_max);
+        let found = view.topic(&reference);
+        let batch_bytes_max = found.map_or(0, |topic| WriteRules::of(&topic.config).batch_bytes_max);
         for partition in &topic.partitions {
-            let source = match view.partition(&reference, partition.partition) {
+            let source = match found.and_then(|found| partition_of(found, partition.partition)) {
                 Err(error) => Err((None, error)),
-                Ok(group) => match shared.broker.reader(group) {
+                Ok(group) => match call.broker.reader(group) {
                     Some(reader) => Ok((group, reader)),
                     None => Err((Some(group), ResponseError::NotLeaderOrFollower)),
                 },
@@ -252,7 +271,7 @@ async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
 /// Reads all partitions, in the order asked, within `budget` bytes. The first that has records gives one batch at
 /// least, so that a batch larger than what the client allows does not stop it for good (KIP-74). Without a budget, no
 /// records are read.
-async fn read<B: Broker>(shared: &Shared<B>, asked: &[RequestedPartition], budget: Option<usize>) -> Vec<Got> {
+async fn read<B: Broker>(call: &Call<B>, asked: &[RequestedPartition], budget: Option<usize>) -> Vec<Got> {
     let (mut min_one, mut budget) = (budget.is_some(), budget.unwrap_or(0));
     let mut left = budget;
     let mut reads = Vec::with_capacity(asked.len());
@@ -274,7 +293,7 @@ async fn read<B: Broker>(shared: &Shared<B>, asked: &[RequestedPartition], budge
         budget = budget.saturating_sub(bytes);
         reads.push(async move {
             let result = match (plan, &one.source) {
-                (Ok(plan), Ok((group, reader))) => carry_out(shared, *group, reader, plan).await,
+                (Ok(plan), Ok((group, reader))) => carry_out(call, *group, reader, plan).await,
                 (Err(error), _) => Err(error),
                 (Ok(_), Err((_, error))) => Err(*error),
             };
@@ -307,7 +326,7 @@ async fn read<B: Broker>(shared: &Shared<B>, asked: &[RequestedPartition], budge
 }
 
 pub(super) async fn carry_out<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     group: GroupId,
     reader: &PartitionReader,
     plan: FetchPlan,
@@ -316,7 +335,7 @@ pub(super) async fn carry_out<B: Broker>(
         FetchPlan::Tail(batches) => Ok(batches),
         FetchPlan::ReadLog { low, high, bytes_max, from_offset, seek, .. } => {
             let request = Request::ReadLog(ReadLog { group, low, high, bytes_max, seek });
-            let reply = shared.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, request).await;
+            let reply = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, request).await;
             from_log(group, reply, from_offset, reader.read().compacted_below())
         }
         FetchPlan::Wait => Ok(Vec::new()),
@@ -367,7 +386,7 @@ fn join(batches: &[Bytes]) -> Bytes {
 }
 
 fn describe<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
     version: i16,
     asked: &RequestedPartition,
@@ -404,7 +423,7 @@ fn describe<B: Broker>(
         Err((group, _)) => *group,
     };
     let moved = matches!(error, ResponseError::NotLeaderOrFollower | ResponseError::FencedLeaderEpoch);
-    match group.filter(|_| moved && version >= LEADERS_SINCE).and_then(|group| shared.leader(view, group)) {
+    match group.filter(|_| moved && version >= LEADERS_SINCE).and_then(|group| call.leader(view, group)) {
         None => data,
         Some(leader) => {
             leaders.insert(leader.node);

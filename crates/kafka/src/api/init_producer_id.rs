@@ -13,17 +13,13 @@ use tracing::error;
 
 use crate::Broker;
 use crate::api::transactions;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
-pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
-    context: Context,
-    request: InitProducerIdRequest,
-) -> Outcome {
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: InitProducerIdRequest) -> Outcome {
     let given = match &request.transactional_id {
-        Some(id) => of_transactional(&shared, id, &request).await,
-        None => new_id(&shared, &request).await.map(|id| Producer { id, epoch: 0 }),
+        Some(id) => of_transactional(&call, id, &request).await,
+        None => new_id(&call, &request).await.map(|id| Producer { id, epoch: 0 }),
     };
     let response = match given {
         Ok(producer) => InitProducerIdResponse::default()
@@ -38,27 +34,30 @@ pub(crate) async fn answer<B: Broker>(
 }
 
 async fn of_transactional<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     id: &str,
     request: &InitProducerIdRequest,
 ) -> Result<Producer, ResponseError> {
     let known = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let producer = Some(known).filter(|known| known.id >= 0);
     let init = Init { id: id.to_owned(), timeout_ms: request.transaction_timeout_ms, producer };
-    match transactions::ask(shared, id, false, TransactionsRequest::Init(init)).await? {
+    match transactions::ask(call, id, false, TransactionsRequest::Init(init)).await? {
         TransactionsReply::Producer(producer) => Ok(producer),
         _ => Err(ResponseError::UnknownServerError),
     }
 }
 
-async fn new_id<B: Broker>(shared: &Shared<B>, request: &InitProducerIdRequest) -> Result<i64, ResponseError> {
+async fn new_id<B: Broker>(call: &Call<B>, request: &InitProducerIdRequest) -> Result<i64, ResponseError> {
+    if !call.caller.rights.writes_somewhere() {
+        call.caller.authorize_cluster()?;
+    }
     if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
         return Err(ResponseError::InvalidRequest);
     }
     // A node that has just started has no session yet; all clients ask again after this error.
-    shared.wait_until(PRODUCER_ID_WAIT, |_| shared.broker.session().is_some()).await;
-    let session = shared.broker.session().ok_or(ResponseError::CoordinatorLoadInProgress)?;
-    shared.producer_ids.next(session).ok_or_else(|| {
+    call.wait_until(PRODUCER_ID_WAIT, |_| call.broker.session().is_some()).await;
+    let session = call.broker.session().ok_or(ResponseError::CoordinatorLoadInProgress)?;
+    call.producer_ids.next(session).ok_or_else(|| {
         error!(%session, "this process has given out all its producer ids: restart the node");
         ResponseError::UnknownServerError
     })

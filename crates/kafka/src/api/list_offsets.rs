@@ -13,24 +13,20 @@ use kafka_protocol::messages::list_offsets_response::{
 use stream::{Isolation, ListQuery};
 
 use crate::api::fetch::isolation;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::offset_lookup::{FoundOffset, OffsetLookupError, find_offset};
 use crate::topics::{TopicRef, View};
 use crate::{Broker, errors};
 
-pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
-    context: Context,
-    request: ListOffsetsRequest,
-) -> Outcome {
-    let view = shared.view(false);
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: ListOffsetsRequest) -> Outcome {
+    let view = call.view(false);
     let isolation = isolation(request.isolation_level);
     let topics = request.topics.into_iter().map(|topic| {
-        let (shared, view, name) = (&shared, &view, topic.name);
+        let (call, view, name) = (&call, &view, topic.name);
         async move {
             let reference = TopicRef::Name(name.0.clone());
-            let one = |partition| lookup(shared, view, &reference, partition, (context.version, isolation));
+            let one = |partition| lookup(call, view, &reference, partition, (context.version, isolation));
             let partitions = join_all(topic.partitions.iter().map(one)).await;
             ListOffsetsTopicResponse::default().with_name(name).with_partitions(partitions)
         }
@@ -43,14 +39,14 @@ pub(crate) async fn answer<B: Broker>(
 const LEADER_EPOCHS_SINCE: i16 = 4;
 
 async fn lookup<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
     topic: &TopicRef,
     partition: &ListOffsetsPartition,
     (version, isolation): (i16, Isolation),
 ) -> ListOffsetsPartitionResponse {
     let result = match view.partition(topic, partition.partition_index) {
-        Ok(group) => find(shared, group, partition, (version, isolation)).await,
+        Ok(group) => find(call, group, partition, (version, isolation)).await,
         Err(error) => Err(error),
     };
     let (error_code, found) = match result {
@@ -66,7 +62,7 @@ async fn lookup<B: Broker>(
 }
 
 async fn find<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     group: GroupId,
     partition: &ListOffsetsPartition,
     (version, isolation): (i16, Isolation),
@@ -83,7 +79,7 @@ async fn find<B: Broker>(
         _ => return Err(ResponseError::UnsupportedVersion),
     };
     let client_epoch = Some(partition.current_leader_epoch).filter(|epoch| *epoch >= 0);
-    let found = find_offset(&shared.broker, group, query, client_epoch).await;
+    let found = find_offset(&call.broker, group, query, client_epoch).await;
     let found = found.map_err(|failed| match failed {
         OffsetLookupError::NotLeader => ResponseError::NotLeaderOrFollower,
         OffsetLookupError::FencedEpoch => ResponseError::FencedLeaderEpoch,
@@ -91,7 +87,7 @@ async fn find<B: Broker>(
         OffsetLookupError::Failed(code) => errors::read(code),
     })?;
     // Who reads only committed records gets none from here on.
-    let stable = shared.broker.reader(group).map(|reader| reader.read().last_stable_offset());
+    let stable = call.broker.reader(group).map(|reader| reader.read().last_stable_offset());
     Ok(match stable.filter(|stable| isolation == Isolation::ReadCommitted && found.offset >= *stable) {
         Some(stable) if query == ListQuery::Latest => FoundOffset { offset: stable, ..found },
         Some(_) if query != ListQuery::Earliest => FoundOffset::NONE,

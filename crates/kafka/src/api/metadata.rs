@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use auth::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use base::limits::TOPIC_READY_WAIT;
 use base::{GroupId, NodeId};
 use engine::{Request, Target};
@@ -19,38 +20,34 @@ use tracing::info;
 use crate::Broker;
 use crate::api::admin::broker_ids;
 use crate::api::create_topics::{self, NewTopic};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::{TopicRef, Uuid, View, broker_id};
 
-/// What everybody may do as long as there is no authorization, as the bits that Kafka assigns to operations: on a topic
-/// (read, write, create, delete, alter, describe, describe and alter configs), and on the cluster (create, alter,
-/// describe, cluster action, describe and alter configs, idempotent write).
-pub(super) const TOPIC_OPERATIONS: i32 = 1 << 3 | 1 << 4 | 1 << 5 | 1 << 6 | 1 << 7 | 1 << 8 | 1 << 10 | 1 << 11;
-pub(super) const CLUSTER_OPERATIONS: i32 = 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 11 | 1 << 12;
-const WRITE: i32 = 1 << 4;
+const WRITE: i32 = 1 << AclOperation::Write as i32;
 /// "Not asked for."
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// Since when a topic in the answer may have no name, because it was asked for by an unknown id.
 const NULL_NAMES_SINCE: i16 = 12;
 
-pub(crate) async fn answer<B: Broker>(shared: Arc<Shared<B>>, context: Context, request: MetadataRequest) -> Outcome {
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: MetadataRequest) -> Outcome {
     let wanted = wanted(&request, context.version);
     // Until version 4 clients could not say, and meant yes.
-    let creates = shared.config.auto_create_topics && (request.allow_auto_topic_creation || context.version < 4);
+    let creates = call.config.auto_create_topics && (request.allow_auto_topic_creation || context.version < 4);
     if creates {
-        create_missing(&shared, &wanted).await;
+        create_missing(&call, &wanted).await;
     }
-    let view = shared.view(true);
-    let operations = if request.include_topic_authorized_operations { TOPIC_OPERATIONS } else { OPERATIONS_UNKNOWN };
+    let view = call.view(true);
+    let operations = request.include_topic_authorized_operations;
+    let visible = view.metadata.topics.values().filter(|topic| call.caller.sees(ResourceType::Topic, &topic.name));
     let mut topics: Vec<_> = match &wanted {
-        None => view.metadata.topics.values().map(|topic| describe(&shared, &view, topic, operations)).collect(),
-        Some(wanted) => wanted.iter().map(|topic| find(&shared, &view, topic, operations, creates)).collect(),
+        None => visible.map(|topic| describe(&call, &view, topic, operations)).collect(),
+        Some(wanted) => wanted.iter().map(|topic| find(&call, &view, topic, operations, creates)).collect(),
     };
     if context.version < NULL_NAMES_SINCE {
         topics.iter_mut().for_each(|topic| topic.name = Some(topic.name.take().unwrap_or_default()));
     }
-    let brokers = view.brokers(|node| shared.broker.is_up(node)).map(|broker| {
+    let brokers = view.brokers(|node| call.broker.is_up(node)).map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(BrokerId(broker.id))
             .with_host(broker.host)
@@ -60,17 +57,17 @@ pub(crate) async fn answer<B: Broker>(shared: Arc<Shared<B>>, context: Context, 
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(view.metadata.cluster.to_string())))
-        .with_controller_id(controller(&shared))
+        .with_controller_id(controller(&call))
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = call.caller.operations(ResourceType::Cluster, CLUSTER_NAME);
     }
     context.answer(response)
 }
 
 /// The leader of `__meta`, or -1.
-pub(super) fn controller<B: Broker>(shared: &Shared<B>) -> BrokerId {
-    BrokerId(shared.broker.leader(GroupId::META).and_then(|(node, _)| broker_id(node)).unwrap_or(-1))
+pub(super) fn controller<B: Broker>(call: &Call<B>) -> BrokerId {
+    BrokerId(call.broker.leader(GroupId::META).and_then(|(node, _)| broker_id(node)).unwrap_or(-1))
 }
 
 /// The topics asked for; `None` is all.
@@ -81,8 +78,8 @@ fn wanted(request: &MetadataRequest, version: i16) -> Option<Vec<TopicRef>> {
 
 /// Creates the topics that do not exist, and waits a moment for their leaders. After a failure the
 /// answer has the topic as unknown, or without a leader, and clients ask again.
-async fn create_missing<B: Broker>(shared: &Arc<Shared<B>>, wanted: &Option<Vec<TopicRef>>) {
-    let view = shared.view(false);
+async fn create_missing<B: Broker>(call: &Arc<Call<B>>, wanted: &Option<Vec<TopicRef>>) {
+    let view = call.view(false);
     let mut missing: BTreeSet<&str> = wanted
         .iter()
         .flatten()
@@ -91,41 +88,43 @@ async fn create_missing<B: Broker>(shared: &Arc<Shared<B>>, wanted: &Option<Vec<
             TopicRef::Id(_) => None,
         })
         .filter(|name| !view.metadata.topics.contains_key(*name))
+        .filter(|name| call.caller.sees(ResourceType::Topic, name))
         .filter(|name| stream::topic::check_name(name).is_ok() && view.metadata.check_collision(name).is_ok())
         .collect();
     let named = missing.len();
     missing.retain(|name| metadata::free_topic_name(name).is_ok());
     if missing.len() < named {
         // A console is made with its VM, perhaps a moment ago through another node: it must not be denied.
-        let _ = shared.broker.request(Target::Here, TOPIC_READY_WAIT, Request::Barrier).await;
+        let _ = call.broker.request(Target::Here, TOPIC_READY_WAIT, Request::Barrier).await;
     }
+    missing.retain(|name| call.caller.authorize_creation(name).is_ok());
     if missing.is_empty() {
         return;
     }
-    let partitions = shared.config.default_partitions;
+    let partitions = call.config.default_partitions;
     let create = |name: &&str| {
         let topic = NewTopic { name: (*name).to_owned(), partitions, ..NewTopic::default() };
-        create_topics::create(shared, topic, TOPIC_READY_WAIT)
+        create_topics::create(call, topic, TOPIC_READY_WAIT)
     };
     let results = join_all(missing.iter().map(create)).await;
     let made: Vec<&str> = missing.iter().zip(results).filter_map(|(name, result)| result.ok().map(|_| *name)).collect();
     if !made.is_empty() {
         info!(topics = ?made, "created topics that a client asked for");
-        shared.wait_until(TOPIC_READY_WAIT, |view| made.iter().all(|name| shared.has_leaders(view, name))).await;
+        call.wait_until(TOPIC_READY_WAIT, |view| made.iter().all(|name| call.has_leaders(view, name))).await;
     }
 }
 
 /// What is said of one topic. If it does not exist although `creates` says that it should have been made, a name that
 /// clients may not give to a topic is refused for good. Any other topic may still come, as consoles do: clients ask again.
 pub(super) fn find<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
     wanted: &TopicRef,
-    operations: i32,
+    operations: bool,
     creates: bool,
 ) -> MetadataResponseTopic {
     match (view.topic(wanted), wanted) {
-        (Ok(topic), _) => describe(shared, view, topic, operations),
+        (Ok(topic), _) => describe(call, view, topic, operations),
         (Err(error), TopicRef::Id(id)) => MetadataResponseTopic::default()
             .with_error_code(error.code())
             .with_topic_id(Uuid::from_bytes(id.0))
@@ -134,14 +133,21 @@ pub(super) fn find<B: Broker>(
             let never_made =
                 || metadata::free_topic_name(name).is_err() || view.metadata.check_collision(name).is_err();
             let invalid = stream::topic::check_name(name).is_err() || (creates && never_made());
-            let error = if invalid { ResponseError::InvalidTopicException } else { error };
+            let error = match error {
+                ResponseError::TopicAuthorizationFailed => error,
+                _ if invalid => ResponseError::InvalidTopicException,
+                _ if creates => call.caller.authorize_creation(name).map_or_else(Into::into, |()| error),
+                _ => error,
+            };
             MetadataResponseTopic::default().with_error_code(error.code()).with_name(Some(TopicName(name.clone())))
         }
     }
 }
 
-fn describe<B: Broker>(shared: &Shared<B>, view: &View, topic: &TopicRecord, operations: i32) -> MetadataResponseTopic {
-    let partitions = topic.partitions.iter().enumerate().map(|(index, group)| partition(shared, view, index, *group));
+fn describe<B: Broker>(call: &Call<B>, view: &View, topic: &TopicRecord, operations: bool) -> MetadataResponseTopic {
+    let partitions = topic.partitions.iter().enumerate().map(|(index, group)| partition(call, view, index, *group));
+    let operations =
+        if operations { call.caller.operations(ResourceType::Topic, &topic.name) } else { OPERATIONS_UNKNOWN };
     let operations = if metadata::free_topic_name(&topic.name).is_ok() { operations } else { operations & !WRITE };
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
@@ -150,13 +156,13 @@ fn describe<B: Broker>(shared: &Shared<B>, view: &View, topic: &TopicRecord, ope
         .with_topic_authorized_operations(operations)
 }
 
-fn partition<B: Broker>(shared: &Shared<B>, view: &View, index: usize, group: GroupId) -> MetadataResponsePartition {
+fn partition<B: Broker>(call: &Call<B>, view: &View, index: usize, group: GroupId) -> MetadataResponsePartition {
     let record = view.metadata.partitions.get(&group);
     let nodes = record.map(PartitionRecord::nodes).unwrap_or_default();
-    let in_sync = nodes.iter().filter(|node| record.is_some_and(|record| is_in_sync(shared, record, **node)));
-    let leader = shared.leader(view, group);
+    let in_sync = nodes.iter().filter(|node| record.is_some_and(|record| is_in_sync(call, record, **node)));
+    let leader = call.leader(view, group);
     // At epoch -1 clients would forget which one they had seen, and follow an older leader.
-    let last_epoch = || shared.broker.term(group).and_then(|term| view.epoch(group, term)).unwrap_or(-1);
+    let last_epoch = || call.broker.term(group).and_then(|term| view.epoch(group, term)).unwrap_or(-1);
     MetadataResponsePartition::default()
         .with_error_code(if leader.is_some() { 0 } else { ResponseError::LeaderNotAvailable.code() })
         .with_partition_index(i32::try_from(index).unwrap_or(i32::MAX))
@@ -164,12 +170,12 @@ fn partition<B: Broker>(shared: &Shared<B>, view: &View, index: usize, group: Gr
         .with_leader_epoch(leader.map_or_else(last_epoch, |leader| leader.epoch))
         .with_replica_nodes(broker_ids(&nodes))
         .with_isr_nodes(broker_ids(in_sync))
-        .with_offline_replicas(broker_ids(nodes.iter().filter(|node| !shared.broker.is_up(**node))))
+        .with_offline_replicas(broker_ids(nodes.iter().filter(|node| !call.broker.is_up(**node))))
 }
 
 /// Whether a node's replica leads, or votes and keeps up with the leader.
-pub(crate) fn is_in_sync<B: Broker>(shared: &Shared<B>, partition: &PartitionRecord, node: NodeId) -> bool {
-    let (broker, group) = (&shared.broker, partition.group);
+pub(crate) fn is_in_sync<B: Broker>(call: &Call<B>, partition: &PartitionRecord, node: NodeId) -> bool {
+    let (broker, group) = (&call.broker, partition.group);
     let votes = partition.replicas.iter().any(|replica| replica.node == node && replica.voter);
     let leads = || broker.leader(group).is_some_and(|(leader, _)| leader == node);
     broker.is_up(node) && (votes && !broker.lags(group, node) || leads())

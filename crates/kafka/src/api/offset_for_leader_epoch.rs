@@ -13,12 +13,12 @@ use stream::{BatchHeader, Isolation};
 
 use super::fetch::carry_out;
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::TopicRef;
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: OffsetForLeaderEpochRequest,
 ) -> Outcome {
@@ -27,7 +27,7 @@ pub(crate) async fn answer<B: Broker>(
         let (name, mut partitions) = (TopicRef::Name(topic.topic.0.clone()), Vec::new());
         for asked in &topic.partitions {
             let response = EpochEndOffset::default().with_partition(asked.partition);
-            partitions.push(match end_offset(&shared, &name, asked).await {
+            partitions.push(match end_offset(&call, &name, asked).await {
                 Ok(Some(end)) => response.with_leader_epoch(asked.leader_epoch).with_end_offset(end),
                 Ok(None) => response,
                 // Records were deleted during the search: the client has to ask again.
@@ -44,12 +44,12 @@ pub(crate) async fn answer<B: Broker>(
 
 /// The first offset of a later epoch, or the high watermark. `None`: there has been no such epoch.
 async fn end_offset<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     topic: &TopicRef,
     asked: &OffsetForLeaderPartition,
 ) -> Result<Option<i64>, ResponseError> {
-    let group = shared.view(false).partition(topic, asked.partition)?;
-    let reader = shared.broker.reader(group).ok_or(ResponseError::NotLeaderOrFollower)?;
+    let group = call.view(false).partition(topic, asked.partition)?;
+    let reader = call.broker.reader(group).ok_or(ResponseError::NotLeaderOrFollower)?;
     let (epoch, mut low, mut high) = {
         let reader = reader.read();
         (reader.leader_epoch(), reader.log_start_offset(), reader.high_watermark())
@@ -67,7 +67,7 @@ async fn end_offset<B: Broker>(
         let probe = (high - step).max(low.midpoint(high));
         step = step.saturating_mul(4);
         let plan = reader.read().plan_fetch(Isolation::ReadUncommitted, probe, 1, Some(epoch), true);
-        let batches = carry_out(shared, group, &reader, plan).await?;
+        let batches = carry_out(call, group, &reader, plan).await?;
         let header = batches.first().map(|batch| BatchHeader::read(batch)).transpose();
         match header.map_err(|_| ResponseError::CorruptMessage)? {
             Some(header) if header.leader_epoch <= asked.leader_epoch => low = header.last_offset().max(probe) + 1,

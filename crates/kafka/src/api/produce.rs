@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use auth::acl::ResourceType;
 use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::{ErrorCode, GroupId, Millis};
 use bytes::Bytes;
@@ -17,13 +18,15 @@ use kafka_protocol::messages::produce_response::{
 };
 use kafka_protocol::messages::{BrokerId, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
+use metadata::TopicRecord;
 use stream::topic::{WriteRefused, WriteRules};
 use stream::{BatchError, BatchHeader, batch};
 
-use crate::api::create_topics::deadline;
+use crate::access::NOT_AUTHORIZED;
+use crate::api::create_topics::{Failure, deadline};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
-use crate::topics::{TopicRef, View};
+use crate::topics::{TopicRef, View, partition_of};
 use crate::{Broker, errors};
 
 /// Since when topics are named by id.
@@ -34,6 +37,7 @@ const JOINS_SINCE: i16 = 12;
 const LEADERS_SINCE: i16 = 10;
 /// After checking batches for so long, other connections get the thread: a small batch can take long to decompress.
 const TURN: Duration = Duration::from_millis(2);
+const NOT_FOUND: &str = "this topic or partition does not exist";
 
 /// What came of one partition.
 struct Done {
@@ -47,13 +51,13 @@ struct Done {
 /// Checks everything and hands it to the engine before it returns, so that the requests of a connection keep their
 /// order; partitions do not wait for each other.
 pub(crate) async fn start<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     context: Context,
     throttle_ms: impl FnOnce() -> i32 + Send + 'static,
     request: ProduceRequest,
 ) -> BoxFuture<'static, Outcome> {
     let by_id = context.version >= TOPIC_IDS_SINCE;
-    let view = shared.view(by_id);
+    let view = call.view(by_id);
     let joins = context.version >= JOINS_SINCE;
     let transaction = request.transactional_id.map(|id| Transactional { id: id.to_string(), joins });
     let acks = match (request.acks, &transaction) {
@@ -62,14 +66,17 @@ pub(crate) async fn start<B: Broker>(
         (-1, _) => Ok(Acks::All),
         _ => Err(refusal(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or all (-1)")),
     };
+    let authorized = transaction.iter().try_for_each(|it| call.caller.authorize(ResourceType::TransactionalId, &it.id));
+    let acks = authorized.map_err(Failure::from).and(acks);
     let wants_answer = request.acks != 0;
     let deadline = deadline(request.timeout_ms);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut turn = Instant::now();
     for topic in request.topic_data {
         let reference = TopicRef::of(&topic.name, topic.topic_id, context.version, TOPIC_IDS_SINCE);
-        let start = |data| match &acks {
-            Ok(acks) => one(shared, &view, &reference, data, (*acks, transaction.as_ref()), deadline),
+        let found = acks.clone().and_then(|acks| Ok((acks, writable(&view, &reference)?)));
+        let start = |data| match &found {
+            Ok((acks, topic)) => one(call, &view, topic, data, (*acks, transaction.as_ref()), deadline),
             Err(refused) => failed(data.index, None, refused.clone()),
         };
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
@@ -82,7 +89,7 @@ pub(crate) async fn start<B: Broker>(
         }
         topics.push(async move { (topic.name, topic.topic_id, join_all(partitions).await) });
     }
-    let shared = shared.clone();
+    let call = call.clone();
     async move {
         let topics = join_all(topics).await;
         if !wants_answer {
@@ -93,11 +100,11 @@ pub(crate) async fn start<B: Broker>(
                 Some((error, message)) => Outcome::Close(format!("a write with acks=0 failed: {error}: {message}")),
             };
         }
-        let view = shared.view(false);
+        let view = call.view(false);
         let mut leaders = BTreeSet::new();
         let mut responses = Vec::with_capacity(topics.len());
         for (name, topic_id, done) in topics {
-            let describe = |done| describe(&shared, &view, context.version, done, &mut leaders);
+            let describe = |done| describe(&call, &view, context.version, done, &mut leaders);
             let partitions = done.into_iter().map(describe).collect();
             let topic = TopicProduceResponse::default().with_name(name).with_topic_id(topic_id);
             responses.push(topic.with_partition_responses(partitions));
@@ -122,25 +129,30 @@ fn failed(index: i32, group: Option<GroupId>, refused: (ResponseError, String)) 
     std::future::ready(Done { index, group, append_time: -1, result: Err(refused) }).boxed()
 }
 
+fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Failure> {
+    match (view.topic(topic), view.name(topic).map_or(Ok(()), |name| view.metadata.check_writable(name))) {
+        (Err(error @ ResponseError::TopicAuthorizationFailed), _) => Err(refusal(error, NOT_AUTHORIZED)),
+        // A console holds what a guest printed and the events what happened: a client's words among them would be forged.
+        // Muster's own producers do not come this way. The error is Kafka's for its own internal topics.
+        (_, Err(reason)) => Err(refusal(ResponseError::InvalidTopicException, reason)),
+        (found, Ok(())) => found.map_err(|error| refusal(error, NOT_FOUND)),
+    }
+}
+
 fn one<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
-    topic: &TopicRef,
+    topic: &TopicRecord,
     data: PartitionProduceData,
     (acks, transaction): (Acks, Option<&Transactional>),
     deadline: Millis,
 ) -> BoxFuture<'static, Done> {
     let index = data.index;
-    // A console holds what a guest printed and the events what happened: a client's words among them would be forged.
-    // Muster's own producers do not come this way. The error is Kafka's for its own internal topics.
-    if let Err(reason) = view.name(topic).map_or(Ok(()), |name| view.metadata.check_writable(name)) {
-        return failed(index, None, refusal(ResponseError::InvalidTopicException, reason));
-    }
-    let group = match view.partition(topic, index) {
+    let group = match partition_of(topic, index) {
         Ok(group) => group,
-        Err(error) => return failed(index, None, refusal(error, "this topic or partition does not exist")),
+        Err(error) => return failed(index, None, refusal(error, NOT_FOUND)),
     };
-    let rules = view.topic(topic).map(|topic| WriteRules::of(&topic.config)).unwrap_or_else(|_| WriteRules::of(&[]));
+    let rules = WriteRules::of(&topic.config);
     if let Err(refused) = follows_settings(view, &rules, group, (data.records.as_ref().map_or(0, Bytes::len), acks)) {
         return failed(index, Some(group), refused);
     }
@@ -149,12 +161,17 @@ fn one<B: Broker>(
         Err(error) => return failed(index, Some(group), refusal(errors::batch(&error), error.to_string())),
     };
     let transactional = BatchHeader::read(&batch).is_ok_and(|header| header.is_transactional());
+    // Leaving out the id must not be a way into somebody else's transaction.
+    if transactional && transaction.is_none() && !call.caller.is_anonymous() {
+        let error = ResponseError::TransactionalIdAuthorizationFailed;
+        return failed(index, Some(group), refusal(error, "a transactional batch needs a transactional id"));
+    }
     let produce = Produce { group, acks, batches: vec![batch] };
     let request = match transaction.filter(|_| transactional) {
         Some(transaction) => Request::ProduceInTransaction { produce, transaction: transaction.clone() },
         None => Request::Produce(produce),
     };
-    let reply = shared.broker.request(Target::Here, deadline, request);
+    let reply = call.broker.request(Target::Here, deadline, request);
     async move { Done { index, group: Some(group), append_time, result: outcome(reply.await) } }.boxed()
 }
 
@@ -201,7 +218,7 @@ fn outcome(reply: Result<Reply, RequestError>) -> Result<(i64, i64), (ResponseEr
 }
 
 fn describe<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
     version: i16,
     done: Done,
@@ -219,7 +236,7 @@ fn describe<B: Broker>(
         .with_error_message(Some(StrBytes::from_string(message)))
         .with_base_offset(-1)
         .with_log_start_offset(-1);
-    let leader = done.group.and_then(|group| shared.leader(view, group));
+    let leader = done.group.and_then(|group| call.leader(view, group));
     match leader {
         Some(leader) if error == ResponseError::NotLeaderOrFollower && version >= LEADERS_SINCE => {
             leaders.insert(leader.node);

@@ -3,6 +3,7 @@
 #![allow(dead_code, clippy::unwrap_used)] // Each test binary uses its part; a failure is its message.
 
 pub mod requests;
+mod security;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -37,6 +38,7 @@ type Waiter = (i64, oneshot::Sender<Outcome>);
 pub struct Node(Arc<Inner>);
 
 struct Inner {
+    logins: Arc<security::Logins>,
     state: Mutex<State>,
     changes: watch::Sender<u64>,
     /// A VM of which this node hears only at the next barrier.
@@ -94,6 +96,7 @@ impl Node {
         // Shown if the test fails; a second test in the process finds it in place.
         let _ = tracing_subscriber::fmt().with_test_writer().try_init();
         let inner = Inner {
+            logins: Arc::default(),
             state: Mutex::new(State {
                 metadata: Arc::new(Metadata::default()),
                 partitions: BTreeMap::new(),
@@ -132,6 +135,10 @@ impl Node {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().unwrap()
+    }
+
+    pub fn logins(&self) -> &security::Logins {
+        &self.0.logins
     }
 
     fn changed(&self) {
@@ -520,6 +527,10 @@ impl Broker for Node {
 
     fn reader(&self, group: GroupId) -> Option<Arc<PartitionReader>> {
         self.state().partitions.get(&group).map(|replica| replica.reader.clone())
+    }
+
+    fn security(&self) -> Arc<dyn kafka::Security> {
+        self.0.logins.clone()
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

@@ -116,7 +116,7 @@ impl Metadata {
             AccessChange::SetMode { mode, decoy_seed, admin } => access.set_mode(context, *mode, *decoy_seed, admin),
             AccessChange::CreateUser { name, grants, password } => access.create_user(context, name, grants, password),
             AccessChange::ChangeUser { name, change } => access.change_user(context.now, name, change),
-            AccessChange::DeleteUser { name } => access.delete_user(name),
+            AccessChange::DeleteUser { name } => access.delete_user(name).map(|()| self.acls.remove_user(name)),
             AccessChange::CreateToken { hash, holder, expires } => {
                 access.create_token(context.now, *hash, holder, *expires)
             }

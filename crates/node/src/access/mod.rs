@@ -1,6 +1,7 @@
 //! Logins at this node: who a caller is, by the cluster's current state.
 
 mod authenticator;
+mod kafka_clients;
 mod passwords;
 pub(crate) mod report;
 

@@ -48,6 +48,8 @@ pub struct Config {
     pub kafka_follower_fetching: bool,
     /// Partitions of a topic that a Kafka client creates through this node without naming a number.
     pub kafka_default_partitions: u32,
+    /// How long the SASL login of a Kafka connection lasts.
+    pub kafka_reauthenticate_after: Option<Millis>,
     /// `host:port` under which the API is shown, and may be called on its own host (others are refused); by default
     /// `api_listen`, which then is one address.
     pub api_advertise: Option<String>,
@@ -109,6 +111,7 @@ impl Config {
             kafka_auto_create_topics: true,
             kafka_follower_fetching: false,
             kafka_default_partitions: 1,
+            kafka_reauthenticate_after: None,
             api_advertise: None,
             api_host: None,
             api_socket: None,

@@ -293,6 +293,20 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| Some(Value::Integer(config.kafka_default_partitions.into())),
     },
     Setting {
+        key: "kafka_reauthenticate_after",
+        flag: Some("kafka-reauthenticate-after"),
+        value_name: "TIME",
+        group: Group::Node,
+        help: "How long a SASL login lasts before its Kafka client has to authenticate again",
+        range: || "a duration such as `10m` or `2h`".to_owned(),
+        example: "\"1h\"",
+        default: "only tokens expire",
+        kind: Kind::Number(|config, told, text| {
+            keep(&mut config.kafka_reauthenticate_after, values::parse_duration(told, text).map(Some))
+        }),
+        get: |config| duration(config.kafka_reauthenticate_after?.0),
+    },
+    Setting {
         key: "kafka_listen",
         flag: Some("kafka-listen"),
         value_name: "HOST:PORT",

@@ -95,6 +95,7 @@ impl Draft {
             subscribed_topic_names: said.topics.iter().map(|name| (*name).to_owned()).collect(),
             subscribed_topic_regex: String::new(),
             server_assignor: None,
+            subject: None,
             classic: Some(ClassicMember { session_timeout_ms: join.session_timeout_ms, protocols: join.protocols }),
         };
         if known != Some(&metadata) {

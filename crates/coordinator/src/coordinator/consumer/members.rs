@@ -218,7 +218,8 @@ impl Draft {
         if self.group.size() + id.len() + metadata.size() > GROUP_BYTES_MAX {
             return Err(GroupError::GroupMaxSizeReached);
         }
-        let subscribes_anew = has_other_pattern || known.is_none_or(|known| known.subscribed_topic_names != *names);
+        let subscribes_anew = has_other_pattern
+            || known.is_none_or(|known| known.subscribed_topic_names != *names || known.subject != metadata.subject);
         self.change(id, MemberChanges { metadata: Some(metadata), ..MemberChanges::default() });
         if subscribes_anew {
             self.next_epoch();
@@ -241,11 +242,12 @@ fn says_the_same(heartbeat: &ConsumerHeartbeat, known: &MemberMetadata) -> bool 
         && same(heartbeat.subscribed_topic_regex.as_ref(), &known.subscribed_topic_regex)
         && heartbeat.client_id == known.client_id
         && heartbeat.client_host == known.client_host
+        && (known.subscribed_topic_regex.is_empty() || heartbeat.subject == known.subject)
 }
 
 fn updated(known: MemberMetadata, heartbeat: &ConsumerHeartbeat) -> MemberMetadata {
     let names = heartbeat.subscribed_topic_names.clone();
-    let regex = heartbeat.subscribed_topic_regex.clone();
+    let regex = heartbeat.subscribed_topic_regex.clone().unwrap_or(known.subscribed_topic_regex);
     MemberMetadata {
         instance_id: heartbeat.instance_id.clone().or(known.instance_id),
         rack_id: heartbeat.rack_id.clone().or(known.rack_id),
@@ -253,7 +255,8 @@ fn updated(known: MemberMetadata, heartbeat: &ConsumerHeartbeat) -> MemberMetada
         client_host: heartbeat.client_host.clone(),
         rebalance_timeout_ms: heartbeat.rebalance_timeout_ms.unwrap_or(known.rebalance_timeout_ms),
         subscribed_topic_names: names.unwrap_or(known.subscribed_topic_names),
-        subscribed_topic_regex: regex.unwrap_or(known.subscribed_topic_regex),
+        subject: heartbeat.subject.clone().filter(|_| !regex.is_empty()),
+        subscribed_topic_regex: regex,
         server_assignor: heartbeat.server_assignor.clone().or(known.server_assignor),
         classic: None,
     }

@@ -7,16 +7,19 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use crate::Broker;
 use crate::api::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::api::distinct;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
-pub(crate) fn answer<B: Broker>(shared: &Shared<B>, context: Context, request: ListConfigResourcesRequest) -> Outcome {
+pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: ListConfigResourcesRequest) -> Outcome {
+    if let Err(denied) = call.caller.authorize_cluster() {
+        return context.answer(ListConfigResourcesResponse::default().with_error_code(denied.code()));
+    }
     let kinds = match context.version {
         0 => vec![CLIENT_METRICS],
         _ if request.resource_types.is_empty() => vec![TOPIC, BROKER, BROKER_LOGGER],
         _ => distinct(request.resource_types),
     };
-    let (view, response) = (shared.view(false), ListConfigResourcesResponse::default());
+    let (view, response) = (call.view(false), ListConfigResourcesResponse::default());
     let mut resources = Vec::new();
     for kind in kinds {
         let names: Vec<String> = match kind {

@@ -12,34 +12,38 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use metadata::{Metadata, PartitionRecord};
 use tokio::time::Instant;
 
-use super::{by_topic, catch_up, code_and_message, named_or_all, partition, time_left};
+use super::{authorize_and_catch_up, by_topic, code_and_message, named_or_all, partition, time_left};
 use crate::Broker;
+use crate::access::Denied;
 use crate::api::create_topics::{Failure, deadline};
 use crate::api::metadata::is_in_sync;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// Kafka's `ElectionType`.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
-    context: Context,
-    request: ElectLeadersRequest,
-) -> Outcome {
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: ElectLeadersRequest) -> Outcome {
     let (began, deadline, kind) = (Instant::now(), deadline(request.timeout_ms), request.election_type);
-    let (shared, current) = (&shared, &catch_up(&shared, deadline).await);
-    let metadata = &shared.broker.metadata();
+    let (call, current) = (&call, &authorize_and_catch_up(&call, deadline).await);
+    let metadata = &call.broker.metadata();
     let all = request.topic_partitions.is_none();
+    let denied = call.caller.authorize_cluster().err();
+    // Version 0 has errors only for partitions.
+    let response =
+        ElectLeadersResponse::default().with_error_code(denied.filter(|_| context.version > 0).map_or(0, Denied::code));
+    if all && denied.is_some() {
+        return context.answer(response);
+    }
     let named = request.topic_partitions.map(|topics| topics.into_iter().map(|it| (it.topic, it.partitions)));
     let elections = futures::stream::iter(named_or_all(metadata, named)).map(|(topic, index)| async move {
         let elected = async {
             current.clone()?;
             let partition = partition(metadata, &topic, index)?;
             match kind {
-                PREFERRED => elect_preferred(shared, metadata, partition, time_left(began, deadline)?).await,
-                UNCLEAN => Err(refuse_unclean(shared.broker.leader(partition.group).is_some())),
+                PREFERRED => elect_preferred(call, metadata, partition, time_left(began, deadline)?).await,
+                UNCLEAN => Err(refuse_unclean(call.broker.leader(partition.group).is_some())),
                 _ => Err((ResponseError::InvalidRequest, format!("there is no election type {kind}"))),
             }
         };
@@ -50,7 +54,7 @@ pub(crate) async fn answer<B: Broker>(
     results.retain(|(_, result)| !all || result.error_code != ResponseError::ElectionNotNeeded.code());
     let topics = by_topic(results)
         .map(|(topic, rows)| ReplicaElectionResult::default().with_topic(topic).with_partition_result(rows));
-    context.answer(ElectLeadersResponse::default().with_replica_election_results(topics.collect()))
+    context.answer(response.with_replica_election_results(topics.collect()))
 }
 
 fn refuse_unclean(has_leader: bool) -> Failure {
@@ -62,7 +66,7 @@ fn refuse_unclean(has_leader: bool) -> Failure {
 }
 
 async fn elect_preferred<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     metadata: &Metadata,
     partition: &PartitionRecord,
     deadline: Millis,
@@ -70,21 +74,24 @@ async fn elect_preferred<B: Broker>(
     let unavailable = |reason: String| (ResponseError::PreferredLeaderNotAvailable, reason);
     let group = partition.group;
     let to = *partition.nodes().first().ok_or_else(|| unavailable("the partition has no replicas".to_owned()))?;
-    let leads = || shared.broker.leader(group).is_some_and(|(leader, _)| leader == to);
+    let leads = || call.broker.leader(group).is_some_and(|(leader, _)| leader == to);
     if leads() {
         return Err((ResponseError::ElectionNotNeeded, format!("node {to} leads already")));
     }
     // A transfer that fails costs the partition an election timeout without writes.
-    if !is_in_sync(shared, partition, to) {
+    if !is_in_sync(call, partition, to) {
         return Err(unavailable(format!("the replica on node {to} is not in sync")));
     }
     if !metadata.takes_replicas(to) {
         return Err(unavailable(format!("node {to} is not active")));
     }
     let (began, wait) = (Instant::now(), deadline.min(PREFERRED_ELECTION_WAIT));
-    let asked = shared.broker.request(Target::Leader(group), wait, Request::TransferLeader { group, to }).await;
+    let change = call.caller.audit(vec![partition.topic.clone()]);
+    let asked = call.broker.request(Target::Leader(group), wait, Request::TransferLeader { group, to }).await;
     let left = time_left(began, wait).unwrap_or(Millis(0));
-    if shared.wait_until(left, |_| leads()).await {
+    let elected = call.wait_until(left, |_| leads()).await;
+    change.end((!elected).then_some(ResponseError::RequestTimedOut));
+    if elected {
         return Ok(());
     }
     Err(unavailable(asked.map_or_else(|error| error.message, |_| format!("node {to} did not take over within {wait}"))))

@@ -9,8 +9,8 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use super::code_and_message;
 use crate::Broker;
 use crate::api::create_topics::Failure;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// The release of Kafka whose protocol this listener speaks. Consoles decide by it which requests they send.
 pub(crate) const PROTOCOL_RELEASE: &str = "4.1-IV1";
@@ -26,8 +26,11 @@ pub(crate) const FEATURES: [(&str, i16); 3] = [
 ];
 
 /// All updates succeed, or none.
-pub(crate) fn update<B: Broker>(shared: &Shared<B>, context: Context, request: &UpdateFeaturesRequest) -> Outcome {
-    let (code, message) = code_and_message(match shared.broker.metadata().too_early(ClusterVersion::V3) {
+pub(crate) fn update<B: Broker>(call: &Call<B>, context: Context, request: &UpdateFeaturesRequest) -> Outcome {
+    if let Err(denied) = call.caller.authorize_cluster() {
+        return context.answer(UpdateFeaturesResponse::default().with_error_code(denied.code()));
+    }
+    let (code, message) = code_and_message(match call.broker.metadata().too_early(ClusterVersion::V3) {
         Some(reason) => Err((ResponseError::InvalidUpdateVersion, reason)),
         None => request.feature_updates.iter().try_for_each(check),
     });

@@ -18,18 +18,22 @@ use kafka_protocol::messages::{
 
 use super::{by_topic, named_or_all, partition};
 use crate::Broker;
+use crate::access::Denied;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 pub(crate) async fn describe<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: DescribeLogDirsRequest,
 ) -> Outcome {
-    let path = &shared.config.data_dir;
+    if let Err(denied) = call.caller.authorize_cluster() {
+        return context.answer(DescribeLogDirsResponse::default().with_error_code(denied.code()));
+    }
+    let path = &call.config.data_dir;
     let directory = DescribeLogDirsResult::default().with_log_dir(path.display().to_string().into());
     let answer = |directory| context.answer(DescribeLogDirsResponse::default().with_results(vec![directory]));
-    let sizes = shared.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReplicaSizes).await;
+    let sizes = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReplicaSizes).await;
     let Ok(Reply::ReplicaSizes(sizes)) = sizes else {
         // Not a storage error, for which balancers would empty the node.
         return answer(directory.with_error_code(ResponseError::RequestTimedOut.code()));
@@ -37,7 +41,7 @@ pub(crate) async fn describe<B: Broker>(
     let Some((total, usable)) = space(path.clone()).await else {
         return answer(directory.with_error_code(ResponseError::KafkaStorageError.code()));
     };
-    let metadata = shared.broker.metadata();
+    let metadata = call.broker.metadata();
     let named = request.topics.map(|topics| topics.into_iter().map(|it| (it.topic, it.partitions)));
     let here = named_or_all(&metadata, named).into_iter().filter_map(|(topic, index)| {
         let size = i64::try_from(*sizes.get(&partition(&metadata, &topic, index).ok()?.group)?).ok()?;
@@ -56,20 +60,23 @@ async fn space(path: PathBuf) -> Option<(i64, i64)> {
 }
 
 /// Succeeds for replicas that are where they are asked to be.
-pub(crate) fn alter<B: Broker>(shared: &Shared<B>, context: Context, request: &AlterReplicaLogDirsRequest) -> Outcome {
-    let metadata = shared.broker.metadata();
+pub(crate) fn alter<B: Broker>(call: &Call<B>, context: Context, request: &AlterReplicaLogDirsRequest) -> Outcome {
+    let metadata = call.broker.metadata();
+    let denied = call.caller.authorize_cluster().err();
     let mut rows = Vec::new();
     for directory in &request.dirs {
-        let known = Path::new(directory.path.as_str()) == shared.config.data_dir;
+        let known = Path::new(directory.path.as_str()) == call.config.data_dir;
         for (topic, index) in directory.topics.iter().flat_map(|it| std::iter::repeat(&it.name).zip(&it.partitions)) {
             let code = match partition(&metadata, topic, *index) {
                 _ if !known => ResponseError::LogDirNotFound.code(),
-                Ok(partition) if shared.broker.reader(partition.group).is_some() => 0,
+                Ok(partition) if call.broker.reader(partition.group).is_some() => 0,
                 // Tools ask again until a reassignment has brought it here.
                 Ok(_) => ResponseError::ReplicaNotAvailable.code(),
                 Err((error, _)) => error.code(),
             };
-            let row = AlterReplicaLogDirPartitionResult::default().with_partition_index(*index).with_error_code(code);
+            let row = AlterReplicaLogDirPartitionResult::default()
+                .with_partition_index(*index)
+                .with_error_code(denied.map_or(code, Denied::code));
             rows.push((topic.clone(), row));
         }
     }

@@ -1,5 +1,6 @@
 //! Requests of the tools that operate a cluster: where replicas are, who leads, and how the nodes stand.
 
+pub(crate) mod acls;
 pub(crate) mod broker_configs;
 pub(crate) mod config_resources;
 pub(crate) mod elect_leaders;
@@ -7,7 +8,7 @@ pub(crate) mod features;
 pub(crate) mod log_dirs;
 pub(crate) mod quorum;
 pub(crate) mod reassignments;
-pub(crate) mod security;
+pub(crate) mod scram_credentials;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +21,20 @@ use metadata::{Metadata, PartitionRecord};
 use tokio::time::Instant;
 
 use super::create_topics::Failure;
-use crate::listener::Shared;
+use crate::call::Call;
 use crate::topics::broker_id;
 use crate::{Broker, errors};
 
 /// Waits until this node knows all that the cluster has decided so far, as Kafka's controller does.
-pub(super) async fn catch_up<B: Broker>(shared: &Shared<B>, deadline: Millis) -> Result<(), Failure> {
-    let reply = shared.broker.request(Target::Here, deadline, Request::Barrier).await;
+pub(super) async fn catch_up<B: Broker>(call: &Call<B>, deadline: Millis) -> Result<(), Failure> {
+    let reply = call.broker.request(Target::Here, deadline, Request::Barrier).await;
     reply.map(drop).map_err(|error| (errors::admin(error.code), error.message))
+}
+
+/// How a request about the whole cluster begins.
+async fn authorize_and_catch_up<B: Broker>(call: &Call<B>, deadline: Millis) -> Result<(), Failure> {
+    call.caller.authorize_cluster()?;
+    catch_up(call, deadline).await
 }
 
 /// What is left of a request's time.

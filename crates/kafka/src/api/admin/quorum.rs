@@ -10,23 +10,20 @@ use kafka_protocol::messages::describe_quorum_response::{Listener, Node, Partiti
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 
 use crate::Broker;
+use crate::access::listener_name;
 use crate::api::create_topics::Failure;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::errors;
-use crate::listener::Shared;
 use crate::topics::broker_id;
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Since when the answer has the voters' addresses.
 const NODES_SINCE: i16 = 2;
 
-pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
-    context: Context,
-    request: DescribeQuorumRequest,
-) -> Outcome {
+pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: DescribeQuorumRequest) -> Outcome {
     let mut response = DescribeQuorumResponse::default();
-    let quorum = match ask(&shared, &request).await {
+    let quorum = match ask(&call, &request).await {
         Ok(quorum) => quorum,
         Err((error, message)) => {
             return context.answer(response.with_error_code(error.code()).with_error_message(Some(message.into())));
@@ -41,11 +38,11 @@ pub(crate) async fn answer<B: Broker>(
         .with_current_voters(states(true))
         .with_observers(states(false));
     if context.version >= NODES_SINCE {
-        let view = shared.view(false);
+        let view = call.view(false);
         response.nodes.extend(members(true).filter_map(|voter| {
             let broker = view.broker(voter.node)?;
             let listener = Listener::default()
-                .with_name("PLAINTEXT".into())
+                .with_name(listener_name(&view.metadata).into())
                 .with_host(broker.host)
                 .with_port(u16::try_from(broker.port).ok()?);
             Some(Node::default().with_node_id(BrokerId(broker.id)).with_listeners(vec![listener]))
@@ -55,7 +52,8 @@ pub(crate) async fn answer<B: Broker>(
     context.answer(response.with_topics(vec![topic]))
 }
 
-async fn ask<B: Broker>(shared: &Shared<B>, request: &DescribeQuorumRequest) -> Result<Quorum, Failure> {
+async fn ask<B: Broker>(call: &Call<B>, request: &DescribeQuorumRequest) -> Result<Quorum, Failure> {
+    call.caller.authorize_cluster()?;
     let named = request
         .topics
         .iter()
@@ -63,10 +61,10 @@ async fn ask<B: Broker>(shared: &Shared<B>, request: &DescribeQuorumRequest) -> 
     if !named.eq([(METADATA_TOPIC, 0)]) {
         return Err((ResponseError::UnknownTopicOrPartition, format!("only {METADATA_TOPIC}-0 can be described")));
     }
-    if let Some(reason) = shared.broker.metadata().too_early(ClusterVersion::V3) {
+    if let Some(reason) = call.broker.metadata().too_early(ClusterVersion::V3) {
         return Err((ResponseError::UnsupportedVersion, reason));
     }
-    match shared.broker.request(Target::Leader(GroupId::META), REQUEST_DEADLINE_DEFAULT, Request::Quorum).await {
+    match call.broker.request(Target::Leader(GroupId::META), REQUEST_DEADLINE_DEFAULT, Request::Quorum).await {
         Ok(Reply::Quorum(quorum)) => Ok(quorum),
         Ok(other) => Err((ResponseError::UnknownServerError, format!("unexpected reply: {other:?}"))),
         Err(error) => Err((errors::admin(error.code), error.message)),

@@ -21,22 +21,23 @@ use metadata::{Command, Metadata, Reassignment};
 use tokio::time::Instant;
 
 use super::{
-    broker_ids, by_topic, catch_up, code_and_message, invalid_assignment, named_or_all, node_ids, partition, time_left,
+    authorize_and_catch_up, broker_ids, by_topic, code_and_message, invalid_assignment, named_or_all, node_ids,
+    partition, time_left,
 };
 use crate::Broker;
 use crate::api::create_topics::{Failure, command_result, deadline};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// Answers once the reassignments are recorded. The replicas move afterwards.
 pub(crate) async fn alter<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: AlterPartitionReassignmentsRequest,
 ) -> Outcome {
     let (began, deadline) = (Instant::now(), deadline(request.timeout_ms));
     let may_resize = request.allow_replication_factor_change;
-    let (code, message) = code_and_message(catch_up(&shared, deadline).await);
+    let (code, message) = code_and_message(authorize_and_catch_up(&call, deadline).await);
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_resize)
         .with_error_code(code)
@@ -44,11 +45,11 @@ pub(crate) async fn alter<B: Broker>(
     if code != 0 {
         return context.answer(response);
     }
-    let (shared, metadata) = (&shared, &shared.broker.metadata());
+    let (call, metadata) = (&call, &call.broker.metadata());
     let asked = request.topics.into_iter().flat_map(|topic| std::iter::repeat(topic.name).zip(topic.partitions));
     let changes = futures::stream::iter(asked.collect::<Vec<_>>()).map(|(topic, asked)| async move {
         let done =
-            async { record(shared, check(metadata, &topic, &asked, may_resize)?, time_left(began, deadline)?).await };
+            async { record(call, check(metadata, &topic, &asked, may_resize)?, time_left(began, deadline)?).await };
         let (code, message) = code_and_message(done.await);
         let result = ReassignablePartitionResponse::default().with_partition_index(asked.partition_index);
         (topic, result.with_error_code(code).with_error_message(message))
@@ -77,8 +78,8 @@ fn check(
     Ok(Command::Reassign { group, wanted: Reassignment::To(nodes) })
 }
 
-async fn record<B: Broker>(shared: &Arc<Shared<B>>, command: Command, deadline: Millis) -> Result<(), Failure> {
-    command_result(shared, command, deadline).await.map(drop).map_err(|(error, message)| match error {
+async fn record<B: Broker>(call: &Arc<Call<B>>, command: Command, deadline: Millis) -> Result<(), Failure> {
+    command_result(call, command, deadline).await.map(drop).map_err(|(error, message)| match error {
         // The command's only precondition, and its only argument that can be wrong.
         ResponseError::PolicyViolation => (ResponseError::NoReassignmentInProgress, message),
         ResponseError::InvalidRequest => invalid_assignment(message),
@@ -87,16 +88,16 @@ async fn record<B: Broker>(shared: &Arc<Shared<B>>, command: Command, deadline: 
 }
 
 pub(crate) async fn list<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: ListPartitionReassignmentsRequest,
 ) -> Outcome {
-    let (code, message) = code_and_message(catch_up(&shared, deadline(request.timeout_ms)).await);
+    let (code, message) = code_and_message(authorize_and_catch_up(&call, deadline(request.timeout_ms)).await);
     let response = ListPartitionReassignmentsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {
         return context.answer(response);
     }
-    let metadata = shared.broker.metadata();
+    let metadata = call.broker.metadata();
     let named = request.topics.map(|topics| topics.into_iter().map(|it| (it.name, it.partition_indexes)));
     let ongoing = named_or_all(&metadata, named).into_iter().filter_map(|(topic, index)| {
         let partition = partition(&metadata, &topic, index).ok()?;

@@ -6,7 +6,7 @@ use stream::FetchPlan;
 use super::RequestedPartition;
 use crate::Broker;
 use crate::api::metadata::is_in_sync;
-use crate::listener::Shared;
+use crate::call::Call;
 use crate::topics::{View, broker_id};
 
 /// Who reads a partition for a consumer.
@@ -19,26 +19,26 @@ pub(super) enum Served {
     By(i32),
 }
 
-pub(super) fn choose<B: Broker>(shared: &Shared<B>, view: View, rack: &str, asked: &mut [RequestedPartition]) {
+pub(super) fn choose<B: Broker>(call: &Call<B>, view: View, rack: &str, asked: &mut [RequestedPartition]) {
     // Followers of older releases serve no fetches.
     if rack.is_empty() || view.metadata.cluster_version < ClusterVersion::V3 {
         return;
     }
-    let session = shared.broker.session().and_then(|session| view.metadata.sessions.get(&session));
+    let session = call.broker.session().and_then(|session| view.metadata.sessions.get(&session));
     let Some(me) = session.map(|session| session.node) else { return };
     let in_rack = |node: &NodeId| view.broker(*node).and_then(|broker| broker.rack).is_some_and(|its| *its == *rack);
     let near: Vec<NodeId> = view.metadata.nodes.keys().copied().filter(in_rack).collect();
     for one in asked {
         let Ok((group, reader)) = &one.source else { continue };
         // A follower that is cut off knows no leader, and must not keep consumers waiting.
-        let Some(leader) = shared.leader(&view, *group) else { continue };
-        let candidates = in_sync(shared, &view, *group, &near);
+        let Some(leader) = call.leader(&view, *group) else { continue };
+        let candidates = in_sync(call, &view, *group, &near);
         if leader.node != me {
             let epoch = one.partition.current_leader_epoch;
             if candidates.contains(&me) && (epoch < 0 || epoch == leader.epoch) {
                 one.served = Served::AsFollower;
             }
-        } else if shared.config.follower_fetching
+        } else if call.config.follower_fetching
             && !near.contains(&me)
             && matches!(one.plan(reader, 0, false), FetchPlan::Wait | FetchPlan::Tail(_) | FetchPlan::ReadLog { .. })
             && let Some(follower) = candidates.first().and_then(|node| broker_id(*node))
@@ -48,7 +48,7 @@ pub(super) fn choose<B: Broker>(shared: &Shared<B>, view: View, rack: &str, aske
     }
 }
 
-fn in_sync<B: Broker>(shared: &Shared<B>, view: &View, group: GroupId, among: &[NodeId]) -> Vec<NodeId> {
+fn in_sync<B: Broker>(call: &Call<B>, view: &View, group: GroupId, among: &[NodeId]) -> Vec<NodeId> {
     let Some(partition) = view.metadata.partitions.get(&group) else { return Vec::new() };
-    among.iter().copied().filter(|node| is_in_sync(shared, partition, *node)).collect()
+    among.iter().copied().filter(|node| is_in_sync(call, partition, *node)).collect()
 }

@@ -4,18 +4,18 @@
 
 use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{ConsumerDescribed, ConsumerMember, GroupsReply, GroupsRequest};
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::describe::GROUP_OPERATIONS;
 use super::{Failure, ask, text, unexpected};
 use crate::Broker;
 use crate::api::distinct;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::{TopicRef, Uuid, View};
 
 /// Which protocol a member uses (KIP-1099).
@@ -23,20 +23,20 @@ const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: ConsumerGroupDescribeRequest,
 ) -> Outcome {
     let mut groups = Vec::new();
     for group_id in distinct(request.group_ids) {
         let describe = GroupsRequest::ConsumerDescribe { group: text(&group_id) };
-        let mut group = match ask(&shared, &group_id, REQUEST_DEADLINE_DEFAULT, describe).await {
-            Ok(GroupsReply::ConsumerDescribed(group)) => success(&shared.view(true), group),
+        let mut group = match ask(&call, &group_id, REQUEST_DEADLINE_DEFAULT, describe).await {
+            Ok(GroupsReply::ConsumerDescribed(group)) => success(&call.view(true), group),
             Ok(other) => refused(&unexpected(other)),
             Err(failure) => refused(&failure),
         };
         if request.include_authorized_operations {
-            group.authorized_operations = GROUP_OPERATIONS;
+            group.authorized_operations = call.caller.operations(ResourceType::Group, &group_id);
         }
         groups.push(group.with_group_id(group_id));
     }
@@ -48,6 +48,13 @@ fn refused(failure: &Failure) -> DescribedGroup {
 }
 
 fn success(view: &View, group: ConsumerDescribed) -> DescribedGroup {
+    for id in group.members.values().flat_map(|it| it.target.keys().chain(it.current.assigned.keys())) {
+        if let Some(name) = view.name(&TopicRef::Id(*id))
+            && let Err(denied) = view.caller.authorize(ResourceType::Topic, name)
+        {
+            return refused(&Failure::Denied(denied));
+        }
+    }
     DescribedGroup::default()
         .with_group_state(StrBytes::from_static_str(group.group_state.as_str()))
         .with_group_epoch(group.group_epoch)

@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat (key 68; KIP-848): a member joins, stays or leaves, and is told which partitions to read.
 
+use auth::acl::ResourceType;
 use base::TopicId;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{Assignment, ConsumerHeartbeat, ConsumerHeartbeatReply, GroupError, GroupsReply, GroupsRequest};
@@ -13,20 +14,27 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Failure, ask, text, unexpected};
 use crate::Broker;
+use crate::call::Call;
 use crate::client::Client;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::Uuid;
 
 /// Since when members choose their own ids (KIP-1082).
 const OWN_MEMBER_ID_SINCE: i16 = 1;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     client: &Client,
     request: ConsumerGroupHeartbeatRequest,
 ) -> BoxFuture<'static, Outcome> {
+    let mut topics = request.subscribed_topic_names.iter().flatten();
+    let authorized = call.caller.authorize(ResourceType::Group, &request.group_id);
+    if let Err(denied) =
+        authorized.and_then(|()| topics.try_for_each(|it| call.caller.authorize(ResourceType::Topic, it)))
+    {
+        return std::future::ready(context.answer(refused(&Failure::Denied(denied)))).boxed();
+    }
     if context.version >= OWN_MEMBER_ID_SINCE && request.member_id.is_empty() {
         let invalid = GroupError::InvalidRequest { reason: "the member id is empty".to_owned() };
         return std::future::ready(context.answer(refused(&Failure::Refused(invalid)))).boxed();
@@ -42,11 +50,12 @@ pub(crate) fn start<B: Broker>(
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms >= 0),
         subscribed_topic_names: request.subscribed_topic_names.map(|names| names.iter().map(|it| text(it)).collect()),
         subscribed_topic_regex: request.subscribed_topic_regex.as_ref().map(text),
+        subject: call.caller.rights.subject().cloned(),
         server_assignor: request.server_assignor.as_ref().map(text),
         topic_partitions: request.topic_partitions.map(owned),
     };
     let heartbeat = GroupsRequest::ConsumerHeartbeat(Box::new(heartbeat));
-    let answer = ask(shared, &request.group_id, REQUEST_DEADLINE_DEFAULT, heartbeat);
+    let answer = ask(call, &request.group_id, REQUEST_DEADLINE_DEFAULT, heartbeat);
     async move {
         context.answer(match answer.await {
             Ok(GroupsReply::ConsumerHeartbeat(reply)) => success(reply),

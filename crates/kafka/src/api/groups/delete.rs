@@ -14,18 +14,18 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, Offset
 
 use super::{ask, text, unexpected};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::{TopicRef, View};
 
 pub(crate) fn groups<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: DeleteGroupsRequest,
 ) -> BoxFuture<'static, Outcome> {
     let results = request.groups_names.into_iter().map(|group_id| {
         let delete = GroupsRequest::Delete { group: text(&group_id) };
-        let answer = ask(shared, &group_id, REQUEST_DEADLINE_DEFAULT, delete);
+        let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, delete);
         async move {
             let error_code = answer.await.err().map_or(0, |failure| failure.error().code());
             DeletableGroupResult::default().with_group_id(group_id).with_error_code(error_code)
@@ -36,18 +36,19 @@ pub(crate) fn groups<B: Broker>(
 }
 
 pub(crate) fn offsets<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: OffsetDeleteRequest,
 ) -> BoxFuture<'static, Outcome> {
-    let view = shared.view(false);
+    let view = call.view(false);
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for topic in &request.topics {
-        let known = topic.partitions.iter().map(|it| it.partition_index).filter(|it| exists(&view, topic, *it));
+        let known =
+            topic.partitions.iter().map(|it| it.partition_index).filter(|it| look_up(&view, topic, *it).is_ok());
         topics.entry(text(&topic.name)).or_default().extend(known);
     }
     let delete = GroupsRequest::DeleteOffsets { group: text(&request.group_id), topics };
-    let answer = ask(shared, &request.group_id, REQUEST_DEADLINE_DEFAULT, delete);
+    let answer = ask(call, &request.group_id, REQUEST_DEADLINE_DEFAULT, delete);
     async move {
         let response = OffsetDeleteResponse::default();
         let failure = match answer.await {
@@ -63,8 +64,8 @@ pub(crate) fn offsets<B: Broker>(
     .boxed()
 }
 
-fn exists(view: &View, topic: &OffsetDeleteRequestTopic, partition: i32) -> bool {
-    view.partition(&TopicRef::Name(topic.name.0.clone()), partition).is_ok()
+fn look_up(view: &View, topic: &OffsetDeleteRequestTopic, partition: i32) -> Result<(), ResponseError> {
+    view.partition(&TopicRef::Name(topic.name.0.clone()), partition).map(drop)
 }
 
 /// What became of a topic's offsets, if those of `kept` are left.
@@ -76,8 +77,8 @@ fn describe(
     let kept = kept.get(topic.name.as_str());
     let partition = |index: i32| {
         let response = OffsetDeleteResponsePartition::default().with_partition_index(index);
-        if !exists(view, &topic, index) {
-            response.with_error_code(ResponseError::UnknownTopicOrPartition.code())
+        if let Err(error) = look_up(view, &topic, index) {
+            response.with_error_code(error.code())
         } else if kept.is_some_and(|kept| kept.contains(&index)) {
             response.with_error_code(ResponseError::GroupSubscribedToTopic.code())
         } else {

@@ -1,5 +1,6 @@
 //! DescribeGroups (key 15): members of groups, and what each of them reads.
 
+use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{Described, GroupState, GroupsReply, GroupsRequest, MemberRecord};
 use futures::FutureExt;
@@ -12,23 +13,22 @@ use kafka_protocol::protocol::StrBytes;
 use super::{ask, text, unexpected};
 use crate::Broker;
 use crate::api::distinct;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// Since when an unknown group is an error (KIP-1043). Before, it is a dead one.
 const NOT_FOUND_SINCE: i16 = 6;
-/// What everybody may do with a group as long as there is no authorization, as Kafka's bits: read, delete, describe.
-pub(super) const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: DescribeGroupsRequest,
 ) -> BoxFuture<'static, Outcome> {
-    let operations = request.include_authorized_operations.then_some(GROUP_OPERATIONS);
     let groups = distinct(request.groups).into_iter().map(|group_id| {
+        let operations =
+            request.include_authorized_operations.then(|| call.caller.operations(ResourceType::Group, &group_id));
         let describe = GroupsRequest::Describe { group: text(&group_id) };
-        let answer = ask(shared, &group_id, REQUEST_DEADLINE_DEFAULT, describe);
+        let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, describe);
         async move {
             let mut response = DescribedGroup::default().with_group_id(group_id);
             response.authorized_operations = operations.unwrap_or(response.authorized_operations);

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use base::ClusterVersion;
 use base::limits::{COORDINATOR_PARTITIONS, COORDINATOR_WAIT};
 use kafka_protocol::ResponseError;
@@ -13,8 +14,8 @@ use metadata::{Command, CoordinatorKind};
 
 use crate::Broker;
 use crate::api::create_topics::command_result;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::{BrokerAddress, View};
 
 /// Since when one request may ask for several coordinators.
@@ -25,7 +26,7 @@ const TRANSACTIONS: i8 = 1;
 type Failure = (ResponseError, String);
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: FindCoordinatorRequest,
 ) -> Outcome {
@@ -36,14 +37,17 @@ pub(crate) async fn answer<B: Broker>(
         TRANSACTIONS => Ok(CoordinatorKind::Transactions),
         other => Err((ResponseError::InvalidRequest, format!("muster has no coordinators of kind {other}"))),
     };
+    let resource = if request.key_type == TRANSACTIONS { ResourceType::TransactionalId } else { ResourceType::Group };
+    let authorize = |key: &str| call.caller.authorize(resource, key).map_err(Failure::from);
+    let allowed: Vec<StrBytes> = keys.iter().filter(|key| authorize(key).is_ok()).cloned().collect();
     let ready = match ready {
-        Ok(kind) => prepare(&shared, kind, &keys, context.version).await.map(|()| kind),
-        Err(refused) => Err(refused),
+        Ok(kind) if !allowed.is_empty() => prepare(&call, kind, &allowed, context.version).await.map(|()| kind),
+        other => other,
     };
-    let view = shared.view(false);
+    let view = call.view(false);
     let find = |key: StrBytes| {
         let coordinator = Coordinator::default().with_key(key.clone());
-        match ready.clone().and_then(|kind| find(&shared, &view, kind, &key)) {
+        match authorize(&key).and(ready.clone()).and_then(|kind| find(&call, &view, kind, &key)) {
             Ok(broker) => coordinator
                 .with_node_id(BrokerId(broker.id))
                 .with_host(broker.host)
@@ -72,34 +76,29 @@ pub(crate) async fn answer<B: Broker>(
 
 /// Makes the coordinators if there are none, and waits a moment for leaders of those asked for.
 async fn prepare<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     kind: CoordinatorKind,
     keys: &[StrBytes],
     version: i16,
 ) -> Result<(), Failure> {
-    let metadata = shared.broker.metadata();
+    let metadata = call.broker.metadata();
     if !metadata.coordinators.contains_key(&kind) {
         if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
             return Err((not_available(kind, version), format!("not available yet: {reason}")));
         }
         let command = Command::CreateCoordinators { kind, partitions: COORDINATOR_PARTITIONS };
-        let created = command_result(shared, command, COORDINATOR_WAIT).await;
+        let created = command_result(call, command, COORDINATOR_WAIT).await;
         created.map_err(|(_, message)| (ResponseError::CoordinatorNotAvailable, message))?;
     }
-    let known = |view: &View| keys.iter().all(|key| find(shared, view, kind, key).is_ok());
-    shared.wait_until(COORDINATOR_WAIT, known).await;
+    let known = |view: &View| keys.iter().all(|key| find(call, view, kind, key).is_ok());
+    call.wait_until(COORDINATOR_WAIT, known).await;
     Ok(())
 }
 
-fn find<B: Broker>(
-    shared: &Shared<B>,
-    view: &View,
-    kind: CoordinatorKind,
-    key: &str,
-) -> Result<BrokerAddress, Failure> {
+fn find<B: Broker>(call: &Call<B>, view: &View, kind: CoordinatorKind, key: &str) -> Result<BrokerAddress, Failure> {
     let coordinator = view.metadata.coordinator(kind, key);
-    let leader = coordinator.and_then(|coordinator| shared.leader(view, coordinator));
-    let leader = leader.filter(|leader| shared.broker.is_up(leader.node));
+    let leader = coordinator.and_then(|coordinator| call.leader(view, coordinator));
+    let leader = leader.filter(|leader| call.broker.is_up(leader.node));
     leader.and_then(|leader| view.broker(leader.node)).ok_or_else(|| {
         let message = format!("no node coordinates '{key}' at the moment: try again");
         (ResponseError::CoordinatorNotAvailable, message)

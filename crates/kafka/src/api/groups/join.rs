@@ -11,9 +11,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Failure, ask_and_wait, text, unexpected};
 use crate::Broker;
+use crate::call::Call;
 use crate::client::Client;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// Since when a new member first asks for an id (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
@@ -23,7 +23,7 @@ const NULL_PROTOCOL_SINCE: i16 = 7;
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     client: &Client,
     request: JoinGroupRequest,
@@ -46,7 +46,7 @@ pub(crate) fn start<B: Broker>(
         can_skip_assignment: version >= SKIP_ASSIGNMENT_SINCE,
     };
     let deadline = patience.min(REQUEST_DEADLINE_MAX);
-    let answer = ask_and_wait(shared, &request.group_id, deadline, GroupsRequest::Join(join));
+    let answer = ask_and_wait(call, &request.group_id, deadline, GroupsRequest::Join(join));
     let member = request.member_id;
     async move {
         let response = match answer.await {

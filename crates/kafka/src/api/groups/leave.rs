@@ -9,15 +9,15 @@ use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::{ask, text, unexpected};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::{Broker, errors};
 
 /// Since when several members can leave at once, each with its own error (KIP-345).
 const SEVERAL_SINCE: i16 = 3;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: LeaveGroupRequest,
 ) -> BoxFuture<'static, Outcome> {
@@ -29,7 +29,7 @@ pub(crate) fn start<B: Broker>(
         instance: it.group_instance_id.as_ref().map(text),
     };
     let leave = GroupsRequest::Leave { group: text(&request.group_id), members: members.iter().map(leaving).collect() };
-    let answer = ask(shared, &request.group_id, REQUEST_DEADLINE_DEFAULT, leave);
+    let answer = ask(call, &request.group_id, REQUEST_DEADLINE_DEFAULT, leave);
     async move {
         let response = LeaveGroupResponse::default();
         let failure = match answer.await {

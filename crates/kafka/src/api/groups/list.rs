@@ -1,5 +1,6 @@
 //! ListGroups (key 16): the groups that this node coordinates. Tools ask every node.
 
+use auth::acl::{AclOperation, ResourceType};
 use base::ErrorCode;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{GroupsReply, GroupsRequest, Listed};
@@ -12,18 +13,19 @@ use metadata::CoordinatorKind;
 
 use super::{Failure, ask_at, unexpected};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: ListGroupsRequest,
 ) -> BoxFuture<'static, Outcome> {
-    let metadata = shared.broker.metadata();
+    let metadata = call.broker.metadata();
     let coordinators = metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).into_iter().flatten();
-    let ask = |coordinator: &_| ask_at(shared, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
+    let ask = |coordinator: &_| ask_at(call, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
     let answers = join_all(coordinators.map(ask).collect::<Vec<_>>());
+    let caller = call.caller.clone();
     async move {
         let (mut groups, mut error_code) = (Vec::new(), 0);
         for answer in answers.await {
@@ -38,6 +40,9 @@ pub(crate) fn start<B: Broker>(
                 Err(failure) => failure,
             };
             error_code = failure.error().code();
+        }
+        if !caller.may_on_cluster(AclOperation::Describe) {
+            groups.retain(|it| caller.sees(ResourceType::Group, &it.group_id));
         }
         context.answer(ListGroupsResponse::default().with_error_code(error_code).with_groups(groups))
     }

@@ -16,6 +16,7 @@ pub(crate) mod offset_commit;
 pub(crate) mod offset_fetch;
 pub(crate) mod sync;
 
+use auth::acl::ResourceType;
 use base::{ErrorCode, Millis};
 use coordinator::{GroupError, GroupsReply, GroupsRequest, Member};
 use engine::{Reply, Request, Target};
@@ -25,7 +26,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use metadata::CoordinatorKind;
 
-use crate::listener::Shared;
+use crate::access::{Denied, NOT_AUTHORIZED, changes};
+use crate::call::Call;
 use crate::{Broker, errors};
 
 /// Why a coordinator did not do what it was asked for.
@@ -35,6 +37,8 @@ pub(crate) enum Failure {
     Refused(GroupError),
     /// It was not reached, or did not answer.
     Failed(ErrorCode),
+    /// It was not asked, because the caller lacks a right.
+    Denied(Denied),
 }
 
 impl Failure {
@@ -42,6 +46,7 @@ impl Failure {
     fn message(&self) -> Option<StrBytes> {
         match self {
             Failure::Refused(refusal) => Some(StrBytes::from_string(refusal.to_string())),
+            Failure::Denied(_) => Some(NOT_AUTHORIZED.into()),
             Failure::Failed(_) => None,
         }
     }
@@ -49,6 +54,7 @@ impl Failure {
     pub(crate) fn error(&self) -> ResponseError {
         match self {
             Failure::Refused(refusal) => errors::refused_by_coordinator(refusal),
+            Failure::Denied(denied) => (*denied).into(),
             Failure::Failed(code) => errors::coordinator(*code),
         }
     }
@@ -62,24 +68,32 @@ fn unexpected(_: GroupsReply) -> Failure {
 
 /// Asks this node as the coordinator of a group.
 pub(crate) fn ask<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     group: &str,
     deadline: Millis,
     request: GroupsRequest,
 ) -> BoxFuture<'static, Answer> {
-    match shared.broker.metadata().coordinator(CoordinatorKind::ConsumerGroups, group) {
-        Some(coordinator) => ask_at(shared, coordinator, deadline, request),
-        None => std::future::ready(Err(Failure::Failed(ErrorCode::NotLeader))).boxed(),
+    if let Err(denied) = call.caller.authorize(ResourceType::Group, group) {
+        return std::future::ready(Err(Failure::Denied(denied))).boxed();
+    }
+    let Some(coordinator) = call.broker.metadata().coordinator(CoordinatorKind::ConsumerGroups, group) else {
+        return std::future::ready(Err(Failure::Failed(ErrorCode::NotLeader))).boxed();
+    };
+    let change = changes::administers_group(&request).then(|| call.caller.audit(vec![group.to_owned()]));
+    let answer = ask_at(call, coordinator, deadline, request);
+    match change {
+        Some(change) => answer.inspect(|answer| change.end(answer.as_ref().err().map(Failure::error))).boxed(),
+        None => answer,
     }
 }
 
 fn ask_at<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     coordinator: base::GroupId,
     deadline: Millis,
     request: GroupsRequest,
 ) -> BoxFuture<'static, Answer> {
-    let reply = shared.broker.request(Target::Here, deadline, Request::Groups { group: coordinator, request });
+    let reply = call.broker.request(Target::Here, deadline, Request::Groups { group: coordinator, request });
     async move {
         match reply.await {
             Ok(Reply::Groups(GroupsReply::Refused(refusal))) => Err(Failure::Refused(refusal)),
@@ -93,15 +107,15 @@ fn ask_at<B: Broker>(
 
 /// Asks for something that is answered only once other members have done their part.
 fn ask_and_wait<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     group: &str,
     deadline: Millis,
     request: GroupsRequest,
 ) -> BoxFuture<'static, Answer> {
-    let Ok(turn) = shared.group_waits.clone().try_acquire_owned() else {
+    let Ok(turn) = call.group_waits.clone().try_acquire_owned() else {
         return std::future::ready(Err(Failure::Failed(ErrorCode::Busy))).boxed();
     };
-    let answer = ask(shared, group, deadline, request);
+    let answer = ask(call, group, deadline, request);
     // The engine keeps the request also if the client is gone: the turn ends with the answer, not with the connection.
     let waiting = tokio::spawn(async move {
         let answer = answer.await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use auth::acl::ResourceType;
 use base::limits::{OFFSET_METADATA_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
 use coordinator::{Commit, CommittedOffset, GroupsRequest, TopicCommit};
 use futures::FutureExt;
@@ -11,11 +12,13 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use super::{ask, member, text};
+use super::{Failure, ask, member, text};
 use crate::Broker;
+use crate::access::Denied;
+use crate::call::Call;
+use crate::client::Client;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
-use crate::topics::{TopicRef, View};
+use crate::topics::{TopicRef, View, partition_of};
 
 /// Since when clients know "no such group" and "stale member epoch" of a commit.
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
@@ -28,17 +31,19 @@ pub(crate) struct Times {
 }
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
+    client: &Client,
     request: OffsetCommitRequest,
 ) -> BoxFuture<'static, Outcome> {
-    let view = shared.view(false);
+    let view = call.view(false);
+    let authorized = call.caller.authorize(ResourceType::Group, &request.group_id);
     let committed = runtime::Clock.now().wall.0;
     let kept = Some(request.retention_time_ms).filter(|kept| *kept >= 0);
     let times = Times { committed, expires: kept.map(|kept| committed.saturating_add(kept)) };
     let (mut topics, mut responses) = (Vec::new(), Vec::new());
     for topic in request.topics {
-        let (commit, response) = check(&view, topic, times);
+        let (commit, response) = check(&view, topic, times, authorized);
         topics.extend(commit);
         responses.push(response);
     }
@@ -52,10 +57,17 @@ pub(crate) fn start<B: Broker>(
         &request.member_id,
         request.group_instance_id.as_ref(),
     );
+    // A reset looks like the commit of a consumer that assigns partitions itself, which repeats it every few seconds.
+    let resets = member.generation < 0 && client.connection.first_commit_to(&member.group);
+    let change = resets.then(|| call.caller.audit(vec![member.group.clone()]));
     let commit = GroupsRequest::Commit(Commit { member, topics });
-    let answer = ask(shared, &request.group_id, REQUEST_DEADLINE_DEFAULT, commit);
+    let answer = ask(call, &request.group_id, REQUEST_DEADLINE_DEFAULT, commit);
     async move {
-        if let Err(failure) = answer.await {
+        let failure = answer.await.err();
+        if let Some(change) = change {
+            change.end(failure.as_ref().map(Failure::error));
+        }
+        if let Some(failure) = failure {
             let error = match failure.error() {
                 ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch
                     if context.version < GROUP_NOT_FOUND_SINCE =>
@@ -77,12 +89,14 @@ pub(crate) fn check(
     view: &View,
     topic: OffsetCommitRequestTopic,
     times: Times,
+    authorized: Result<(), Denied>,
 ) -> (Option<TopicCommit>, OffsetCommitResponseTopic) {
-    let reference = TopicRef::Name(topic.name.0.clone());
+    let found =
+        authorized.map_err(ResponseError::from).and_then(|()| view.topic(&TopicRef::Name(topic.name.0.clone())));
     let mut partitions = BTreeMap::new();
     let mut one = |it: OffsetCommitRequestPartition| {
         let response = OffsetCommitResponsePartition::default().with_partition_index(it.partition_index);
-        let known = view.partition(&reference, it.partition_index);
+        let known = found.and_then(|found| partition_of(found, it.partition_index));
         match known.and_then(|_| offset(&it, times)) {
             Ok(offset) => {
                 partitions.insert(it.partition_index, offset);
@@ -92,7 +106,7 @@ pub(crate) fn check(
         }
     };
     let responses = topic.partitions.into_iter().map(&mut one).collect();
-    let topic_id = view.topic(&reference).ok().map(|topic| topic.topic_id).filter(|_| !partitions.is_empty());
+    let topic_id = found.ok().map(|topic| topic.topic_id).filter(|_| !partitions.is_empty());
     let commit = topic_id.map(|topic_id| TopicCommit { topic: text(&topic.name), topic_id, partitions });
     (commit, OffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(responses))
 }

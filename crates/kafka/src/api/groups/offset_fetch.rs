@@ -1,8 +1,8 @@
 //! OffsetFetch (key 9): how far groups have read. Partitions without a committed offset have -1, which is no error.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{CommittedOffset, GroupsReply, GroupsRequest, TopicOffsets};
 use futures::FutureExt;
@@ -15,13 +15,13 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use metadata::Metadata;
 
 use super::{ask, member, text, unexpected};
 use crate::Broker;
 use crate::api::distinct;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
+use crate::topics::View;
 
 /// Since when a failure has its own place in the answer, instead of one with each partition.
 const OWN_ERROR_SINCE: i16 = 2;
@@ -29,7 +29,7 @@ const OWN_ERROR_SINCE: i16 = 2;
 const SEVERAL_SINCE: i16 = 8;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: OffsetFetchRequest,
 ) -> BoxFuture<'static, Outcome> {
@@ -37,7 +37,7 @@ pub(crate) fn start<B: Broker>(
     let mut groups = if version >= SEVERAL_SINCE { request.groups } else { vec![only_group(request)] };
     let mut seen = std::collections::BTreeSet::new();
     groups.retain(|group| seen.insert(group.group_id.clone()));
-    let found: Vec<_> = groups.into_iter().map(|group| look_up(shared, (version, stable), group)).collect();
+    let found: Vec<_> = groups.into_iter().map(|group| look_up(call, (version, stable), group)).collect();
     async move {
         let mut found = join_all(found).await;
         context.answer(if version >= SEVERAL_SINCE {
@@ -50,7 +50,7 @@ pub(crate) fn start<B: Broker>(
 }
 
 fn look_up<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     (version, stable): (i16, bool),
     group: OffsetFetchRequestGroup,
 ) -> BoxFuture<'static, OffsetFetchResponseGroup> {
@@ -61,7 +61,7 @@ fn look_up<B: Broker>(
         wanted.values_mut().for_each(|indexes| *indexes = distinct(std::mem::take(indexes)));
         wanted
     });
-    let metadata = shared.broker.metadata();
+    let view = call.view(false);
     let (group, topics) = (text(&group_id), wanted.clone());
     // Admin clients and members of classic groups do not say who they are.
     let member_id = member_id.unwrap_or_default();
@@ -72,17 +72,19 @@ fn look_up<B: Broker>(
         true => GroupsRequest::StableOffsets { group, topics },
         false => GroupsRequest::Offsets { group, topics },
     };
-    let answer = ask(shared, &group_id, REQUEST_DEADLINE_DEFAULT, request);
+    let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, request);
     async move {
         let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
         let error = match answer.await {
-            Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&metadata, wanted, found)),
+            Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),
             Ok(GroupsReply::StableOffsets { offsets, undecided }) => {
-                let mut topics = describe(&metadata, wanted, offsets);
+                let mut topics = describe(&view, wanted, offsets);
                 for topic in &mut topics {
                     let undecided = undecided.get(&*topic.name.0);
                     let waits = |index| undecided.is_some_and(|undecided| undecided.contains(&index));
-                    for partition in topic.partitions.iter_mut().filter(|it| waits(it.partition_index)) {
+                    for partition in
+                        topic.partitions.iter_mut().filter(|it| it.error_code == 0 && waits(it.partition_index))
+                    {
                         partition.error_code = ResponseError::UnstableOffsetCommit.code();
                     }
                 }
@@ -99,7 +101,7 @@ fn look_up<B: Broker>(
         if version >= OWN_ERROR_SINCE {
             return response.with_error_code(error.code());
         }
-        let mut topics = describe(&metadata, wanted, BTreeMap::new());
+        let mut topics = describe(&view, wanted, BTreeMap::new());
         topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.error_code = error.code());
         response.with_topics(topics)
     }
@@ -108,19 +110,25 @@ fn look_up<B: Broker>(
 
 /// What is committed of what was asked for; of everything if `wanted` is `None`.
 fn describe(
-    metadata: &Arc<Metadata>,
+    view: &View,
     wanted: Option<BTreeMap<String, Vec<i32>>>,
     mut found: BTreeMap<String, TopicOffsets>,
 ) -> Vec<OffsetFetchResponseTopics> {
     // Offsets of a topic that was deleted mean nothing in a later one of its name.
-    found.retain(|name, offsets| metadata.topics.get(name).is_some_and(|topic| topic.topic_id == offsets.topic_id));
+    found
+        .retain(|name, offsets| view.metadata.topics.get(name).is_some_and(|topic| topic.topic_id == offsets.topic_id));
+    found.retain(|name, _| view.caller.sees(ResourceType::Topic, name));
     let all = |found: &BTreeMap<String, TopicOffsets>| {
         found.iter().map(|(name, offsets)| (name.clone(), offsets.partitions.keys().copied().collect())).collect()
     };
     let wanted: BTreeMap<String, Vec<i32>> = wanted.unwrap_or_else(|| all(&found));
     let topic = |(name, partitions): (String, Vec<i32>)| {
         let mut offsets = found.remove(&name).unwrap_or_default().partitions;
-        let partitions = partitions.into_iter().map(|index| partition(index, offsets.remove(&index))).collect();
+        let code = view.caller.authorize(ResourceType::Topic, &name).map_or_else(|denied| denied.code(), |()| 0);
+        let partitions = partitions
+            .into_iter()
+            .map(|index| partition(index, offsets.remove(&index)).with_error_code(code))
+            .collect();
         OffsetFetchResponseTopics::default()
             .with_name(TopicName(StrBytes::from_string(name)))
             .with_partitions(partitions)

@@ -9,11 +9,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{ask_and_wait, member, text, unexpected};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: SyncGroupRequest,
 ) -> BoxFuture<'static, Outcome> {
@@ -32,7 +32,7 @@ pub(crate) fn start<B: Broker>(
             .collect(),
     };
     // The coordinator knows how long the leader may take.
-    let answer = ask_and_wait(shared, &request.group_id, REQUEST_DEADLINE_MAX, GroupsRequest::Sync(sync));
+    let answer = ask_and_wait(call, &request.group_id, REQUEST_DEADLINE_MAX, GroupsRequest::Sync(sync));
     async move {
         let failure = match answer.await {
             Ok(GroupsReply::Synced(synced)) => {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use base::GroupId;
 use coordinator::{InPartitions, TransactionsReply, TransactionsRequest};
 use futures::FutureExt;
@@ -16,33 +17,37 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 
 use super::{ask, producer};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 use crate::topics::{TopicRef, View};
 
 /// Since when several transactions come at once.
 const SEVERAL_SINCE: i16 = 4;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     context: Context,
     request: AddPartitionsToTxnRequest,
 ) -> BoxFuture<'static, Outcome> {
-    let view = shared.view(false);
+    let view = call.view(false);
     if context.version < SEVERAL_SINCE {
         let transaction = AddPartitionsToTxnTransaction::default()
             .with_transactional_id(request.v3_and_below_transactional_id)
             .with_producer_id(request.v3_and_below_producer_id)
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
-        let results = add(shared, &view, transaction);
+        let results = add(call, &view, transaction);
         return async move {
             let response = AddPartitionsToTxnResponse::default();
             context.answer(response.with_results_by_topic_v3_and_below(results.await.topic_results))
         }
         .boxed();
     }
-    let results: Vec<_> = request.transactions.into_iter().map(|one| add(shared, &view, one)).collect();
+    if let Err(denied) = call.caller.authorize_cluster() {
+        let response = AddPartitionsToTxnResponse::default().with_error_code(denied.code());
+        return std::future::ready(context.answer(response)).boxed();
+    }
+    let results: Vec<_> = request.transactions.into_iter().map(|one| add(call, &view, one)).collect();
     async move {
         let results = join_all(results).await;
         context.answer(AddPartitionsToTxnResponse::default().with_results_by_transaction(results))
@@ -52,20 +57,19 @@ pub(crate) fn start<B: Broker>(
 
 /// All partitions of a transaction, or none.
 fn add<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     view: &View,
     transaction: AddPartitionsToTxnTransaction,
 ) -> BoxFuture<'static, AddPartitionsToTxnResult> {
     let (name, topics) = (transaction.transactional_id, transaction.topics);
     let (partitions, unknown) = groups(view, &topics);
+    let authorized = call.caller.authorize(ResourceType::TransactionalId, &name).map_err(ResponseError::from);
     if unknown {
-        // Those that exist are not added either.
-        let error = |known: bool| {
-            if known { ResponseError::OperationNotAttempted } else { ResponseError::UnknownTopicOrPartition }
-        };
         let results = results(&topics, |topic, partition| {
             let reference = TopicRef::Name(topic.name.0.clone());
-            error(view.partition(&reference, partition).is_ok()).code()
+            let found = authorized.and_then(|()| view.partition(&reference, partition));
+            // The others are not added either.
+            found.err().unwrap_or(ResponseError::OperationNotAttempted).code()
         });
         let result = AddPartitionsToTxnResult::default().with_transactional_id(name).with_topic_results(results);
         return std::future::ready(result).boxed();
@@ -77,7 +81,7 @@ fn add<B: Broker>(
         true => TransactionsRequest::Verify(asked),
         false => TransactionsRequest::Add(asked),
     };
-    let answer = ask(shared, &id, false, request);
+    let answer = ask(call, &id, false, request);
     async move {
         let error = match answer.await {
             Ok(TransactionsReply::Belongs { .. }) => 0,
@@ -90,7 +94,7 @@ fn add<B: Broker>(
     .boxed()
 }
 
-/// The groups of all partitions that exist, and whether one does not.
+/// The groups of all partitions that exist and may be written, and whether there are others.
 fn groups(view: &View, topics: &[AddPartitionsToTxnTopic]) -> (Vec<GroupId>, bool) {
     let (mut found, mut unknown) = (Vec::new(), false);
     for topic in topics {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use coordinator::{TransactionRecord, TransactionsReply, TransactionsRequest};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
@@ -13,23 +14,24 @@ use metadata::Metadata;
 use super::ask;
 use crate::Broker;
 use crate::api::distinct;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: DescribeTransactionsRequest,
 ) -> Outcome {
     let refused = |error: ResponseError| TransactionState::default().with_error_code(error.code());
     let mut states = Vec::new();
     for id in distinct(request.transactional_ids) {
-        let state = match ask(&shared, &id, false, TransactionsRequest::Describe { id: id.to_string() }).await {
-            Ok(TransactionsReply::Described(Some(record))) => describe(&shared.broker.metadata(), &record),
+        let mut state = match ask(&call, &id, false, TransactionsRequest::Describe { id: id.to_string() }).await {
+            Ok(TransactionsReply::Described(Some(record))) => describe(&call.broker.metadata(), &record),
             Ok(TransactionsReply::Described(None)) => refused(ResponseError::TransactionalIdNotFound),
             Ok(_) => refused(ResponseError::UnknownServerError),
             Err(error) => refused(error),
         };
+        state.topics.retain(|it| call.caller.sees(ResourceType::Topic, &it.topic));
         states.push(state.with_transactional_id(id));
     }
     context.answer(DescribeTransactionsResponse::default().with_transaction_states(states))

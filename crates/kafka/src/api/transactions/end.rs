@@ -7,14 +7,14 @@ use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{ask, producer};
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// Since when the producer goes on under the next epoch (KIP-890's second protocol).
 const RAISES_EPOCH_SINCE: i16 = 5;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: EndTxnRequest,
 ) -> BoxFuture<'static, Outcome> {
@@ -22,7 +22,7 @@ pub(crate) fn start<B: Broker>(
     let id = request.transactional_id.to_string();
     let producer = producer(request.producer_id, request.producer_epoch);
     let end = End { id: id.clone(), producer, commit: request.committed, raises_epoch };
-    let answer = ask(shared, &id, false, TransactionsRequest::End(end));
+    let answer = ask(call, &id, false, TransactionsRequest::End(end));
     async move {
         let response = EndTxnResponse::default();
         context.answer(match answer.await {

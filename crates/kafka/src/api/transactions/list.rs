@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use auth::acl::ResourceType;
 use coordinator::{ListedTransaction, Pattern, TransactionsReply, TransactionsRequest};
 use engine::Target;
 use kafka_protocol::ResponseError;
@@ -13,8 +14,8 @@ use metadata::CoordinatorKind;
 
 use super::ask_at;
 use crate::Broker;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// The states that Kafka knows. No transaction is ever in the last two here.
 const STATES: [&str; 8] = [
@@ -29,28 +30,28 @@ const STATES: [&str; 8] = [
 ];
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: ListTransactionsRequest,
 ) -> Outcome {
     let unknown = request.state_filters.iter().filter(|state| !STATES.contains(&state.as_str()));
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
-    context.answer(match list(&shared, &request).await {
+    context.answer(match list(&call, &request).await {
         Ok(listed) => response.with_transaction_states(listed),
         Err(error) => response.with_error_code(error.code()),
     })
 }
 
 async fn list<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     request: &ListTransactionsRequest,
 ) -> Result<Vec<TransactionState>, ResponseError> {
     let is_wanted = filter(request)?;
-    let metadata = shared.broker.metadata();
+    let metadata = call.broker.metadata();
     let mut all = Vec::new();
     for &coordinator in metadata.coordinators.get(&CoordinatorKind::Transactions).into_iter().flatten() {
-        let has_leader = || shared.broker.leader(coordinator).is_some_and(|(node, _)| shared.broker.is_up(node));
-        match ask_at(shared, coordinator, Target::Here, TransactionsRequest::List).await {
+        let has_leader = || call.broker.leader(coordinator).is_some_and(|(node, _)| call.broker.is_up(node));
+        match ask_at(call, coordinator, Target::Here, TransactionsRequest::List).await {
             Ok(TransactionsReply::Listed(listed)) => all.extend(listed.into_iter().filter(&is_wanted).map(describe)),
             Ok(_) => return Err(ResponseError::UnknownServerError),
             Err(ResponseError::NotCoordinator) if has_leader() => {}
@@ -59,6 +60,7 @@ async fn list<B: Broker>(
             Err(error) => return Err(error),
         }
     }
+    all.retain(|it| call.caller.sees(ResourceType::TransactionalId, &it.transactional_id));
     Ok(all)
 }
 

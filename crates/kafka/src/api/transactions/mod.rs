@@ -9,6 +9,7 @@ pub(crate) mod list;
 pub(crate) mod offset_commit;
 pub(crate) mod write_markers;
 
+use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, GroupId};
 use coordinator::{Producer, TransactionsReply, TransactionsRequest};
@@ -18,30 +19,34 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use metadata::CoordinatorKind;
 
-use crate::listener::Shared;
+use crate::access::{Caller, Denied};
+use crate::call::Call;
 use crate::{Broker, errors};
 
 /// Asks the coordinator of a transactional id: this node, or, for what the leaders of partitions want to know, whichever it is.
 pub(crate) fn ask<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     id: &str,
     anywhere: bool,
     request: TransactionsRequest,
 ) -> BoxFuture<'static, Result<TransactionsReply, ResponseError>> {
-    let Some(group) = shared.broker.metadata().coordinator(CoordinatorKind::Transactions, id) else {
+    if let Err(denied) = call.caller.authorize(ResourceType::TransactionalId, id) {
+        return std::future::ready(Err(denied.into())).boxed();
+    }
+    let Some(group) = call.broker.metadata().coordinator(CoordinatorKind::Transactions, id) else {
         return std::future::ready(Err(ResponseError::NotCoordinator)).boxed();
     };
     let target = if anywhere { Target::Leader(group) } else { Target::Here };
-    ask_at(shared, group, target, request)
+    ask_at(call, group, target, request)
 }
 
 fn ask_at<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     group: GroupId,
     target: Target,
     request: TransactionsRequest,
 ) -> BoxFuture<'static, Result<TransactionsReply, ResponseError>> {
-    let reply = shared.broker.request(target, REQUEST_DEADLINE_DEFAULT, Request::Transactions { group, request });
+    let reply = call.broker.request(target, REQUEST_DEADLINE_DEFAULT, Request::Transactions { group, request });
     async move {
         match reply.await {
             Ok(Reply::Transactions(TransactionsReply::Refused(refused))) => Err(errors::transaction(refused)),
@@ -51,6 +56,12 @@ fn ask_at<B: Broker>(
         }
     }
     .boxed()
+}
+
+/// Offsets in a transaction need rights on its id and on the group.
+fn authorize_offsets(caller: &Caller, id: &str, group: &str) -> Result<(), Denied> {
+    caller.authorize(ResourceType::TransactionalId, id)?;
+    caller.authorize(ResourceType::Group, group)
 }
 
 fn producer(id: kafka_protocol::messages::ProducerId, epoch: i16) -> Producer {

@@ -13,22 +13,23 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::CoordinatorKind;
 
-use super::{ask, producer};
+use super::{ask, authorize_offsets, producer};
 use crate::Broker;
 use crate::api::groups::offset_commit::{Times, check};
 use crate::api::groups::{ask as ask_group, member};
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
 
 /// Since when the group joins the transaction by itself (KIP-890's second protocol).
 const JOINS_SINCE: i16 = 5;
 
 pub(crate) fn start<B: Broker>(
-    shared: &Arc<Shared<B>>,
+    call: &Arc<Call<B>>,
     context: Context,
     request: TxnOffsetCommitRequest,
 ) -> BoxFuture<'static, Outcome> {
-    let view = shared.view(false);
+    let view = call.view(false);
+    let authorized = authorize_offsets(&call.caller, &request.transactional_id, &request.group_id);
     let times = Times { committed: runtime::Clock.now().wall.0, expires: None };
     let (mut topics, mut responses) = (Vec::new(), Vec::new());
     for topic in &request.topics {
@@ -41,7 +42,7 @@ pub(crate) fn start<B: Broker>(
         };
         let partitions = topic.partitions.iter().map(partition).collect();
         let plain = OffsetCommitRequestTopic::default().with_name(topic.name.clone()).with_partitions(partitions);
-        let (commit, checked) = check(&view, plain, times);
+        let (commit, checked) = check(&view, plain, times, authorized);
         topics.extend(commit);
         let partition = |it: kafka_protocol::messages::offset_commit_response::OffsetCommitResponsePartition| {
             TxnOffsetCommitResponsePartition::default()
@@ -52,10 +53,10 @@ pub(crate) fn start<B: Broker>(
         responses
             .push(TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions));
     }
-    let shared = shared.clone();
+    let call = call.clone();
     async move {
         if !topics.is_empty()
-            && let Err(error) = commit(&shared, context, &request, topics).await.map_err(known_to_producers)
+            && let Err(error) = commit(&call, context, &request, topics).await.map_err(known_to_producers)
         {
             let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.filter(|it| it.error_code == 0).for_each(|it| it.error_code = error.code());
@@ -75,12 +76,12 @@ fn known_to_producers(error: ResponseError) -> ResponseError {
 }
 
 async fn commit<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     context: Context,
     request: &TxnOffsetCommitRequest,
     topics: Vec<coordinator::TopicCommit>,
 ) -> Result<(), ResponseError> {
-    let metadata = shared.broker.metadata();
+    let metadata = call.broker.metadata();
     let group = metadata.coordinator(CoordinatorKind::ConsumerGroups, &request.group_id);
     let group = group.ok_or(ResponseError::NotCoordinator)?;
     let id = request.transactional_id.to_string();
@@ -90,7 +91,7 @@ async fn commit<B: Broker>(
         true => TransactionsRequest::Add(asked),
         false => TransactionsRequest::Verify(asked),
     };
-    let TransactionsReply::Belongs { number } = ask(shared, &id, true, question).await? else {
+    let TransactionsReply::Belongs { number } = ask(call, &id, true, question).await? else {
         return Err(ResponseError::UnknownServerError);
     };
     let (id, instance) = (&request.member_id, request.group_instance_id.as_ref());
@@ -98,5 +99,5 @@ async fn commit<B: Broker>(
     let transaction = InTransaction { producer_id: producer.id, number };
     let commit = GroupsRequest::CommitInTransaction(Commit { member, topics }, transaction);
     let deadline = base::limits::REQUEST_DEADLINE_DEFAULT;
-    ask_group(shared, &request.group_id, deadline, commit).await.map(drop).map_err(|failure| failure.error())
+    ask_group(call, &request.group_id, deadline, commit).await.map(drop).map_err(|failure| failure.error())
 }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use auth::acl::AclOperation;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::Marker;
 use engine::{Request, Target};
@@ -16,13 +17,13 @@ use kafka_protocol::messages::write_txn_markers_response::{
 use kafka_protocol::messages::{TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use crate::api::describe_producers::producers;
+use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::listener::Shared;
-use crate::topics::TopicRef;
+use crate::topics::partition_of;
 use crate::{Broker, errors};
 
 pub(crate) async fn answer<B: Broker>(
-    shared: Arc<Shared<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     request: WriteTxnMarkersRequest,
 ) -> Outcome {
@@ -32,7 +33,7 @@ pub(crate) async fn answer<B: Broker>(
         for topic in &marker.topics {
             let mut result = WritableTxnMarkerTopicResult::default().with_name(topic.name.clone());
             for &index in &topic.partition_indexes {
-                let error_code = abort(&shared, marker, &topic.name, index).await.err().map_or(0, |error| error.code());
+                let error_code = abort(&call, marker, &topic.name, index).await.err().map_or(0, |error| error.code());
                 let partition = WritableTxnMarkerPartitionResult::default().with_partition_index(index);
                 result.partitions.push(partition.with_error_code(error_code));
             }
@@ -44,19 +45,24 @@ pub(crate) async fn answer<B: Broker>(
 }
 
 async fn abort<B: Broker>(
-    shared: &Shared<B>,
+    call: &Call<B>,
     asked: &WritableTxnMarker,
     topic: &TopicName,
     index: i32,
 ) -> Result<(), ResponseError> {
+    if !call.caller.may_on_cluster(AclOperation::ClusterAction) {
+        call.caller.authorize_cluster()?;
+    }
     if asked.transaction_result {
         return Err(ResponseError::InvalidRequest);
     }
-    let group = shared.view(false).partition(&TopicRef::Name(topic.0.clone()), index)?;
-    if shared.broker.reader(group).is_none_or(|reader| reader.read().leader_epoch().is_none()) {
+    let metadata = call.broker.metadata();
+    let group =
+        partition_of(metadata.topics.get(topic.as_str()).ok_or(ResponseError::UnknownTopicOrPartition)?, index)?;
+    if call.broker.reader(group).is_none_or(|reader| reader.read().leader_epoch().is_none()) {
         return Err(ResponseError::NotLeaderOrFollower);
     }
-    let producers = producers(shared, group).await?;
+    let producers = producers(call, group).await?;
     let producer = producers.iter().find(|producer| producer.id == asked.producer_id.0);
     let producer = producer.ok_or(ResponseError::UnknownProducerId)?;
     if producer.epoch != asked.producer_epoch {
@@ -66,7 +72,9 @@ async fn abort<B: Broker>(
         return Ok(()); // The request may be a retry.
     }
     let marker = Marker { producer_id: producer.id, epoch: producer.epoch, number: None, commit: false };
-    let ended =
-        shared.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::EndTransaction { group, marker });
-    ended.await.map(drop).map_err(|error| errors::produce(error.code))
+    let change = call.caller.audit(vec![topic.to_string()]);
+    let ended = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::EndTransaction { group, marker });
+    let result = ended.await.map(drop).map_err(|error| errors::produce(error.code));
+    change.end(result.err());
+    result
 }

@@ -1,0 +1,39 @@
+//! What a handler works with: the listener's shared parts, on behalf of one caller.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use kafka_protocol::messages::ApiKey;
+
+use crate::Broker;
+use crate::access::{Caller, NotAdmitted};
+use crate::client::ConnectionState;
+use crate::listener::Shared;
+
+/// One request. It exists only if its connection is admitted.
+pub(crate) struct Call<B> {
+    shared: Arc<Shared<B>>,
+    pub(crate) caller: Arc<Caller>,
+}
+
+impl<B: Broker> Call<B> {
+    /// Looks up the rights that the connection has now.
+    pub(crate) fn new(shared: &Arc<Shared<B>>, connection: &ConnectionState, api: ApiKey) -> Result<Self, NotAdmitted> {
+        let rights = connection.login.admit(&shared.broker.metadata(), api, &shared.reporter)?;
+        let caller = Caller::new(api, rights, connection.host, shared.reporter.clone());
+        Ok(Call { shared: shared.clone(), caller: Arc::new(caller) })
+    }
+
+    /// The same request with current rights, after it has waited.
+    pub(crate) fn renewed(&self, connection: &ConnectionState) -> Result<Self, NotAdmitted> {
+        Call::new(&self.shared, connection, self.caller.api)
+    }
+}
+
+impl<B> Deref for Call<B> {
+    type Target = Shared<B>;
+
+    fn deref(&self) -> &Shared<B> {
+        &self.shared
+    }
+}

@@ -1,0 +1,40 @@
+//! Gives the Kafka listener the certificates, password checks and audit trail that the API uses.
+
+use std::net::IpAddr;
+
+use auth::{AnonymousClients, AuditEntry, Identity, Throttle};
+use futures::TryFutureExt;
+use futures::future::BoxFuture;
+
+use crate::handle::NodeHandle;
+
+impl kafka::Security for NodeHandle {
+    fn acceptor(&self) -> &tls::Acceptor {
+        &self.views.acceptor
+    }
+
+    fn throttle(&self) -> &Throttle {
+        &self.views.logins.throttle
+    }
+
+    fn anonymous(&self) -> &AnonymousClients {
+        &self.views.logins.anonymous
+    }
+
+    fn audit(&self, entry: AuditEntry) {
+        NodeHandle::audit(self).record(entry);
+    }
+
+    fn check_password<'a>(
+        &'a self,
+        host: IpAddr,
+        user: &'a str,
+        password: &'a str,
+    ) -> BoxFuture<'a, Result<Identity, String>> {
+        Box::pin(NodeHandle::check_password(self, host, user, password).map_err(|error| error.message))
+    }
+
+    fn check_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Identity, String>> {
+        Box::pin(NodeHandle::check_token(self, token).map_err(|error| error.message))
+    }
+}
