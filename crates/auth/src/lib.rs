@@ -9,6 +9,7 @@ pub mod limits;
 mod principal;
 mod role;
 pub mod scram;
+pub mod sso;
 mod throttle;
 mod token;
 

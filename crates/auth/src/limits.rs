@@ -68,3 +68,7 @@ pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
 pub const AUDIT_OBJECTS_MAX: usize = 16;
 /// Audit entries that wait in a node's memory for one partition. Further ones are counted as lost.
 pub const AUDIT_WAITING_BYTES_MAX: usize = 8 << 20;
+/// Roles of all of the issuer's groups together.
+pub const SSO_GRANTS_MAX: usize = 1_000;
+/// How long a login with a password lasts in a browser.
+pub const BROWSER_LOGIN_LIFETIME: Millis = Millis(12 * 3_600_000);

@@ -70,6 +70,7 @@ impl Metadata {
                 self.grow_topic(context, name, *partitions, *replication_factor)
             }
             Command::CreateCoordinators { kind, partitions } => self.create_coordinators(context, *kind, *partitions),
+            Command::ChangeSso { change } => self.change_sso(change),
             Command::StartAudit => self.start_audit(context),
             Command::DeleteTopic { name } => self.delete_topic(context, name),
             Command::CreateAssignedTopic { name, topic_id, assignments, config } => {

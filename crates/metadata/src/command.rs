@@ -496,6 +496,12 @@ pub enum Command {
     /// Creates the topic of the audit trail, unless it exists.
     #[n(120)]
     StartAudit,
+    /// Sets the identity provider, or the roles of its groups.
+    #[n(121)]
+    ChangeSso {
+        #[n(0)]
+        change: crate::SsoChange,
+    },
     /// Attaches or detaches an Erlang cluster, moves its connections, or reports on it.
     #[n(125)]
     ChangeBeam {

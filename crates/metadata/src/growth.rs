@@ -139,6 +139,7 @@ impl Command {
             | Command::ConfigureBroker { .. }
             | Command::TrimOutbox { .. } => true,
             Command::ChangeAccess { change } => !change.adds(),
+            Command::ChangeSso { change } => !change.adds(),
             // A process that was started on the full disk can delete nothing before these.
             Command::OpenSession { .. } | Command::UpdateNode { .. } => true,
 Command::ChangeImages { change } => !matches!(change, ImageChange::Put { .. }),

@@ -81,6 +81,8 @@ struct Snapshot {
     access_tokens: Option<BTreeMap<auth::TokenHash, crate::AccessToken>>,
     #[n(9)]
     sessions: BTreeMap<SessionId, SessionRecord>,
+    #[n(55)]
+    sso: Option<crate::Sso>,
     #[n(49)]
     audit_started: Option<bool>,
     #[n(10)]
@@ -164,6 +166,7 @@ impl Metadata {
             sessions,
             outbox,
             audit_started,
+            sso,
             outbox_next,
             outbox_dropped,
             outbox_first,
@@ -204,6 +207,7 @@ impl Metadata {
             sessions: if planted(Plant::SnapshotMissesSessions) { BTreeMap::new() } else { table(sessions) },
             volumes: (!volumes.is_empty()).then(|| table(volumes)),
             outbox: table(outbox),
+            sso: sso.as_deref().cloned(),
             audit_started: audit_started.then_some(true),
             outbox_next: *outbox_next,
             outbox_dropped: *outbox_dropped,
@@ -272,6 +276,7 @@ impl From<Snapshot> for Metadata {
             sessions: snapshot.sessions.into_iter().collect(),
             volumes: snapshot.volumes.into_iter().flatten().collect(),
             outbox: snapshot.outbox.into_iter().collect(),
+            sso: snapshot.sso.map(Into::into),
             audit_started: snapshot.audit_started.unwrap_or(false),
             outbox_next: snapshot.outbox_next,
             outbox_dropped: snapshot.outbox_dropped,

@@ -46,6 +46,7 @@ pub struct Metadata {
     pub sessions: OrdMap<SessionId, SessionRecord>,
     /// Whether `muster.audit` exists, and is the audit trail.
     pub audit_started: bool,
+    pub sso: Option<std::sync::Arc<crate::Sso>>,
     pub outbox: OrdMap<u64, OutboxEvent>,
     /// Sequence of the next outbox event, from 1 up.
     pub outbox_next: u64,

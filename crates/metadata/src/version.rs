@@ -108,6 +108,7 @@ impl Command {
             | Command::CreateAssignedTopic { .. }
             | Command::GrowAssignedTopic { .. }
             | Command::StartAudit
+            | Command::ChangeSso { .. }
             | Command::ConfigureTopic { .. }
             | Command::GrowTopic { .. }
             | Command::CreateCoordinators { .. } => ClusterVersion::V3,

@@ -150,6 +150,7 @@ fn commands() -> Vec<Command> {
         Command::NodeLost { node, lost: true },
         Command::ForgetNode { node },
         Command::StartAudit,
+        Command::ChangeSso { change: metadata::SsoChange::Disable },
         Command::ChangeSecrets { change: metadata::SecretChange::Delete(name()) },
         Command::ChangeWebhook { name: name(), change: metadata::WebhookChange::Delete },
         Command::RemoveReplica { group, replica },
@@ -243,6 +244,33 @@ fn image_changes() -> [metadata::ImageChange; 3] {
         metadata::ImageChange::Delete { name: "name".into() },
         metadata::ImageChange::Report { digest: "digest".into(), node: NodeId(2), present: true },
     ]
+}
+
+#[test]
+fn single_sign_on() {
+    use metadata::SsoChange::{Configure, Disable, Grant, LogOut, Revoke};
+    let provider = auth::sso::Provider {
+        issuer: "https://id".into(),
+        client_id: "client".into(),
+        audience: "audience".into(),
+        scopes: vec!["scope".into()],
+        name_claim: Some("name".into()),
+        groups_claim: "groups".into(),
+        ca: Some("pem".into()),
+    };
+    let settings =
+        metadata::SsoSettings { provider, client_secret: Some(auth::Sealed::default()), session: base::Millis(1) };
+    let role = || auth::Grant::everywhere(auth::Role::Viewer);
+    let changes = [
+        Configure(Box::new(settings)),
+        Disable,
+        Grant("a".into(), role()),
+        Revoke("b".into(), role()),
+        LogOut("sso:c".into()),
+    ];
+    let mut fixtures = Fixtures::of(CRATE, "sso");
+    fixtures.each(|_| ClusterVersion::V3, &changes);
+    fixtures.finish();
 }
 
 #[test]

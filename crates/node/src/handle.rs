@@ -38,6 +38,7 @@ pub(crate) struct Views {
     looking: AtomicUsize,
     /// Wakes the core when the first one does.
     looks: Notify,
+    pub issuer: crate::sso::CurrentIssuer,
     pub audit: crate::audit::Backlog,
     leaders: RwLock<BTreeMap<GroupId, LeaderInfo>>,
     unreachable: RwLock<BTreeSet<NodeId>>,
@@ -56,6 +57,7 @@ impl Default for Views {
             changes: watch::Sender::new(0),
             looking: AtomicUsize::new(0),
             looks: Notify::new(),
+            issuer: Default::default(),
             audit: Default::default(),
             leaders: RwLock::default(),
             unreachable: RwLock::default(),

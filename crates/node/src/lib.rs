@@ -39,6 +39,7 @@ mod ports;
 pub mod recover;
 mod schema_registry;
 mod services;
+mod sso;
 mod start;
 mod tasks;
 mod tls;

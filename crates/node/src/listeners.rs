@@ -115,6 +115,7 @@ impl Listeners {
             console: shared.clone(),
             hosts: Arc::new(services),
             images,
+            issuers: shared.clone(),
             random: shared.clone(),
             tasks: shared,
             vault: Arc::new(vault),

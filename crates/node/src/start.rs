@@ -453,6 +453,7 @@ impl Parts {
         let lines = console::write_when_ready(ground.handle.clone(), record.incarnation, console_queue);
         tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;
         tasks::start(&tree, "audit", ground.handle.audit().run())?;
+        tasks::start(&tree, "sso/keys", crate::sso::refresh_keys(ground.handle.clone()))?;
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(ground.handle.clone(), join_queue)))?;
         tasks::start(&tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))?;
         tasks::start(&tree, "webhooks", ended_by_node(webhooks::run(ground.handle.clone(), vault.clone())))?;

@@ -10,7 +10,7 @@ use futures::future::{ready, try_join_all};
 use futures::stream::{iter, once, select_all, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use ops::{Call, Example, Human, Method, OpError, Operation, Permission, Scope, Typed};
+use ops::{Call, Example, Human, Local, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -65,6 +65,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Owner)
         .errors(ERRORS)
         .words(&["audit"])
+        .local(&[("since", Local::Time), ("until", Local::Time)])
         .short(&[("follow", 'f'), ("tail", 'n')])
         .human(Human::Text(text))
 }

@@ -28,6 +28,7 @@ mod ports;
 mod rights;
 mod schema;
 mod secret;
+mod sso;
 mod task;
 #[cfg(test)]
 mod testing;
@@ -50,6 +51,8 @@ pub use hosts::{HostCall, Hosts, NoHosts, decode_message};
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
 pub use kv::{plain_text, value_too_large};
 pub use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
+pub use sso::admit_subject;
+pub use sso::port::{Issuers, NoIssuers, SsoClient};
 pub use tls::{CertificateReport, GetCertificate, ServedCertificate, open_authority};
 pub use vault::{NoVault, Vault};
 pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
@@ -123,6 +126,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
         vm::wait::operation(),
     ];
     all.extend([access::operations(), api_token::operations(), user::operations()].into_iter().flatten());
+    all.extend(sso::operations());
     all.extend(guest::operations());
     all.extend(secret::operations());
     all.extend(webhook::operations());

@@ -16,6 +16,7 @@ pub struct Ports {
     pub console: Arc<dyn ConsoleLog>,
     pub hosts: Arc<dyn crate::Hosts>,
     pub images: Arc<dyn crate::Images>,
+    pub issuers: Arc<dyn crate::Issuers>,
     pub random: Arc<dyn Random>,
     pub tasks: Arc<dyn Tasks>,
     pub vault: Arc<dyn crate::Vault>,

@@ -173,6 +173,7 @@ impl World {
             images: Arc::new(crate::NoHosts),
             random: Arc::clone(self) as Arc<dyn Random>,
             tasks: Arc::clone(self) as Arc<dyn Tasks>,
+            issuers: Arc::new(crate::NoIssuers),
             vault: Arc::new(crate::vault::PlainVault),
         };
         Pipeline::new(

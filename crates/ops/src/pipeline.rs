@@ -174,6 +174,12 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         allowed.map_err(|error| account.fail(error))
     }
 
+    /// Tells the observer of a request that the API has refused before it got here.
+    pub fn report_refusal(&self, credentials: Credentials, what: &str, error: &OpError) {
+        let invocation = Invocation { door: "rest", operation: what.to_owned(), credentials, ..Invocation::default() };
+        self.open_account(&invocation).fail(error.clone());
+    }
+
     /// Who asks, and may they.
     async fn admit(
         &self,

@@ -55,6 +55,7 @@ impl Api {
             images: Arc::new(operations::NoHosts),
             random: Arc::new(port.clone()),
             tasks: Arc::new(port.clone()),
+            issuers: Arc::new(operations::NoIssuers),
             vault: Arc::new(operations::NoVault),
         };
         let (clock, observer) = (Arc::new(port.clone()), Arc::new(port.clone()));

@@ -4,6 +4,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, header};
 use ops::{Credentials, OpError};
 
+use super::browser::cookie::{SESSION, is_https};
 use super::handler::text_header;
 use super::listener::Connection;
 use super::origin;
@@ -18,6 +19,7 @@ pub(super) fn credentials(parts: &Parts) -> Result<Credentials, OpError> {
         forwarded: headers.keys().any(is_added_by_proxies),
         foreign_origin: origin::is_foreign(headers),
         token: text_header(headers, header::AUTHORIZATION.as_str())?,
+        cookie: SESSION.read(headers, is_https(connection.tls.is_some(), headers)),
         user_agent: text_header(headers, header::USER_AGENT.as_str()).unwrap_or_default(),
         ..Credentials::default()
     })

@@ -67,20 +67,23 @@ pub(super) fn router<C: Send + Sync + 'static>(door: Arc<RestDoor<C>>, waits: &W
                 async move { exposition(&door, request).await.unwrap_or_else(IntoResponse::into_response) }
             }),
         )
+        .merge(super::browser::routes(Arc::clone(&door.pipeline)))
         .fallback(no_such_route)
         .method_not_allowed_fallback(no_such_method)
         .layer(axum::middleware::from_fn(move |request: Request, next: axum::middleware::Next| {
-            let refused = check_reserve(&request)
-                .and_then(|()| check_host(&request, &door.host_names).map_err(Problem::from))
-                .and_then(|()| origin::check_upgrade(request.headers()).map_err(Problem::from))
-                .err();
-            async move {
-                match refused {
-                    Some(problem) => problem.into_response(),
-                    None => next.run(request).await,
-                }
-            }
+            let admitted = admit(&door, request);
+            async move { Ok::<_, Problem>(next.run(admitted?).await) }
         }))
+}
+
+/// The checks of every request, whatever its path.
+fn admit<C: Send + Sync + 'static>(door: &RestDoor<C>, request: Request) -> Result<Request, Problem> {
+    check_reserve(&request)?;
+    let checked = check_host(&request, &door.host_names).and_then(|()| origin::check_upgrade(request.headers()));
+    let Err(error) = checked else { return Ok(request) };
+    let (parts, _) = request.into_parts();
+    door.pipeline.report_refusal(credentials(&parts)?, &format!("{} {}", parts.method, parts.uri.path()), &error);
+    Err(error.into())
 }
 
 fn filter(method: Method) -> MethodFilter {
@@ -116,7 +119,11 @@ async fn call<C: Send + Sync + 'static>(
         input: Value::Null,
     };
     let logged_in = async { door.pipeline.authorize(&invocation.credentials, name, None).await.map(drop) };
-    let body = body::parse(spec, &parts.headers, &bodies.read(body, logged_in).await?)?;
+    let body = body::parse(spec, &parts.headers, &bodies.read(body, logged_in).await?).inspect_err(|problem| {
+        if problem.error.code == ErrorCode::PermissionDenied {
+            door.pipeline.report_refusal(invocation.credentials.clone(), name, &problem.error);
+        }
+    })?;
     let busy = Connection::of(&parts.extensions).activity.busy();
     let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = input_from(spec, path, query(&parts.uri)?, body)?;

@@ -12,6 +12,7 @@
 //! header must be an address, `localhost` or a configured name.
 
 mod body;
+mod browser;
 mod caller;
 mod complaints;
 mod handler;

@@ -37,7 +37,7 @@ pub fn status_of(code: ErrorCode) -> u16 {
 
 /// A failure as a response. Its status is that of its code, or of the [`Refusal`] that it came from.
 pub(crate) struct Problem {
-    error: OpError,
+    pub error: OpError,
     status: StatusCode,
 }
 

@@ -35,9 +35,9 @@ impl Metadata {
         Some(Principal { name, identity: identity.clone(), grants })
     }
 
-    /// `None` without an identity provider.
-    fn grants_of_groups(&self, _groups: &[String]) -> Option<Vec<Grant>> {
-        None
+    /// `None` without an identity provider, or without a role.
+    fn grants_of_groups(&self, groups: &[String]) -> Option<Vec<Grant>> {
+        self.sso.as_ref()?.grants(groups)
     }
 
     /// Whose client certificate has this SHA-256.

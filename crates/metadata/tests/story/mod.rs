@@ -73,6 +73,8 @@ pub fn later(state: &Metadata) -> Metadata {
     of_a_service().into_iter().for_each(|command| drop(apply(&mut state, command)));
     apply(&mut state, Command::CreateCoordinators { kind: CoordinatorKind::ConsumerGroups, partitions: 2 });
     apply(&mut state, Command::GrowTopic { name: "copied".into(), partitions: 2, replication_factor: Some(2) });
+    apply(&mut state, Command::StartAudit);
+    apply(&mut state, Command::ChangeSso { change: metadata::SsoChange::Configure(Box::default()) });
     let change = metadata::WebhookChange::Create(Box::default());
     apply(&mut state, Command::ChangeWebhook { name: "hook".into(), change });
     let change = metadata::SecretChange::Put("password".into(), auth::Sealed::default());

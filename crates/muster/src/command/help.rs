@@ -37,6 +37,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("user", "Create and invite users, and give them roles"),
     ("api-token", "Create and revoke tokens for CI, Prometheus and scripts"),
     ("token", "Make join tokens for new nodes"),
+    ("sso", "Set up single sign-on, and give groups their roles"),
     ("cluster", "Show and control the cluster version during an upgrade"),
     ("replica", "Show the replicas of Raft groups"),
     ("tls", "Show, issue and replace certificates"),

@@ -1,6 +1,7 @@
 //! The commands that store and remove logins.
 
-use clap::{Arg, Command};
+use auth::sso::TERMINAL_CALLBACK_PORT;
+use clap::{Arg, ArgAction, Command, value_parser};
 
 use super::examples;
 
@@ -8,6 +9,7 @@ pub(super) fn commands() -> [Command; 2] {
     let address =
         || Arg::new("address").value_name("HOST[:PORT]").help("A node's API [default: the node that commands go to]");
     let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
+    let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     let login = Command::new("login")
         .about("Log in to a cluster")
         .long_about(
@@ -24,7 +26,17 @@ pub(super) fn commands() -> [Command; 2] {
         )
         .arg(option("invitation", "SECRET").group("method").help("The one-time secret; - reads it from standard input"))
         .arg(option("user", "NAME").short('u').group("method").help("Ask for this user's password, or read it from standard input"))
+        .arg(flag("sso").group("method").help("Log in at the cluster's identity provider, in a browser"))
+        .arg(flag("device").requires("sso").help("With --sso: confirm a code in a browser on any device"))
+        .arg(
+            option("callback-port", "PORT")
+                .value_parser(value_parser!(u16))
+                .requires("sso")
+                .conflicts_with("device")
+                .help(format!("With --sso: where the browser returns to [default: {TERMINAL_CALLBACK_PORT}]")),
+        )
         .after_help(examples(&[
+            ("muster login node1.example.org --sso", "with single sign-on"),
             ("muster login node1.example.org --user ann", "with a password"),
             ("muster login staging.example.org", "switch to another stored login"),
         ]));

@@ -1,6 +1,7 @@
 //! `muster login` and `muster logout`.
 
 mod prompt;
+mod sso;
 pub(crate) mod store;
 
 use anyhow::Context;
@@ -99,6 +100,10 @@ fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Tru
 
 /// The node's answer with `token` and `user`.
 fn obtain(route: Route, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<Value> {
+    if args.get_flag("sso") {
+        let client = client(route, args);
+        return sso::obtain(&|operation, input| call(&client, registry, operation, input), args);
+    }
     if let Some(invitation) = args.get_one::<String>("invitation") {
         let invitation = if invitation == "-" { prompt::secret("invitation")? } else { invitation.clone() };
         return Ok(call(&client(route, args), registry, "access.redeem", json!({ "invitation": invitation }))?);

@@ -79,6 +79,9 @@ impl NodeHandle {
     }
 
     pub(crate) async fn check_token(&self, token: &str) -> Result<Identity, OpError> {
+        if sso::looks_like_jwt(token) {
+            return self.verify_sso_token(token).await;
+        }
         let hash = TokenHash::of(token);
         if !self.metadata().access.tokens.contains_key(&hash) {
             self.catch_up().await;

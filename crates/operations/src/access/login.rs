@@ -3,11 +3,21 @@
 use auth::Identity;
 use base::ErrorCode;
 use metadata::TokenHolder;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, NoInput, OpError, Operation, Scope};
+use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Scope};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use super::Login;
 use crate::Ports;
 use crate::common::WRITE_ERRORS;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// Let the token expire sooner than usual.
+    #[schemars(range(min = 1))]
+    lifetime_ms: Option<u64>,
+}
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new(
@@ -28,13 +38,17 @@ pub(crate) fn operation() -> Operation<Ports> {
     .human(Human::Text(super::token_text))
 }
 
-async fn run(call: Call<Ports>, _: NoInput) -> Result<Login, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {
     super::require_enabled(&call.context.core.metadata())?;
     // A token that could renew itself would never expire.
     let Identity::User { name, .. } = &call.principal.identity else {
         return Err(OpError::new(ErrorCode::FailedPrecondition, "only a password can be exchanged for a token")
             .hint("use `muster login`, or send `Authorization: Basic`"));
     };
-    let expires = call.clock.now().wall.plus(auth::limits::LOGIN_LIFETIME);
+    let expires = call
+        .clock
+        .now()
+        .wall
+        .plus(auth::limits::LOGIN_LIFETIME.min(base::Millis(input.lifetime_ms.unwrap_or(u64::MAX))));
     super::issue_login(&call, TokenHolder::User(name.clone()), expires).await
 }

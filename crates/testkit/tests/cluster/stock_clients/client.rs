@@ -24,7 +24,7 @@ pub enum Library {
 }
 
 /// Where `make stock-clients` has installed those of a language.
-fn installed(language: &str) -> anyhow::Result<PathBuf> {
+pub fn installed(language: &str) -> anyhow::Result<PathBuf> {
     // TARGET/PROFILE/deps/cluster-HASH
     let test = std::env::current_exe()?;
     let folder = test.ancestors().nth(3).context("no target directory")?.join("stock-clients").join(language);

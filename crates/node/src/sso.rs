@@ -1,0 +1,114 @@
+//! Connects the cluster's identity provider with operations and listeners.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use auth::Identity;
+use auth::sso::{Callback, Challenge, Provider, Subject};
+use base::ErrorCode;
+use futures::future::BoxFuture;
+use operations::{Issuers, SsoClient};
+use ops::OpError;
+use runtime::Clock;
+use sso::limits::SSO_KEYS_REFRESH;
+use sso::{Issuer, SsoError};
+
+use crate::handle::NodeHandle;
+
+/// After the keys could not be fetched.
+const RETRY: Duration = Duration::from_secs(30);
+
+/// The issuer that was used last, with its keys.
+#[derive(Default)]
+pub(crate) struct CurrentIssuer(Mutex<Option<Arc<Issuer>>>);
+
+impl CurrentIssuer {
+    fn get(&self, provider: &Provider) -> Result<Arc<Issuer>, OpError> {
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(issuer) = current.as_ref().filter(|issuer| issuer.provider() == provider) {
+            return Ok(issuer.clone());
+        }
+        Ok(current.insert(Arc::new(Issuer::new(provider.clone()).map_err(failure)?)).clone())
+    }
+}
+
+impl NodeHandle {
+    /// Checks a bearer token of the identity provider, for the API and for Kafka's OAUTHBEARER.
+    pub(crate) async fn verify_sso_token(&self, token: &str) -> Result<Identity, OpError> {
+        let current =
+            || self.metadata().require_sso().cloned().map_err(|why| OpError::new(ErrorCode::Unauthenticated, why));
+        if current().is_err() {
+            self.catch_up().await;
+        }
+        let issuer = self.views.issuer.get(&current()?.settings.provider)?;
+        let subject = issuer.verify(token, Clock.now().wall).await;
+        let subject = subject.map_err(|error| OpError::new(ErrorCode::Unauthenticated, error.to_string()))?;
+        if current()?.admit(&subject).is_err() {
+            self.catch_up().await;
+        }
+        let Subject { name, expires, .. } = operations::admit_subject(&*current()?, &subject)?;
+        Ok(Identity::External { name, groups: subject.groups, expires })
+    }
+}
+
+/// Fetches the keys ahead of their use, so that every node has them when the issuer goes down, and drops withdrawn ones.
+pub(crate) async fn refresh_keys(handle: NodeHandle) -> Result<(), String> {
+    let mut states = handle.metadata.clone();
+    loop {
+        let provider = handle.metadata().sso.as_ref().map(|sso| sso.settings.provider.clone());
+        let mut pause = Duration::from_millis(SSO_KEYS_REFRESH.0);
+        if let Some(provider) = &provider
+            && let Err(error) = handle.check(provider).await
+        {
+            tracing::warn!(%error, "the keys for single sign-on cannot be fetched");
+            pause = RETRY;
+        }
+        let changed = states.wait_for(|now| now.sso.as_ref().map(|sso| &sso.settings.provider) != provider.as_ref());
+        if tokio::time::timeout(pause, changed).await.is_ok_and(|changed| changed.is_err()) {
+            return Err("the core has ended".into());
+        }
+    }
+}
+
+impl Issuers for NodeHandle {
+    fn check<'a>(&'a self, provider: &'a Provider) -> BoxFuture<'a, Result<(), OpError>> {
+        Box::pin(async move {
+            // Settings that are only being tried must not displace the keys in use.
+            let issuer = match self.metadata().sso.as_ref().is_some_and(|sso| sso.settings.provider == *provider) {
+                true => self.views.issuer.get(provider)?,
+                false => Arc::new(Issuer::new(provider.clone()).map_err(failure)?),
+            };
+            issuer.refresh().await.map_err(failure)
+        })
+    }
+
+    fn start(&self, client: SsoClient, redirect_uri: Option<String>) -> BoxFuture<'_, Result<Challenge, OpError>> {
+        Box::pin(async move {
+            let issuer = self.views.issuer.get(&client.provider)?;
+            match redirect_uri {
+                Some(uri) => issuer.start(&uri).await.map_err(failure),
+                None => issuer.start_device(client.secret.as_deref()).await.map_err(failure),
+            }
+        })
+    }
+
+    fn finish(
+        &self,
+        client: SsoClient,
+        secret: String,
+        callback: Option<Callback>,
+    ) -> BoxFuture<'_, Result<Subject, OpError>> {
+        Box::pin(async move {
+            let issuer = self.views.issuer.get(&client.provider)?;
+            issuer.finish(client.secret.as_deref(), &secret, callback.as_ref(), Clock.now().wall).await.map_err(failure)
+        })
+    }
+}
+
+fn failure(error: SsoError) -> OpError {
+    let failed = OpError::new(error.code(), error.to_string());
+    match error {
+        SsoError::Unreachable { .. } => failed.hint("check the issuer's URL, and that the nodes can reach it"),
+        _ => failed,
+    }
+}

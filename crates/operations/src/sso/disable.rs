@@ -1,0 +1,23 @@
+//! `sso.disable`: removes the identity provider.
+
+use metadata::SsoChange;
+use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+
+use super::show::{SsoView, text};
+use crate::Ports;
+use crate::common::WRITE_ERRORS;
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("sso.disable", "Switch single sign-on off", (Method::Delete, "/v1/sso"), run)
+        .docs("Removes the settings and the roles of all groups, and ends all logins through the issuer.")
+        .examples(&[Example { command: "muster sso disable", says: "only local users and API tokens remain" }])
+        .permission(Permission::Admin)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Idempotent)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<SsoView, OpError> {
+    super::change(&call, SsoChange::Disable).await
+}

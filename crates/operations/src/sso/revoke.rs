@@ -1,0 +1,27 @@
+//! `sso.revoke`: takes a role from a group of the issuer.
+
+use metadata::SsoChange;
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+
+use super::grant::Input;
+use super::show::{SsoView, roles};
+use crate::Ports;
+use crate::common::WRITE_ERRORS;
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("sso.revoke", "Take a role from a group", (Method::Post, "/v1/sso/revoke"), run)
+        .docs("This takes effect at once, also for logins and open connections.")
+        .examples(&[Example { command: "muster sso revoke shop operator:shop-", says: "undo `sso grant`" }])
+        .permission(Permission::Admin)
+        .audited(&["group", "role"])
+        .positional(&["group", "role"])
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .human(Human::Text(roles))
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {
+    let (group, grant) = input.parse()?;
+    super::change(&call, SsoChange::Revoke(group, grant)).await
+}

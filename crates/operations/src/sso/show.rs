@@ -1,0 +1,120 @@
+//! `sso.show`: the identity provider, the roles of its groups, and who is logged in.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use auth::Grant;
+use auth::sso::{BROWSER_CALLBACK_PATH, TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
+use base::Wall;
+use metadata::{Metadata, SSO_PREFIX, SsoSettings};
+use ops::{Call, Cell, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope, human};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::Ports;
+use crate::common::{READ_ERRORS, latest};
+
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct SsoView {
+    /// Null if single sign-on is not set up.
+    provider: Option<ProviderView>,
+    /// The roles of each group.
+    roles: BTreeMap<String, Vec<String>>,
+    /// Who is logged in, in a browser or a terminal.
+    logged_in: BTreeSet<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ProviderView {
+    issuer: String,
+    client_id: String,
+    has_client_secret: bool,
+    /// Whether it has an authority of its own.
+    has_ca: bool,
+    audience: String,
+    /// Empty: the default.
+    scopes: Vec<String>,
+    /// Null: the default.
+    name_claim: Option<String>,
+    groups_claim: String,
+    /// How long a login lasts.
+    session_ms: u64,
+    /// What the issuer has to allow: one for terminals, and one for each node that browsers visit.
+    redirect_uris: Vec<String>,
+}
+
+impl SsoView {
+    pub fn of(metadata: &Metadata, now: Wall) -> SsoView {
+        let Some(sso) = &metadata.sso else { return SsoView::default() };
+        let SsoSettings { provider, client_secret, session } = sso.settings.clone();
+        let browsers =
+            metadata.nodes.values().map(|it| format!("https://{}{BROWSER_CALLBACK_PATH}", it.member.address.api));
+        let provider = ProviderView {
+            issuer: provider.issuer,
+            client_id: provider.client_id,
+            has_client_secret: client_secret.is_some(),
+            has_ca: provider.ca.is_some(),
+            audience: provider.audience,
+            scopes: provider.scopes,
+            name_claim: provider.name_claim,
+            groups_claim: provider.groups_claim,
+            session_ms: session.0,
+            redirect_uris: [terminal_redirect_uri(TERMINAL_CALLBACK_PORT)].into_iter().chain(browsers).collect(),
+        };
+        let roles =
+            sso.roles.iter().map(|(group, grants)| (group.clone(), grants.iter().map(Grant::to_string).collect()));
+        let users =
+            metadata.access.tokens.values().filter(|token| now < token.expires).filter_map(|it| it.holder.user());
+        let logged_in = users.filter(|name| name.starts_with(SSO_PREFIX)).map(str::to_owned).collect();
+        SsoView { provider: Some(provider), roles: roles.collect(), logged_in }
+    }
+}
+
+const COLUMNS: &[Column] = &[
+    Column::plain("issuer", "/provider/issuer"),
+    Column::plain("client id", "/provider/client_id"),
+    Column::plain("client secret", "/provider/has_client_secret"),
+    Column::plain("own authority", "/provider/has_ca"),
+    Column::plain("audience", "/provider/audience"),
+    Column { title: "scopes", pointer: "/provider/scopes", cell: Cell::List },
+    Column::plain("name claim", "/provider/name_claim"),
+    Column::plain("groups claim", "/provider/groups_claim"),
+    Column::duration("logins last", "/provider/session_ms"),
+    Column { title: "redirect URIs", pointer: "/provider/redirect_uris", cell: Cell::List },
+    Column { title: "logged in", pointer: "/logged_in", cell: Cell::List },
+];
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new(
+        "sso.show",
+        "Show the provider, the roles of groups, and who is logged in",
+        (Method::Get, "/v1/sso"),
+        run,
+    )
+    .docs("The client secret is never shown.")
+    .examples(&[Example { command: "muster sso show", says: "also the redirect URIs that the issuer must allow" }])
+    .permission(Permission::Admin)
+    .scope(Scope::Leader)
+    .errors(READ_ERRORS)
+    .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, _: NoInput) -> Result<SsoView, OpError> {
+    Ok(SsoView::of(&*latest(&call).await?, call.clock.now().wall))
+}
+
+pub(super) fn text(view: &Value) -> String {
+    match view["provider"] {
+        Value::Null => "single sign-on is off; `muster sso configure` sets it up".to_owned(),
+        _ => format!("{}\n\n{}", human::record(COLUMNS, view), roles(view)),
+    }
+}
+
+pub(super) fn roles(view: &Value) -> String {
+    let groups = view["roles"].as_object().into_iter().flatten();
+    let rows: Vec<_> = groups.map(|(group, roles)| vec![human::one_line(group), human::text(roles)]).collect();
+    if rows.is_empty() {
+        return "no group has a role, so nobody can log in: run `muster sso grant GROUP ROLE`".to_owned();
+    }
+    human::table(&["GROUP", "ROLES"], &rows)
+}
