@@ -34,6 +34,7 @@ pub(crate) struct Client {
     unusable: Option<OpError>,
     /// How long the node may try, if not as long as the operation itself allows.
     deadline: Option<Millis>,
+    stream_limit: Option<Duration>,
 }
 
 /// What a call gave.
@@ -65,12 +66,17 @@ impl Client {
             .proxy(None)
             .build();
         let agent = ureq::Agent::with_parts(config, route.clone(), DefaultResolver::default());
-        Client { agent, route, unusable: None, deadline: None }
+        Client { agent, route, unusable: None, deadline: None, stream_limit: None }
     }
 
     /// The same, whose calls give up after so long.
     pub(crate) fn with_deadline(self, deadline: Option<Millis>) -> Client {
         Client { deadline, ..self }
+    }
+
+    /// The same, whose streams break off after so long.
+    pub(crate) fn with_stream_limit(self, limit: Duration) -> Client {
+        Client { stream_limit: Some(limit), ..self }
     }
 
     /// Carries out an operation there. The input must be valid. What must not be done twice goes under a key of its own.
@@ -146,11 +152,23 @@ impl Client {
         match &call.body {
             Some(body) => {
                 let request = request.body(body.to_string())?;
-                self.agent.run(self.agent.configure_request(request).timeout_recv_response(Some(wait)).build())
+                self.agent.run(
+                    self.agent
+                        .configure_request(request)
+                        .timeout_recv_response(Some(wait))
+                        .timeout_recv_body(self.stream_limit)
+                        .build(),
+                )
             }
             None => {
                 let request = request.body(())?;
-                self.agent.run(self.agent.configure_request(request).timeout_recv_response(Some(wait)).build())
+                self.agent.run(
+                    self.agent
+                        .configure_request(request)
+                        .timeout_recv_response(Some(wait))
+                        .timeout_recv_body(self.stream_limit)
+                        .build(),
+                )
             }
         }
     }
@@ -269,7 +287,7 @@ fn broke_off(error: &ureq::Error) -> bool {
 }
 
 /// A failure as the API writes it.
-fn failure(value: &Value, message: &str) -> OpError {
+pub(crate) fn failure(value: &Value, message: &str) -> OpError {
     let text = |name: &str| value.get(name).and_then(Value::as_str).map(str::to_owned);
     let code = text("code").and_then(|code| ErrorCode::ALL.iter().find(|known| known.as_str() == code).copied());
     OpError {

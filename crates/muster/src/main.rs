@@ -3,6 +3,7 @@
 //! Verbs that are operations come from the registry ([`operations`]) by way of [`doors::cli`] and travel to a node's
 //! API; only what starts processes is written here. Exit codes: 0 done, 1 failed, 2 misused.
 
+mod agents;
 mod client;
 mod command;
 mod demo;
@@ -10,6 +11,7 @@ mod dev;
 mod escape;
 mod guest;
 mod image;
+mod lab;
 mod log;
 mod login;
 mod recover;
@@ -48,7 +50,7 @@ fn main() -> ExitCode {
         Ok(matches) => matches,
         Err(error) => return terminal::misused(&error, &words),
     };
-    if let Some(status) = guest::dispatch(&registry, &matches) {
+    if let Some(status) = guest::dispatch(&registry, &matches).or_else(|| lab::dispatch(&matches)) {
         return status;
     }
     let outcome = match matches.subcommand() {
@@ -59,6 +61,7 @@ fn main() -> ExitCode {
         Some(("node", args)) if args.subcommand().is_none() => start::node(args),
         Some(("dev", args)) => dev::run(args),
         Some(("demo", args)) => demo::run(&registry, args),
+        Some(("mcp", args)) => agents::run(&registry, args),
         Some(("recover", args)) => recover::run(args),
         Some(("log", args)) => log::run(args),
         Some(("version", args)) => remote::version(args),

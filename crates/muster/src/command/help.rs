@@ -29,6 +29,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("console", "Read and write a serial console, as `vm console` does"),
     ("topic", "Create, configure, write, read and delete topics"),
     ("group", "Show consumer groups, and change where they continue"),
+    ("beam", "Test, watch and operate Erlang and Elixir clusters"),
     ("kv", "Read, write and watch keys"),
     ("schema", "Show the subjects and schemas of the schema registry"),
     ("lock", "Take and release locks"),

@@ -1,7 +1,9 @@
 //! The command line: what starts processes is written here, everything else is drawn from the registry.
 
+mod agents;
 mod guest;
 mod help;
+mod lab;
 mod login;
 
 #[cfg(test)]
@@ -41,13 +43,14 @@ pub(crate) fn tree(registry: &Registry<Ports>) -> Command {
         .subcommand(asks_no_node(node_flags(join())))
         .subcommand(asks_no_node(dev()))
         .subcommand(asks_no_node(demo()))
+        .subcommand(agents::mcp())
         .subcommand(node_command(node))
         .subcommands(login::commands())
         .subcommand(asks_no_node(recover()))
         .subcommand(asks_no_node(log()))
         .subcommand(asks_no_node(Command::new("version").about("Print the version")))
         .subcommands(remote);
-    help::describe(guest::add(all, registry))
+    help::describe(guest::add(lab::add(all), registry))
 }
 
 /// Flags of every command.

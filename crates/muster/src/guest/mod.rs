@@ -23,7 +23,7 @@ use self::events::Events;
 use crate::{remote, terminal};
 
 /// The exit code if muster fails, where 1 would be taken for the command's.
-const OWN_FAILURE: u8 = 125;
+pub(crate) const OWN_FAILURE: u8 = 125;
 
 /// None if the command line asks for something else.
 pub(crate) fn dispatch(registry: &Registry<Ports>, matches: &ArgMatches) -> Option<ExitCode> {

@@ -2,6 +2,7 @@
 
 mod access;
 mod addresses;
+mod agents;
 mod bad_input;
 mod beam;
 mod compaction;

@@ -1,4 +1,6 @@
 //! Erlang and Elixir clusters.
 
 mod attached;
+mod doctor;
 mod lab;
+mod nodes;

@@ -96,6 +96,16 @@ fn secrets() -> anyhow::Result<()> {
 }
 
 #[test]
+fn unchanged_peer_test_is_partitioned_and_healed() -> anyhow::Result<()> {
+    try_page("unchanged_peer_test_is_partitioned_and_healed", "docs/guides/erlang-tests.md")
+}
+
+#[test]
+fn agents() -> anyhow::Result<()> {
+    try_page("agents", "docs/guides/agents.md")
+}
+
+#[test]
 fn vm_disks() -> anyhow::Result<()> {
     try_page("vm_disks", "docs/guides/vm-disks.md")
 }
@@ -193,7 +203,11 @@ impl Reader {
     fn follow(&mut self, name: &str, page: &str) -> anyhow::Result<()> {
         for step in page::steps(page).with_context(|| name.to_owned())? {
             match step {
-                Step::Save { name, text } => std::fs::write(self.folder.join(name), text)?,
+                Step::Save { name, text } => {
+                    let path = self.folder.join(name);
+                    std::fs::create_dir_all(path.parent().unwrap_or(&self.folder))?;
+                    std::fs::write(path, text)?;
+                }
                 Step::Run(command) => {
                     let at = || format!("{name}:{}: `{}`", command.line, command.text);
                     self.compare(&command).with_context(at)?;

@@ -139,8 +139,9 @@ fn session(lines: &[&str], block: Range<usize>, end: &End) -> anyhow::Result<Vec
 /// The file that the reader is to save: a block whose first line is a comment with nothing but its name.
 fn file(lines: &[&str]) -> Option<Step> {
     let first = lines.first()?.trim();
-    let name = first.strip_prefix("# ").or_else(|| first.strip_prefix("// "))?;
-    let is_name = name.contains('.') && name.chars().all(|char| char.is_ascii_alphanumeric() || "._-".contains(char));
+    let name = ["# ", "// ", "% "].iter().find_map(|comment| first.strip_prefix(comment))?;
+    let is_plain = |part: &str| part.chars().all(|char| char.is_ascii_alphanumeric() || "._-".contains(char));
+    let is_name = name.contains('.') && name.split('/').all(|part| !matches!(part, "" | "..") && is_plain(part));
     is_name.then(|| Step::Save { name: name.to_owned(), text: lines.join("\n") + "\n" })
 }
 

@@ -1,0 +1,91 @@
+//! `muster mcp`, with the official MCP client.
+
+use anyhow::{Context, ensure};
+use serde_json::{Map, Value, json};
+use testkit::{Cluster, Folder, Node, Process, muster_binary};
+
+use crate::stock_clients::client::python;
+use crate::support::{PATIENCE, machine_shared};
+
+/// A tool, its arguments, a JSON pointer into its result, and what is expected there.
+type Call = (&'static str, Value, &'static str, Value);
+
+#[test]
+fn agents_get_what_is_allowed_and_permitted() {
+    let _machine = machine_shared();
+    Folder::scenario("mcp", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        let mut operations = operations(node)?;
+        let put = |value: &str| json!({ "key": "colour", "value": value });
+        let get = ("kv_get", json!({ "key": "colour" }), "/value", json!("blue"));
+        let refused = ("kv_put", put("red"), "/error/code", json!("permission_denied"));
+
+        let calls = [
+            ("kv_put", put("blue"), "/key", json!("colour")),
+            ("kv_put", json!({ "key": 5, "value": "" }), "/error/field", json!("key")),
+            ("kv_get", json!({ "key": "missing" }), "/error/code", json!("not_found")),
+            ("kv_pot", json!({}), "/protocol_error", json!("there is no tool \"kv_pot\"")),
+            ("kv_watch", json!({ "stream_wait_ms": 200 }), "/ended", json!("time_limit")),
+            ("kv_watch", json!({ "stream_max_items": 1 }), "/ended", json!("item_limit")),
+            ("kv_watch", json!({ "stream_wait_ms": 1_800_001 }), "/error/field", json!("stream_wait_ms")),
+            ("topic_create", json!({ "name": "orders" }), "/name", json!("orders")),
+            ("topic_consume", json!({ "name": "orders", "stream_wait_ms": 60_000 }), "/ended", json!("complete")),
+        ];
+        let tools = session(folder, node, json!({ "args": ["--allow", "all"] }), &calls)?;
+        ensure!(tools == json!(operations), "{tools}");
+
+        // With the handshake of older clients.
+        let tools = session(
+            folder,
+            node,
+            json!({ "args": ["--allow", "lock,vm.stop"], "mode": "legacy" }),
+            &[refused.clone(), get.clone()],
+        )?;
+        operations.retain(|name, read_only| *read_only == true || name.starts_with("lock_") || name == "vm_stop");
+        ensure!(tools == json!(operations), "{tools}");
+        let by_default = node.cli_json(&["mcp", "--list"])?;
+        ensure!(by_default["tools"].as_array().context("no tools")?.iter().all(|tool| tool["read_only"] == true));
+        let mistyped = node.cli(&["mcp", "--allow", "vm_stp"])?;
+        ensure!(mistyped.status.code() == Some(2) && mistyped.text().contains("vm_stop?"), "{}", mistyped.text());
+
+        node.cli_json(&["access", "enable"])?;
+        let token = &node.cli_json(&["api-token", "create", "agent", "--role", "viewer"])?["token"];
+        session(
+            folder,
+            node,
+            json!({ "args": ["--allow", "all"], "env": { "MUSTER_TOKEN": token } }),
+            &[refused, get],
+        )?;
+        Ok(())
+    });
+}
+
+/// Each operation of the OpenAPI document, and whether it only reads.
+fn operations(node: &Node) -> anyhow::Result<Map<String, Value>> {
+    let document = node.api().get("/openapi.json")?.ok()?;
+    let paths = document["paths"].as_object().context("no paths")?.values().filter_map(Value::as_object);
+    let tool = |operation: &Value| {
+        let read_only = operation.get("x-muster-idempotency")? == "read";
+        Some((operation["operationId"].as_str()?.replace(['.', '-'], "_"), read_only.into()))
+    };
+    Ok(paths.flat_map(Map::values).filter_map(tool).collect())
+}
+
+/// Checks the results of `calls`, and gives the tools that were listed.
+fn session(folder: &Folder, node: &Node, mut session: Value, calls: &[Call]) -> anyhow::Result<Value> {
+    session["env"]["MUSTER_API"] = node.api.to_string().into();
+    session["calls"] = calls.iter().map(|(tool, arguments, ..)| json!([tool, arguments])).collect();
+    let place = tempfile::tempdir_in(folder)?.keep();
+    let file = place.join("session.json");
+    std::fs::write(&file, session.to_string())?;
+    let finished =
+        Process::start(python("with_mcp.py")?.arg(muster_binary()?).arg(file), "client", &place)?.wait(PATIENCE * 4)?;
+    ensure!(finished.status.success(), "{}", finished.text());
+    let mut seen: Value = serde_json::from_slice(&finished.stdout)?;
+    for (at, (tool, arguments, pointer, expected)) in calls.iter().enumerate() {
+        let result = &seen["results"][at];
+        ensure!(result.pointer(pointer) == Some(expected), "{tool} {arguments}: {result}");
+    }
+    Ok(seen["tools"].take())
+}
