@@ -41,7 +41,7 @@ fn vm_gets_its_secrets_and_no_file_has_them() {
         let mut cluster = Cluster::start(folder, 1)?;
         let first = &cluster.nodes[0];
         muster(first, &format!("secret put db \u{feff}{MARK}\r\n"))?;
-        refused(first, &format!("secret put big {}", MARK.repeat(2_000)), "32 KiB")?;
+        refused(first, &format!("secret put big {}", MARK.repeat(2_000)), "from 1 byte to 32")?;
         refused(first, &format!("secret put bad {MARK} --encoding base64"), "base64")?;
         refused(first, &format!("vm create x --secret A={MARK}!"), "must be a name")?;
         refused(first, "vm create x --secret none", "there is no secret")?;
