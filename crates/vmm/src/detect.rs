@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::limits::{VM_CPUS_EMULATED_MAX, VM_CPUS_MAX};
+use rustix::fs::{Access, access};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -35,7 +36,9 @@ struct Checked {
 struct FileState {
     device: u64,
     inode: u64,
-    changed: (i64, i64),
+    /// None for a device: udev touches /dev/kvm whenever a machine is created, also by our own check.
+    changed: Option<(i64, i64)>,
+    accessible: bool,
 }
 
 impl HypervisorCheck {
@@ -61,7 +64,7 @@ impl HypervisorCheck {
 
 impl Checked {
     fn lasts(&self) -> bool {
-        self.outcome.is_ok() || self.at.elapsed() < REFUSAL_LASTS
+        if self.outcome.is_ok() { !kvm::has_late_result() } else { self.at.elapsed() < REFUSAL_LASTS }
     }
 }
 
@@ -86,7 +89,9 @@ fn files(program: Option<&Path>) -> Vec<Option<FileState>> {
 
 fn file_state(path: &Path) -> Option<FileState> {
     let data = std::fs::metadata(path).ok()?;
-    Some(FileState { device: data.dev(), inode: data.ino(), changed: (data.ctime(), data.ctime_nsec()) })
+    let changed = data.is_file().then(|| (data.ctime(), data.ctime_nsec()));
+    let accessible = data.is_file() || access(path, Access::READ_OK | Access::WRITE_OK).is_ok();
+    Some(FileState { device: data.dev(), inode: data.ino(), changed, accessible })
 }
 
 /// How many virtual CPUs one VM can have.

@@ -7,27 +7,42 @@
 //! because a node waits for the result before it is ready.
 
 use std::io;
-use std::sync::mpsc;
+use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 /// Where KVM lives.
 pub(crate) const DEVICE: &str = "/dev/kvm";
 /// How long the loop may take.
 const LOOP_TIME_MAX: Duration = Duration::from_millis(3);
-/// Tries, of which the best counts: a busy host may take the processor away for longer than the loop's bound.
+/// Tries, of which the best counts: a busy host may take the processor away for longer than the loop's bound, and
+/// the first try also pays for mapping the machine's memory, which takes milliseconds under nested virtualization.
 const TRIES: usize = 3;
 /// When to give up on a KVM that does not come back at all.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
+/// The time of a test that was given up, as on a host that is busy booting. It must not emulate its VMs for good.
+static LATE: Mutex<Option<Duration>> = Mutex::new(None);
+
+/// Whether [`self_test`] now knows better than it has said.
+pub(crate) fn has_late_result() -> bool {
+    LATE.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+}
+
 /// How long the loop took, or why KVM cannot be used and what to do about it. Blocks for up to two seconds.
 pub(crate) fn self_test() -> Result<Duration, String> {
+    let late = LATE.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Err(error) = std::fs::OpenOptions::new().read(true).write(true).open(DEVICE) {
         return Err(cannot_open(&error));
     }
-    let (answer, answers) = mpsc::sync_channel(1);
+    if let Some(took) = late {
+        return judge(took);
+    }
+    let (answer, answers) = mpsc::sync_channel(0);
     // A thread of its own, left behind if KVM never returns.
     let spawned = std::thread::Builder::new().name("kvm-self-test".into()).spawn(move || {
-        let _ = answer.send(best_time());
+        if let Err(mpsc::SendError(Ok(took))) = answer.send(best_time()) {
+            *LATE.lock().unwrap_or_else(PoisonError::into_inner) = Some(took);
+        }
     });
     spawned.map_err(|error| format!("cannot start the KVM self-test: {error}"))?;
     let took = answers
@@ -60,24 +75,13 @@ fn judge(took: Duration) -> Result<Duration, String> {
     ))
 }
 
-fn best_time() -> Result<Duration, String> {
-    let mut best = Duration::MAX;
-    for _ in 0..TRIES {
-        best = best.min(time_loop()?);
-        if best <= LOOP_TIME_MAX {
-            break;
-        }
-    }
-    Ok(best)
-}
-
 #[cfg(target_arch = "x86_64")]
-fn time_loop() -> Result<Duration, String> {
-    machine::time_loop()
+fn best_time() -> Result<Duration, String> {
+    machine::best_time()
 }
 
 #[cfg(not(target_arch = "x86_64"))]
-fn time_loop() -> Result<Duration, String> {
+fn best_time() -> Result<Duration, String> {
     Err("no KVM self-test for this architecture".to_owned())
 }
 
@@ -85,7 +89,7 @@ fn time_loop() -> Result<Duration, String> {
 mod machine {
     use std::time::{Duration, Instant};
 
-    use kvm_ioctls::{Kvm, VcpuExit};
+    use kvm_ioctls::{Kvm, VcpuExit, VcpuFd};
 
     const PAGE: usize = 4096;
     const CODE_AT: usize = 0;
@@ -111,9 +115,8 @@ mod machine {
     #[repr(C, align(4096))]
     struct Memory([u8; MEMORY_BYTES]);
 
-    /// Runs the loop in a fresh machine and says how long it took.
-    pub(super) fn time_loop() -> Result<Duration, String> {
-        let failed = |what: &'static str| move |error: kvm_ioctls::Error| format!("KVM cannot {what}: {error}");
+    /// Runs the loop several times in one machine and returns the shortest time.
+    pub(super) fn best_time() -> Result<Duration, String> {
         // Declared first, dropped last: the machine below borrows it behind the compiler's back.
         let mut memory = Box::new(Memory([0; MEMORY_BYTES]));
         fill(&mut memory.0);
@@ -146,6 +149,14 @@ mod machine {
             *segment = data_segment;
         }
         cpu.set_sregs(&special).map_err(failed("enter 64-bit mode"))?;
+        (0..super::TRIES).try_fold(Duration::MAX, |best, _| Ok(best.min(time_loop(&mut cpu)?)))
+    }
+
+    fn failed(what: &'static str) -> impl Fn(kvm_ioctls::Error) -> String {
+        move |error| format!("KVM cannot {what}: {error}")
+    }
+
+    fn time_loop(cpu: &mut VcpuFd) -> Result<Duration, String> {
         let start = kvm_bindings::kvm_regs { rip: CODE_AT as u64, rflags: 2, ..Default::default() };
         cpu.set_regs(&start).map_err(failed("set registers"))?;
 
