@@ -32,8 +32,9 @@ mod tcp;
 #[cfg(test)]
 mod tests;
 mod udp;
+mod udp_port;
 mod uplink;
 
 pub use ethernet::GUEST_MAC;
 pub use network::{Config, Network};
-pub use publish::TcpPorts;
+pub use publish::Ports;

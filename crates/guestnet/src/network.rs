@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 
 use crate::limits::{BATCH_BYTES, GUEST_QUEUE};
 use crate::policy::Policy;
-use crate::publish::{self, Listener, TcpPorts};
+use crate::publish::{self, Listener, Ports};
 use crate::router::Router;
 use crate::shared::Shared;
 use crate::uplink::{self, Uplink};
@@ -68,8 +68,8 @@ impl Network {
 
     /// # Errors
     /// If the process has too many open files.
-    pub fn tcp_ports(&self) -> io::Result<TcpPorts> {
-        TcpPorts::of(&self.published)
+    pub fn ports(&self) -> io::Result<Ports> {
+        Ports::of(&self.published)
     }
 
     /// Serves the guest at the other end of `frames`, a socket of QEMU's `-netdev socket`, until that is closed.

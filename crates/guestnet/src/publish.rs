@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compute::{Protocol, PublishedPort};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::limits::INBOUND_CONNECTIONS_MAX;
 use crate::packet::PAYLOAD_BYTES_MAX;
+use crate::udp_port::UdpPort;
 
 /// After an error such as too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -26,12 +27,12 @@ pub(crate) struct Client {
 
 pub(crate) enum Arrival {
     Connection(Client, TcpStream, OwnedSemaphorePermit),
-    Datagram(Client, Arc<UdpSocket>, Vec<u8>),
+    Datagram(Client, Arc<UdpPort>, Vec<u8>),
 }
 
 pub(crate) enum Listener {
     Tcp(PublishedPort, std::net::TcpListener),
-    Udp(PublishedPort, std::net::UdpSocket),
+    Udp(PublishedPort, Arc<UdpPort>),
 }
 
 impl Listener {
@@ -42,10 +43,7 @@ impl Listener {
                 rustix::net::listen(&listener, INBOUND_CONNECTIONS_MAX as i32)?;
                 listener.set_nonblocking(true).map(|()| Listener::Tcp(port.clone(), listener))
             }
-            Protocol::Udp => {
-                let socket = std::net::UdpSocket::bind(port.host)?;
-                socket.set_nonblocking(true).map(|()| Listener::Udp(port.clone(), socket))
-            }
+            Protocol::Udp => UdpPort::bind(port.host).map(|socket| Listener::Udp(port.clone(), socket.into())),
         };
         bind().map_err(|error| {
             let reason = match error.kind() {
@@ -61,29 +59,41 @@ impl Listener {
     }
 }
 
-/// The published TCP ports of a network, to be given up while its guest is paused.
-pub struct TcpPorts(Vec<std::net::TcpListener>);
+/// The published ports that a network gives up while its guest is paused: all but privileged UDP ports.
+#[derive(Default)]
+pub struct Ports {
+    tcp: Vec<std::net::TcpListener>,
+    udp: Vec<Arc<UdpPort>>,
+}
 
-impl TcpPorts {
-    pub(crate) fn of(listeners: &[Listener]) -> io::Result<TcpPorts> {
-        let sockets = listeners.iter().filter_map(|listener| match listener {
-            Listener::Tcp(_, socket) => Some(socket.try_clone()),
-            Listener::Udp(..) => None,
-        });
-        sockets.collect::<io::Result<_>>().map(TcpPorts)
+impl Ports {
+    pub(crate) fn of(listeners: &[Listener]) -> io::Result<Ports> {
+        let mut ports = Ports::default();
+        for listener in listeners {
+            match listener {
+                Listener::Tcp(_, socket) => ports.tcp.push(socket.try_clone()?),
+                Listener::Udp(_, socket) if socket.is_privileged => {}
+                Listener::Udp(_, socket) => ports.udp.push(socket.clone()),
+            }
+        }
+        Ok(ports)
     }
 
     /// Stops listening while `pause` blocks the network's only thread: clients are refused, and another VM can have the
-    /// ports. The sockets stay bound, so listening again needs no privileges.
+    /// ports. TCP sockets stay bound, so listening again needs no privileges.
     ///
     /// # Errors
     /// If a port was taken meanwhile.
     pub fn closed_during(&self, pause: impl FnOnce()) -> io::Result<()> {
-        self.0.iter().try_for_each(|socket| rustix::net::shutdown(socket, rustix::net::Shutdown::Read))?;
+        self.tcp.iter().try_for_each(|socket| rustix::net::shutdown(socket, rustix::net::Shutdown::Read))?;
+        self.udp.iter().for_each(|socket| socket.close());
         pause();
-        let listening =
-            self.0.iter().try_for_each(|socket| rustix::net::listen(socket, INBOUND_CONNECTIONS_MAX as i32));
-        listening.map_err(|error| io::Error::other(format!("cannot publish a port again after a pause: {error}")))
+        self.reopen().map_err(|error| io::Error::other(format!("cannot publish a port again after a pause: {error}")))
+    }
+
+    fn reopen(&self) -> io::Result<()> {
+        self.tcp.iter().try_for_each(|socket| rustix::net::listen(socket, INBOUND_CONNECTIONS_MAX as i32))?;
+        self.udp.iter().try_for_each(|socket| socket.reopen())
     }
 }
 
@@ -99,7 +109,7 @@ pub(crate) fn serve(
             Listener::Tcp(port, socket) => {
                 tasks.spawn(accept(port, TcpListener::from_std(socket)?, places.clone(), arrivals))
             }
-            Listener::Udp(port, socket) => tasks.spawn(receive(port, Arc::new(UdpSocket::from_std(socket)?), arrivals)),
+            Listener::Udp(port, socket) => tasks.spawn(receive(port, socket, arrivals)),
         };
     }
     Ok(())
@@ -119,10 +129,10 @@ async fn accept(port: PublishedPort, listener: TcpListener, places: Arc<Semaphor
     }
 }
 
-async fn receive(port: PublishedPort, socket: Arc<UdpSocket>, arrivals: mpsc::Sender<Arrival>) {
+async fn receive(port: PublishedPort, socket: Arc<UdpPort>, arrivals: mpsc::Sender<Arrival>) {
     let mut buffer = vec![0; PAYLOAD_BYTES_MAX];
     loop {
-        let Ok((length, address)) = socket.recv_from(&mut buffer).await else {
+        let Ok((length, address)) = socket.receive(&mut buffer).await else {
             tokio::time::sleep(RETRY_AFTER).await;
             continue;
         };

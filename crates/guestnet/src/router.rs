@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use smoltcp::wire::UDP_HEADER_LEN;
 use tokio::io::AsyncReadExt;
-use tokio::net::UdpSocket;
 use tokio::net::unix::OwnedReadHalf;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -25,6 +24,7 @@ use crate::protocol::{Payload, ToDaemon};
 use crate::publish::{Arrival, Client};
 use crate::queue::{self, Budget};
 use crate::shared::{Shared, is_local};
+use crate::udp_port::UdpPort;
 use crate::{resolver, tcp, udp};
 
 /// Clients of published ports appear to come from this port or a higher one.
@@ -46,7 +46,7 @@ pub(crate) struct Router {
     connections: BTreeMap<Flow, Connection>,
     datagrams: BTreeMap<Flow, DatagramFlow>,
     /// Of published UDP ports, both ways.
-    clients: Expiring<Flow, (Client, Arc<UdpSocket>)>,
+    clients: Expiring<Flow, (Client, Arc<UdpPort>)>,
     client_flows: Expiring<Client, Flow>,
     client_port: u16,
     tasks: JoinSet<Flow>,
@@ -136,8 +136,7 @@ impl Router {
                 let Some((client, socket)) = self.clients.remove(&flow, now) else {
                     return self.on_datagram(flow, packet);
                 };
-                // Like any datagram, it may be lost.
-                let _ = socket.try_send_to(&packet.bytes[UDP_HEADER_LEN..], client.address);
+                socket.send(&packet.bytes[UDP_HEADER_LEN..], client.address);
                 self.remember(flow, client, socket);
             }
             Transport::Ping if !packet.is_opening() => {}
@@ -247,7 +246,7 @@ impl Router {
         }
     }
 
-    fn remember(&mut self, flow: Flow, client: Client, socket: Arc<UdpSocket>) {
+    fn remember(&mut self, flow: Flow, client: Client, socket: Arc<UdpPort>) {
         let until = self.shared.now() + DATAGRAM_IDLE;
         self.clients.insert(flow, (client, socket), until);
         self.client_flows.insert(client, flow, until);

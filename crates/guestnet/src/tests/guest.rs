@@ -23,7 +23,7 @@ use crate::queue::{self, Budget};
 use crate::shared::Shared;
 use crate::tcp::{End, relay};
 use crate::uplink::Uplink;
-use crate::{Config, Network};
+use crate::{Config, Network, Ports};
 
 const BUFFER_BYTES: usize = 16 << 10;
 
@@ -35,6 +35,7 @@ pub struct Guest {
     /// Both lead to port 80.
     pub tcp: SocketAddr,
     pub udp: SocketAddr,
+    pub udp_ports: Ports,
     pub network: JoinHandle<std::io::Result<()>>,
     pub shared: Arc<Shared>,
     incoming: mpsc::Receiver<Incoming>,
@@ -52,7 +53,7 @@ impl Guest {
             network.published.push(Listener::bind(&port).unwrap());
             match network.published.last().unwrap() {
                 Listener::Tcp(_, listener) => listener.local_addr().unwrap(),
-                Listener::Udp(_, socket) => socket.local_addr().unwrap(),
+                Listener::Udp(_, socket) => socket.address,
             }
         });
         let (near, far) = UnixStream::pair().unwrap();
@@ -61,7 +62,8 @@ impl Guest {
         tokio::spawn(write_frames(outgoing, writer));
         tokio::spawn(read_packets(reader, packets));
         let shared = Arc::new(Shared::new(frames, Uplink::new(queue::channel().0), Policy::new(None), None));
-        Guest { directory, tcp, udp, network: tokio::spawn(network.run(far)), shared, incoming }
+        let udp_ports = Ports::of(&network.published[1..]).unwrap();
+        Guest { directory, tcp, udp, udp_ports, network: tokio::spawn(network.run(far)), shared, incoming }
     }
 
     pub async fn next(&mut self) -> Incoming {

@@ -127,7 +127,7 @@ fn connections_beyond_the_limit_are_refused() {
 }
 
 #[test]
-fn a_published_udp_port_carries_datagrams_of_any_size() {
+fn a_udp_port_carries_any_size_and_is_free_in_pauses() {
     run(async {
         let (mut guest, client) = (Guest::start(&[], &[]), UdpSocket::bind("127.0.0.1:0").await.unwrap());
         let mut first = None;
@@ -139,6 +139,7 @@ fn a_published_udp_port_carries_datagrams_of_any_size() {
             let mut echo = Vec::with_capacity(PAYLOAD_BYTES_MAX);
             assert_eq!(client.recv_buf_from(&mut echo).await.unwrap().1, guest.udp);
             assert!(echo == data);
+            guest.udp_ports.closed_during(|| drop(std::net::UdpSocket::bind(guest.udp).unwrap())).unwrap();
         }
     });
 }

@@ -1,7 +1,7 @@
 //! Shims: what VMs survive, when they pause, and what confines them.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +11,7 @@ use testkit::{Cluster, Node, Signal, Start, VmProcess, holds_for, muster_binary,
 
 use crate::witness::{PATIENCE, Tick, Witness, console_ticks, scenario, succeed};
 
-const PUBLISH: [&str; 2] = ["--publish", "7007:7"];
+const PUBLISH: [&str; 4] = ["--publish", "7007:7", "--publish", "7007:7/udp"];
 const PUBLISHED: &str = "127.0.0.1:7007";
 
 #[test]
@@ -93,12 +93,14 @@ fn a_guest_without_a_lease_is_paused_and_continued() -> anyhow::Result<()> {
         holds_for(Duration::from_secs(5), is_paused)?;
         ensure!(witness.ticks("web") == before, "a paused guest has written");
         std::net::TcpListener::bind(PUBLISHED).context("a paused guest keeps its port")?;
+        UdpSocket::bind(PUBLISHED).context("a paused guest keeps its UDP port")?;
 
         start(second)?;
         wait_in_console(host, witness.wait_for_ticks("web", 3)?)?;
         echo(&mut connection)?;
         echo(&mut TcpStream::connect(PUBLISHED)?)?;
         ensure_one_boot(witness)?;
+        ensure!(UdpSocket::bind(PUBLISHED).is_err(), "its UDP port is not published again");
         let earliest = SystemTime::UNIX_EPOCH.elapsed()?.as_secs() - 2;
         let clock: u64 = succeed(host, &["vm", "exec", "web", "--", "date", "+%s"])?.trim().parse()?;
         let right = earliest..=SystemTime::UNIX_EPOCH.elapsed()?.as_secs() + 2;

@@ -19,7 +19,7 @@ impl NetworkThread {
     pub(super) fn start(network: guestnet::Network, frames: UnixStream) -> io::Result<(NetworkThread, Ended)> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let ((paused, pauses), (end, ended)) = (watch::channel(true), oneshot::channel());
-        let ports = network.tcp_ports()?;
+        let ports = network.ports()?;
         let run = async move {
             let frames = super::serve::register(frames)?;
             tokio::select! {
@@ -41,7 +41,7 @@ impl NetworkThread {
 }
 
 /// Blocks the runtime's only thread, and with it every task that the network has spawned.
-async fn block_while_paused(mut pauses: watch::Receiver<bool>, ports: guestnet::TcpPorts) -> io::Result<()> {
+async fn block_while_paused(mut pauses: watch::Receiver<bool>, ports: guestnet::Ports) -> io::Result<()> {
     while pauses.wait_for(|paused| *paused).await.is_ok() {
         ports.closed_during(|| {
             while *pauses.borrow() {
