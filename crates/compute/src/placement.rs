@@ -22,13 +22,15 @@ pub fn overhead_mib(memory_mib: u64, emulates: bool) -> u64 {
 }
 
 /// What a VM needs of its node.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Demand<'a> {
     pub spec: &'a VmSpec,
     pub root_on: Option<NodeId>,
     pub volumes_on: Option<NodeId>,
     /// Chosen only if no other node will do.
     pub avoid: Option<NodeId>,
+    /// For a VM that moves: the nodes with its image. On any other it stays down until the image is copied.
+    pub image_on: Vec<NodeId>,
 }
 
 /// A node as the planner sees it.
@@ -72,7 +74,8 @@ pub enum Placement {
 }
 
 /// Among the nodes that can run the VM, chooses the one with the fewest of its spread group (in the zone, then on the node),
-/// then with the most free memory, the fewest assigned CPUs, the lowest id. Virtual CPUs are overcommitted, memory is not.
+/// then with the image of a VM that moves, the most free memory, the fewest assigned CPUs, the lowest id.
+/// Virtual CPUs are overcommitted, memory is not.
 #[must_use]
 pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
     if hosts.iter().all(|host| host.hypervisors.is_empty()) {
@@ -95,13 +98,15 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
     let rank = |host: &&Host| {
         let here = host.siblings(spec);
         let in_zone = host.zone.as_deref().map_or(here, |zone| zones[zone]);
-        (demand.avoid == Some(host.node), in_zone, here, Reverse(host.free_mib(spec)), host.used_cpus, host.node)
+        let (avoided, fetches) = (demand.avoid == Some(host.node), !demand.image_on.contains(&host.node));
+        (avoided, in_zone, here, fetches, Reverse(host.free_mib(spec)), host.used_cpus, host.node)
     };
     let Some(host) = able.into_iter().min_by_key(rank) else {
         return Placement::Nowhere { reason: format!("no node can take it: {}", refusals.join("; ")) };
     };
     let others = if refusals.is_empty() { String::new() } else { format!("; not on {}", refusals.join(", ")) };
-    Placement::On { node: host.node, why: format!("{} has {}{others}", host.name, host.offer(spec)) }
+    let image = if demand.image_on.contains(&host.node) { "its image, " } else { "" };
+    Placement::On { node: host.node, why: format!("{} has {image}{}{others}", host.name, host.offer(spec)) }
 }
 
 fn spread_group(spec: &VmSpec) -> Option<&String> {
@@ -217,7 +222,7 @@ mod tests {
     }
 
     fn chosen(spec: &VmSpec, hosts: &[Host]) -> Result<u64, String> {
-        match place(&Demand { spec, root_on: None, volumes_on: None, avoid: None }, hosts) {
+        match place(&Demand { spec, root_on: None, volumes_on: None, avoid: None, image_on: Vec::new() }, hosts) {
             Placement::On { node, .. } => Ok(node.0),
             Placement::Nowhere { reason } => Err(reason),
         }

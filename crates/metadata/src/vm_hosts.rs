@@ -39,11 +39,13 @@ impl Metadata {
     #[must_use]
     pub fn vm_demand<'a>(&self, vm: &VmRecord, spec: &'a VmSpec) -> Demand<'a> {
         let root = vm.assignment.filter(|_| vm.spec.keeps_root() && spec.keeps_root());
+        let image = spec.options.as_ref().and_then(|options| options.image.as_ref()).filter(|_| vm.incarnation.0 > 0);
         Demand {
             spec,
             root_on: root.map(|assignment| assignment.node),
             volumes_on: self.volumes_node(spec),
             avoid: vm.service.as_ref().and_then(|service| service.lost_on),
+            image_on: image.into_iter().flat_map(|image| self.image_holders(&image.digest)).collect(),
         }
     }
 }

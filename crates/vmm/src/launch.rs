@@ -58,7 +58,7 @@ impl Host {
         self.hypervisor.current(self.qemu.as_deref()).await
     }
 
-    async fn tsc_khz(&self) -> u64 {
+    pub(crate) async fn tsc_khz(&self) -> u64 {
         let measure = || async { tokio::task::spawn_blocking(crate::tsc::measure_khz).await.unwrap_or(0) };
         *self.tsc_khz.get_or_init(measure).await
     }

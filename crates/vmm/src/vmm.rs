@@ -136,6 +136,16 @@ impl Vmm {
         self.host.images.ensure(image, progress).await.map(drop)
     }
 
+    /// Does in advance what the first start of a microVM would have to wait for.
+    ///
+    /// # Errors
+    /// What is missing, and what to do about it.
+    pub async fn warm_up(&self) -> Result<(), String> {
+        self.host.tsc_khz().await;
+        let progress = |what: &str| tracing::info!(what, "preparing to run VMs");
+        self.prepare_image(crate::IMAGE_MINIMAL, progress).await.map_err(|error| chain(&error))
+    }
+
     /// Starts a VM. Returns once the request is accepted; then comes `Started` (and `Ready`, once the guest agent
     /// said hello) or `Failed`. Accepted again without effect while that incarnation runs. A VM that runs under a lower
     /// epoch or incarnation is killed first. The request is recorded on disk before anything is begun.

@@ -4,6 +4,7 @@ mod confinement;
 mod guests;
 mod images;
 mod network;
+mod standby;
 mod volumes;
 
 use std::fs::File;
@@ -44,6 +45,7 @@ pub(crate) fn serve(host: &VmHost<'_>) -> Result<Arc<dyn operations::Images>, No
     confinement::serve(host)?;
     guests::serve(host)?;
     network::serve(host)?;
+    standby::serve(host)?;
     volumes::serve(host)?;
     images::serve(host)
 }
