@@ -7,13 +7,13 @@ use base::{ClusterVersion, ErrorCode, Millis, Mono};
 use compute::VmDesired;
 use futures::future::{Either, select};
 use metadata::{Command, Metadata};
-use ops::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::VmView;
-use super::settings::{LOCAL, SHORT, Settings, default_options};
+use super::settings::{Settings, default_options, with_flags};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, command_again, latest, node_name};
 use crate::rights;
@@ -36,7 +36,7 @@ struct Input {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new("vm.create", "Create a virtual machine and start it", (Method::Post, "/v1/vms"), run)
+    let operation = Operation::new("vm.create", "Create a virtual machine and start it", (Method::Post, "/v1/vms"), run)
         .docs(
             "Returns once the VM is recorded; a node is chosen and the hypervisor started afterwards. While no node can \
              run it, the VM stays Pending and shows the reason. Its console is the topic vm.NAME.console, which starts \
@@ -55,11 +55,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .trailing("command")
-        .short(SHORT)
-        .local(LOCAL)
-        .follow_up(FollowUp { flag: "wait", operation: "vm.wait", help: "Wait until it runs, showing its progress" })
-        .human(Human::Text(text))
+        .human(Human::Text(text));
+    with_flags(operation)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {

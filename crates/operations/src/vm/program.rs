@@ -14,11 +14,6 @@ const WORD_BYTES_MAX: usize = (128 << 10) - 1;
 const PATH_BYTES_MAX: usize = 4_095;
 const DURATION_MS_MAX: u64 = 24 * 3_600_000;
 const HEALTH_MS_MIN: u64 = 100;
-const SIGNALS: [&str; 31] = [
-    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM",
-    "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO",
-    "PWR", "SYS",
-];
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ProgramSettings {
@@ -120,7 +115,7 @@ impl ProgramSettings {
         if let Some(path) = self.workdir.as_ref().filter(|path| !path.starts_with('/') || path.len() > PATH_BYTES_MAX) {
             return Err(must_be("workdir", "an absolute path", path));
         }
-        match self.stop_signal.as_ref().filter(|signal| !is_signal(&signal.to_uppercase())) {
+        match self.stop_signal.as_ref().filter(|signal| !is_signal(signal)) {
             Some(signal) => Err(must_be("stop_signal", "a signal, such as TERM, SIGQUIT or 2", signal)),
             None => Ok(()),
         }
@@ -205,9 +200,7 @@ fn put<T>(list: &mut Vec<T>, item: T, key: fn(&T) -> &str) {
 }
 
 fn is_signal(text: &str) -> bool {
-    let name = text.strip_prefix("SIG").unwrap_or(text);
-    let up_to = |number: &str, most: u8| number.parse().is_ok_and(|number| (1..=most).contains(&number));
-    SIGNALS.contains(&name) || up_to(text, 64) || name.strip_prefix("RTMIN+").is_some_and(|number| up_to(number, 30))
+    guest_protocol::signal_number(text).is_some_and(|number| number > 0)
 }
 
 fn duration(field: &str, text: Option<&str>, least_ms: u64) -> Result<Option<u64>, OpError> {

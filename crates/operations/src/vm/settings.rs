@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use base::limits::VM_CPUS_EMULATED_MAX;
 use compute::{ImageKind, Network, Restart, VmOptions, VmSpec};
 use metadata::Metadata;
-use ops::{Local, OpError, Role};
+use ops::{FollowUp, Local, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::program::ProgramSettings;
 use super::references;
+use crate::Ports;
 use crate::common::find_node;
 
 /// All settings of one VM together. Every node keeps them in memory.
@@ -22,7 +23,7 @@ const SIZE_BYTES_MAX: u64 = 8 << 40;
 /// Of all labels together: they are repeated in the reason for each node.
 const LABELS_BYTES_MAX: usize = 512;
 
-pub(super) const SHORT: &[(&str, char)] = &[
+const SHORT: &[(&str, char)] = &[
     ("cpus", 'c'),
     ("memory_mib", 'm'),
     ("env", 'e'),
@@ -31,8 +32,7 @@ pub(super) const SHORT: &[(&str, char)] = &[
     ("publish", 'p'),
     ("volume", 'v'),
 ];
-pub(super) const LOCAL: &[(&str, Local)] =
-    &[("env", Local::Environment), ("files", Local::Files), ("cloud_init", Local::Text)];
+const LOCAL: &[(&str, Local)] = &[("env", Local::Environment), ("files", Local::Files), ("cloud_init", Local::Text)];
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Settings {
@@ -93,6 +93,12 @@ enum RestartPolicy {
 enum Failover {
     Yes,
     No,
+}
+
+/// How the command line takes these settings.
+pub(super) fn with_flags(operation: Operation<Ports>) -> Operation<Ports> {
+    let wait = FollowUp { flag: "wait", operation: "vm.wait", help: "Wait until it runs, showing its progress" };
+    operation.trailing("command").short(SHORT).local(LOCAL).follow_up(wait)
 }
 
 /// The options of a VM for which none were given.

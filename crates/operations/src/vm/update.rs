@@ -3,14 +3,14 @@
 use base::{ErrorCode, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
-use ops::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::VmView;
 use super::program::variable_name;
-use super::settings::{LOCAL, SHORT, Settings, default_options, must_be};
+use super::settings::{Settings, default_options, must_be, with_flags};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
 
@@ -36,7 +36,7 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new("vm.update", "Change the image or settings of a virtual machine", (Method::Post, "/v1/vms/{name}/update"), run)
+    let operation = Operation::new("vm.update", "Change the image or settings of a virtual machine", (Method::Post, "/v1/vms/{name}/update"), run)
         .docs(
             "Settings that are not given stay as they are. Environment variables and files are added; any other list is \
              replaced. A running VM is stopped and started again, on another node if it no longer fits on its own. Give the \
@@ -52,11 +52,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .trailing("command")
-        .short(SHORT)
-        .local(LOCAL)
-        .follow_up(FollowUp { flag: "wait", operation: "vm.wait", help: "Wait until it runs, showing its progress" })
-        .human(Human::Text(text))
+        .human(Human::Text(text));
+    with_flags(operation)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
