@@ -36,7 +36,10 @@ impl Process {
     pub fn feed(&self, mut source: impl Read) -> anyhow::Result<()> {
         let (mut buffer, mut offset) = (vec![0; CHUNK_BYTES_MAX], 0);
         loop {
-            let count = source.read(&mut buffer).unwrap_or(0);
+            let count = source.read(&mut buffer).unwrap_or_else(|error| {
+                crate::terminal::complain(&format!("muster: the command's input ends early: {error}"));
+                0
+            });
             let (start, end) = (offset, offset + count as u64);
             while offset < end || count == 0 {
                 let data = BASE64.encode(&buffer[(offset - start) as usize..count]);
