@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use base::VersionRange;
 use bytes::Bytes;
 use metadata::{CommandEnvelope, Metadata};
-use wire::agent::{AgentMessage, FrameReader};
+use wire::agent::FrameReader;
 
 pub(crate) fn peer(input: &[u8]) -> bool {
     wire::PeerFrame::decode(input).is_ok()
@@ -25,7 +25,7 @@ pub(crate) fn state(input: &[u8]) -> bool {
 pub(crate) fn agent(input: &[u8]) -> bool {
     let mut reader = FrameReader::new();
     reader.push(input);
-    matches!(reader.next_message::<AgentMessage>(), Ok(Some(_)))
+    matches!(reader.next_message::<guest_protocol::FromGuest>(), Ok(Some(_)))
 }
 
 pub(crate) fn token(input: &[u8]) -> bool {

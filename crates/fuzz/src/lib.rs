@@ -3,6 +3,7 @@
 
 mod batches;
 mod encodings;
+mod guests;
 mod registry;
 
 use base::SplitMix64;
@@ -29,6 +30,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "peer", run: encodings::peer, examples: || encodings::fixtures(&["wire", "engine"]) },
     Target { name: "state", run: encodings::state, examples: || encodings::fixtures(&["metadata"]) },
     Target { name: "agent", run: encodings::agent, examples: || encodings::fixtures(&["wire"]) },
+    Target { name: "guest-answer", run: guests::answer, examples: guests::answers },
+    Target { name: "guest-request", run: guests::request, examples: guests::requests },
     Target { name: "frames", run: guestnet::fuzzing::read_frames, examples: guestnet::fuzzing::examples },
     Target { name: "erlang-message", run: beam::fuzzing::read_message, examples: beam::fuzzing::messages },
     Target { name: "erlang-text", run: beam::fuzzing::read_text, examples: beam::fuzzing::texts },
