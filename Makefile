@@ -121,7 +121,7 @@ fuzz:
 bench: setup
 	$(CARGO) build --release -p muster
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example figures
-	$(CARGO) run --release -p vmm --example boot_time -- 10 1 $(TARGET_DIR)/images
+	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example vms
 
 ## make soak-consensus   real clusters under load and failures, about an hour and a half (SOAK="kills --kills 5" for a part)
 SOAK ?=

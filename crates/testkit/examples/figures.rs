@@ -17,7 +17,6 @@ const KILLS: usize = 10;
 const RECORDS: usize = 100_000;
 const COMMITS: usize = 500;
 const BATCHES: usize = 50_000;
-const VMS: usize = 10;
 /// Its name, as the kernel shows it.
 const CORE_THREAD: &str = "core";
 
@@ -165,8 +164,7 @@ fn one_node_at_work() {
         for line in idle_cost(&cluster.nodes)? {
             println!("{line}");
         }
-        core_thread(&cluster.nodes[0])?;
-        vms(&cluster.nodes[0])
+        core_thread(&cluster.nodes[0])
     });
 }
 
@@ -189,28 +187,6 @@ fn core_thread(node: &Node) -> anyhow::Result<()> {
         BATCHES as f64 / real,
         BATCHES as f64 / cpu
     );
-    Ok(())
-}
-
-/// From the order over the API to the report that the guest's agent is there, all of it through `__meta`.
-fn vms(node: &Node) -> anyhow::Result<()> {
-    let mut times = Vec::new();
-    for number in 0..=VMS {
-        let (api, name) = (node.api(), format!("vm{number}"));
-        let start = Instant::now();
-        api.post("/v1/vms", &json!({ "name": name }))?.ok()?;
-        wait_until(PATIENCE, "the VM runs", || {
-            let vm = api.get(&format!("/v1/vms/{name}"))?.ok()?;
-            ensure!(vm["phase"] == "Running", "it is {vm}");
-            Ok(())
-        })?;
-        // The first one waits for the image.
-        if number > 0 {
-            times.push(start.elapsed());
-        }
-        api.delete(&format!("/v1/vms/{name}"))?.ok()?;
-    }
-    println!("VM, from the order over the API to its agent ready: {}", spread(times));
     Ok(())
 }
 
