@@ -9,7 +9,7 @@ use testkit::{Cluster, Folder, Node, Start, guest_image};
 use crate::services::wait_vm;
 use crate::witness::{PATIENCE, succeed};
 
-fn runs_elsewhere(node: &Node, vm: &str, from: &str) -> anyhow::Result<Value> {
+pub fn runs_elsewhere(node: &Node, vm: &str, from: &str) -> anyhow::Result<Value> {
     wait_vm(node, vm, "runs elsewhere", |vm| vm["phase"] == "Running" && vm["node"] != from)
 }
 
@@ -76,5 +76,22 @@ fn tied_vms_stay_when_others_fail_over_or_are_drained() {
         ensure!(said.lines().skip(1).eq(["VM kept stays: it keeps its root disk"]), "{said}");
         runs_elsewhere(node, "manual", &from)?;
         wait_vm(node, "kept", "has run on", untouched).map(drop)
+    });
+}
+
+#[test]
+fn every_node_gets_the_kernel_before_a_failover() {
+    Folder::scenario("standby", |folder| {
+        let mut cluster = Cluster::prepare(folder, 3)?;
+        let cache = folder.path().join("cache");
+        cluster.nodes[2].environment.push(("XDG_CACHE_HOME".into(), cache.display().to_string()));
+        cluster.nodes[0].arguments.extend(["--label", "first=yes"].map(String::from));
+        cluster.form()?;
+        cluster.wait_ready(PATIENCE)?;
+        succeed(&cluster.nodes[0], &["vm", "create", "web", "--node-label", "first=yes", "--wait"])?;
+        testkit::wait_until(PATIENCE, "a node without VMs has built the image", || {
+            let mut images = cache.join("muster/images").read_dir()?.flatten();
+            images.any(|image| image.path().join("initrd").exists()).then_some(()).context("it has none")
+        })
     });
 }

@@ -8,5 +8,6 @@ mod network;
 mod programs;
 mod rounds;
 mod services;
+mod systemd;
 mod systems;
 mod witness;

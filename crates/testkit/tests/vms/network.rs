@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use testkit::{
-    Cluster, Folder, Node, Process, Scrape, Start, enter_own_network, guest_image, holds_for, in_own_network,
-    muster_binary, run, wait_until,
+    Cluster, Folder, Node, Process, Scrape, Start, guest_image, holds_for, in_own_network, muster_binary, run,
+    wait_until,
 };
+
+use crate::witness::isolated;
 
 const LIMIT: Duration = Duration::from_secs(180);
 const MIB: u64 = 1 << 20;
@@ -20,7 +22,7 @@ const SERVERS: &str = "nc -ll -p 7 -e cat & nc -ll -p 19 -e dd if=/dev/zero bs=6
 
 #[test]
 fn guests_reach_what_they_may_and_nothing_else() -> Result<()> {
-    isolated("guests_reach_what_they_may_and_nothing_else", |folder| {
+    isolated("egress", |folder| {
         let (far, asked) = surroundings(folder)?;
         let mut cluster = Cluster::prepare(folder, 1)?;
         cluster.nodes[0].peer.set_ip([192, 0, 2, 1].into());
@@ -105,7 +107,7 @@ fn check_guards(guest: &Guest) -> Result<()> {
 
 #[test]
 fn names_outlast_restarts_and_follow_a_failover() -> Result<()> {
-    isolated("names_outlast_restarts_and_follow_a_failover", |folder| {
+    isolated("names", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let first = &cluster.nodes[0];
         import(folder, first)?;
@@ -166,19 +168,6 @@ fn echo(connection: &mut TcpStream) -> Result<()> {
     connection.write_all(b"hello\n")?;
     connection.read_exact(&mut answer)?;
     ensure!(&answer == b"hello\n", "it answers {answer:?}");
-    Ok(())
-}
-
-fn isolated(test: &str, body: impl FnOnce(&Folder) -> Result<()>) -> Result<()> {
-    if !in_own_network() {
-        // The first VM of a host downloads its kernel, which cannot be done inside.
-        Folder::scenario(&format!("{test}-kernel"), |folder| {
-            muster(&Cluster::start(folder, 1)?.nodes[0], "vm create first --egress none --wait", &[])
-        });
-    }
-    if !enter_own_network(&["--exact", &format!("network::{test}"), "--nocapture"])? {
-        Folder::scenario(test, body);
-    }
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! `run`, `vm exec`, `vm cp` and `vm console`, from a shell.
 
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -7,6 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Node, Process, Signal, Start, guest_image, muster_binary, wait_until};
+
+use crate::services::wait_vm;
 
 const LIMIT: Duration = Duration::from_secs(300);
 
@@ -131,6 +135,63 @@ fn commands_outlast_the_daemon_and_the_clock_is_set() {
         ends(echo, 0, "")?;
         shell.check("a=$(date +%s); b=$(muster vm exec a -- date +%s); ((a - 2 <= b && b <= $(date +%s) + 2))", 0, "")
     });
+}
+
+#[test]
+fn an_exit_code_waits_for_the_daemon() {
+    Folder::scenario("exit-code", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let (shell, port) = (Shell::new(folder, node), testkit::free_port()?);
+        // The shell owns the connection, so that ends when the program does.
+        let program = "nc -l -p 7 -e sh -c 'echo last words >&2; echo bye; exit 42'";
+        shell.check(
+            &format!("muster vm create a --egress none --restart never -p {port}:7 --wait -- {program}"),
+            0,
+            "",
+        )?;
+        node.kill()?;
+        shell.eventually(&format!("cat </dev/tcp/127.0.0.1/{port}"), "bye")?;
+        node.start(&Start::Up)?;
+        wait_vm(node, "a", "has its exit code", |vm| vm["phase"] == "Failed" && vm["exit_code"] == 42)?;
+        shell.eventually("muster vm logs a", "last words")
+    });
+}
+
+/// The agent measures time in pings, so the test takes the daemon's place and sends those of ten minutes at once.
+#[test]
+fn a_command_that_nobody_asks_about_is_killed() {
+    Folder::scenario("abandoned", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let shell = Shell::new(folder, node);
+        shell.check("muster vm create a --egress none --wait", 0, "")?;
+        shell.check("for id in 1111 2222; do muster command start a --id $id -- sleep $id; done", 0, "")?;
+        for _ in 0..2 {
+            node.kill()?;
+            ping_agent(node, 35)?;
+            node.start(&Start::Up)?;
+            shell.eventually("muster command signal a 2222 0", "")?;
+        }
+        shell.eventually("muster vm exec a -- ps >left && ! grep 'sleep 1111' left && cat left", "sleep 2222")?;
+        shell.check("! muster command output a 1111", 0, "has expired")
+    });
+}
+
+/// With garbage before each ping, which the agent must skip.
+fn ping_agent(node: &Node, count: usize) -> anyhow::Result<()> {
+    // Its pong has the same bytes.
+    const PING: &[u8] = b"mag\x01\x05\0\0\0\xd1\x6d\x28\xdd\x01\x82\x01\x81\x07";
+    let (directory, _) = node.hypervisors().pop().context("no VM runs")?;
+    let mut port = UnixStream::connect(directory.join("agent.sock"))?;
+    port.set_read_timeout(Some(LIMIT))?;
+    port.write_all(&[b"mag\x01\xff\xff\xff\xffgarbage", PING].concat().repeat(count))?;
+    let (mut heard, mut byte) = (Vec::new(), [0]);
+    while heard.windows(PING.len()).filter(|frame| *frame == PING).count() < count {
+        port.read_exact(&mut byte)?;
+        heard.extend(byte);
+    }
+    Ok(())
 }
 
 #[test]

@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use testkit::{Cluster, Folder, enter_own_network, muster_binary, run, wait_until};
+use testkit::{Cluster, Folder, Node, muster_binary, run, wait_until};
 
 use crate::disks::{LIMIT, ensure_clean, muster, prints, shell, stop};
+use crate::witness::isolated;
 
 /// Has each key that would replace the same key of vendor data.
 const USER_DATA: &str = "#cloud-config
@@ -15,8 +16,22 @@ write_files: [{path: /steps, content: \"file\\n\", append: true}]
 runcmd: ['echo run >>/steps', 'echo mounted >/data/file']
 ";
 
+/// In place of the agent: noise, frames that are too long or damaged, pongs that nobody asked for, and half a frame.
+const GARBAGE: &str = r"systemctl stop muster-agent
+{
+    head -c 2M /dev/urandom
+    for _ in {1..500}; do
+        printf 'mag\x01\xff\xff\xff\xffsum.mag\x01\x01\0\0\0sum.x'
+        printf 'mag\x01\x05\0\0\0\xd1\x6d\x28\xdd\x01\x82\x01\x81\x07'
+    done
+    printf 'mag\x01\0\0\x01\0sum.'
+} >/dev/virtio-ports/org.muster.agent
+systemctl start muster-agent
+echo garbage was sent >/dev/console
+";
+
 /// Builds the image once; it is kept in the target directory.
-pub fn image() -> Result<PathBuf> {
+fn image() -> Result<PathBuf> {
     let cache = muster_binary()?.ancestors().nth(2).context("no target directory")?.join("system-image");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/system-image");
     let built = run(script, &[&cache.to_string_lossy()], Stdio::null(), 3 * LIMIT)?;
@@ -24,17 +39,21 @@ pub fn image() -> Result<PathBuf> {
     Ok(cache.join("system.qcow2"))
 }
 
+/// Runs the current test in a network of its own, with a node that has the image `debian`.
+pub fn with_debian(name: &str, body: impl FnOnce(&Folder, &Node) -> Result<()>) -> Result<()> {
+    let image = image()?;
+    isolated(name, |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        muster(&cluster.nodes[0], &format!("image import debian {}", image.display()))?;
+        body(folder, &cluster.nodes[0])
+    })
+}
+
 #[test]
 fn debian_boots_reboots_and_powers_off() -> Result<()> {
-    let image = image()?;
-    if enter_own_network(&["--exact", "systems::debian_boots_reboots_and_powers_off", "--nocapture"])? {
-        return Ok(());
-    }
-    Folder::scenario("system", |folder| {
-        let cluster = Cluster::start(folder, 1)?;
-        let (node, user_data) = (&cluster.nodes[0], folder.path().join("user-data"));
+    with_debian("system", |folder, node| {
+        let user_data = folder.path().join("user-data");
         std::fs::write(&user_data, USER_DATA)?;
-        muster(node, &format!("image import debian {}", image.display()))?;
         muster(node, "volume create data --size 64M")?;
         let settings = "--image debian --keep-root --root-size 3G --volume data:/data --egress none --stop-grace 100s";
         muster(node, &format!("vm create box {settings} --cloud-init {}", user_data.display()))?;
@@ -51,6 +70,8 @@ fn debian_boots_reboots_and_powers_off() -> Result<()> {
         prints(node, "box", "df -m / | awk 'END { print ($2 > 2800) }'", "1")?;
         muster(node, "volume clone data live")?;
         ensure_clean(node, "live")?;
+        prints(node, "box", "cloud-id; ls /etc/netplan", "nocloud\n50-cloud-init.yaml")?;
+        survives_garbage(node)?;
 
         // The agent on the root disk is not the one that runs after the next boot.
         prints(node, "box", "cd /usr/local/sbin; rm muster-agent; cp /bin/false muster-agent", "")?;
@@ -70,6 +91,20 @@ fn debian_boots_reboots_and_powers_off() -> Result<()> {
             ensure!(console.output().contains("reboot: Power down"));
             Ok(())
         })
-    });
-    Ok(())
+    })
+}
+
+fn survives_garbage(node: &Node) -> Result<()> {
+    shell(
+        node,
+        "vm exec box",
+        &format!(
+            "cat >/garbage <<'END'\n{GARBAGE}END\nsystemd-run --on-active=3 --timer-property=AccuracySec=1 bash -e /garbage"
+        ),
+    )?;
+    wait_until(LIMIT, "the guest has sent its garbage", || {
+        ensure!(muster(node, "vm logs box --tail 50")?.contains("garbage was sent"));
+        Ok(())
+    })?;
+    wait_until(LIMIT, "the agent answers again", || prints(node, "box", "cat /data/file", "mounted"))
 }

@@ -16,15 +16,21 @@ const ADDRESS: &str = "198.51.100.1";
 
 /// Runs the current test in a network of its own, with a witness.
 pub fn scenario(name: &str, body: impl FnOnce(&Folder, &Witness) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    isolated(name, |folder| body(folder, &Witness::start()?))
+}
+
+/// Runs the current test in a network of its own.
+pub fn isolated(name: &str, body: impl FnOnce(&Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
     if !in_own_network() {
         // The guests' kernel cannot be downloaded from inside.
         Folder::scenario("kernel", |folder| {
-            succeed(&Cluster::start(folder, 1)?.nodes[0], &["vm", "create", "first", "--wait"]).map(drop)
+            succeed(&Cluster::start(folder, 1)?.nodes[0], &["vm", "create", "first", "--egress", "none", "--wait"])
+                .map(drop)
         });
     }
     let thread = std::thread::current();
     if !enter_own_network(&["--exact", thread.name().context("the test has no name")?, "--nocapture"])? {
-        Folder::scenario(name, |folder| body(folder, &Witness::start()?));
+        Folder::scenario(name, body);
     }
     Ok(())
 }

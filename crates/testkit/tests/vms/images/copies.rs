@@ -93,3 +93,30 @@ fn a_vm_gets_a_sound_copy_and_keeps_it() {
         wait_until(PATIENCE, "the file is removed", || (copies() == 0).then_some(()).context("it is there"))
     });
 }
+
+#[test]
+fn a_vm_is_updated_and_fails_over_to_its_image() {
+    Folder::scenario("image-failover", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let (shell, root) = (Shell::new(folder, &cluster.nodes[2]), guest_image::busybox(folder));
+        let import = |version| {
+            std::fs::write(root.join("version"), version)?;
+            shell.run(&format!("muster image import app {}", root.display()))
+        };
+        let version = "muster vm exec web -- cat /version";
+        import("first")?;
+        shell.run("muster vm create web --image app --egress none --wait -- sleep 1000")?;
+        import("second")?;
+        shell.says(version, "first")?;
+        shell.says(&format!("muster vm update web --image app --wait; {version}"), "second")?;
+        shell.says("muster vm update web --image app", "has these settings already")?;
+
+        let host = cluster.nodes.iter().position(|node| !node.hypervisors().is_empty()).context("it runs nowhere")?;
+        let holders = shell.image("app")?["nodes"].as_array().cloned().unwrap_or_default();
+        cluster.nodes[host].kill_machine()?;
+        let survivor = &cluster.nodes[(host + 1) % 3];
+        let vm = crate::failover::runs_elsewhere(survivor, "web", &cluster.nodes[host].name)?;
+        ensure!(holders.contains(&vm["node"]) && vm["placement"].to_string().contains("has its image"), "{vm}");
+        Shell::new(folder, survivor).says(version, "second")
+    });
+}
