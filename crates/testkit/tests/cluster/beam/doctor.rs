@@ -60,7 +60,8 @@ fn each_cause_of_nodistribution_is_named() -> anyhow::Result<()> {
 fn ensure_tls_is_named_and_partitioned(home: &Path) -> anyhow::Result<()> {
     fs::create_dir(home)?;
     succeed(at_home("escript", home).arg(script("tls.escript")))?;
-    let nodes = Nodes::start(home, &["--size", "2", "--erl", "-proto_dist inet_tls -ssl_dist_optfile tls.conf"])?;
+    let flags = format!("-proto_dist inet_tls -ssl_dist_optfile {:?}", home.join("tls.conf"));
+    let nodes = Nodes::start(home, &["--size", "2", "--erl", &flags])?;
     let status = nodes.control("cluster status")?;
     ensure!(links(&status) == "a:b b:a", "{status}");
     ensure!(links(&nodes.control("partition a b")?) == "a: b:");
