@@ -5,6 +5,7 @@
 
 mod agents;
 mod client;
+mod client_config;
 mod command;
 mod demo;
 mod dev;

@@ -42,8 +42,9 @@ pub(crate) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> ExitCode 
     };
     let asked = std::iter::once((wanted.spec, &input)).chain(wanted.then.as_ref().map(|(spec, input)| (*spec, input)));
     for (spec, input) in asked {
-        let imported = image::run(&client, registry, spec, input, format);
-        if let Err(error) = imported.unwrap_or_else(|| show(&client, spec, input, format)) {
+        let with_files = image::run(&client, registry, spec, input, format)
+            .or_else(|| crate::client_config::run(&client, spec, input, format));
+        if let Err(error) = with_files.unwrap_or_else(|| show(&client, spec, input, format)) {
             return failed(&doors::cli::as_typed(spec, error), format);
         }
     }

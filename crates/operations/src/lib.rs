@@ -7,6 +7,7 @@
 //! over every node lists each member, and one that did not answer with the reason: never left out, never invented.
 
 mod access;
+mod acl;
 mod api_token;
 mod audit;
 mod beam;
@@ -127,6 +128,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     ];
     all.extend([access::operations(), api_token::operations(), user::operations()].into_iter().flatten());
     all.extend(sso::operations());
+    all.extend(acl::operations());
     all.extend(guest::operations());
     all.extend(secret::operations());
     all.extend(webhook::operations());

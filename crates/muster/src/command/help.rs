@@ -36,6 +36,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("lease", "Make and renew leases, which hold keys and locks for a limited time"),
     ("access", "Switch logins on and off"),
     ("user", "Create and invite users, and give them roles"),
+    ("acl", "Allow and deny operations to Kafka clients"),
     ("api-token", "Create and revoke tokens for CI, Prometheus and scripts"),
     ("token", "Make join tokens for new nodes"),
     ("sso", "Set up single sign-on, and give groups their roles"),

@@ -9,15 +9,16 @@ use super::check;
 
 #[test]
 fn requests() {
-    let mut table = String::from("| request | key | versions |\n|---|---|---|\n");
+    let mut table = String::from("| request | key | versions | needs |\n|---|---|---|---|\n");
     for served in kafka::served_requests() {
-        let kafka::ServedRequest { name, api_key, min_version, max_version } = served;
+        let kafka::ServedRequest { name, api_key, min_version, max_version, needs } = served;
+        let needs: Vec<String> = needs.iter().map(|(resource, operation)| format!("{resource}: {operation}")).collect();
         let versions = if min_version == max_version {
             min_version.to_string()
         } else {
             format!("{min_version} to {max_version}")
         };
-        writeln!(table, "| {name} | {api_key} | {versions} |").expect("a string takes it");
+        writeln!(table, "| {name} | {api_key} | {versions} | {} |", needs.join(", ")).expect("a string takes it");
     }
     check("kafka", "requests", &table);
 }

@@ -65,6 +65,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, Input { name, role, expires }: Input) -> Result<Output, OpError> {
     let grants = access::grants(&call, &role)?;
     let expires = access::expiry::parse(&expires, call.clock.now().wall, auth::limits::API_TOKEN_LIFETIME_MAX)?;
+    crate::acl::require_manager(&call, &*crate::common::latest(&call).await?, &format!("token:{name}"))?;
     let roles = access::roles(&grants);
     let holder = TokenHolder::Service { name: name.clone(), grants, created_by: call.principal.name.clone() };
     Ok(Output { name, token: access::issue(&call, holder, expires).await?, roles, expires_ms: expires.0 })

@@ -1,5 +1,7 @@
 //! Users, their roles and passwords.
 
+mod client_config;
+mod client_settings;
 mod create;
 mod delete;
 mod grant;
@@ -23,6 +25,7 @@ use crate::access;
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
     vec![
+        client_config::operation(),
         create::operation(),
         delete::operation(),
         grant::operation(),
@@ -80,6 +83,7 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a UserRec
 /// The user need not exist yet.
 pub(crate) fn require_manager(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<(), OpError> {
     require(&call.principal, Role::Admin, name)?;
+    crate::acl::require_manager(call, metadata, name)?;
     metadata.access.users.get(name).map_or(Ok(()), |user| access::require_admin_of(call, &user.grants))
 }
 

@@ -49,11 +49,16 @@ async fn run(call: Call<Ports>, Input { name, password }: Input) -> Result<Outpu
     if call.principal.name != name {
         super::require_manager(&call, &*latest(&call).await?, &name)?;
     }
-    let (record, password) = super::new_password(&call, password.as_deref())?;
+    Ok(Output { password: replace(&call, &name, password.as_deref()).await?, name })
+}
+
+/// Returns the new password if none was given.
+pub(super) async fn replace(call: &Call<Ports>, name: &str, given: Option<&str>) -> Result<Option<String>, OpError> {
+    let (record, password) = super::new_password(call, given)?;
     let kept = if let Identity::Token(hash) = call.principal.identity { Some(hash) } else { None };
     let change = UserChange::SetPassword(record, kept);
-    access::change_secret(&call, AccessChange::ChangeUser { name: name.clone(), change }).await?;
-    Ok(Output { name, password })
+    access::change_secret(call, AccessChange::ChangeUser { name: name.to_owned(), change }).await?;
+    Ok(password)
 }
 
 fn text(output: &Value) -> String {

@@ -1,0 +1,58 @@
+//! `muster user client-config --for librdkafka`: a value in its settings files is one line, so PEM has to go into files of its own.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use base::ErrorCode;
+use doors::render::{self, Format};
+use ops::{OpError, Spec};
+use serde_json::Value;
+
+use crate::client::Client;
+use crate::terminal;
+
+/// `None` if the call is another one.
+pub(crate) fn run(client: &Client, spec: &Spec, input: &Value, format: Format) -> Option<Result<(), OpError>> {
+    let needs_files = spec.name == "user.client-config" && input["for"] == "librdkafka" && format == Format::Human;
+    needs_files.then(|| show(client, spec, input))
+}
+
+fn show(client: &Client, spec: &Spec, input: &Value) -> Result<(), OpError> {
+    let cannot_save = |error: io::Error| {
+        OpError::new(ErrorCode::FailedPrecondition, format!("cannot save files in the current directory: {error}"))
+            .hint("change to another directory, or use `--output json`")
+    };
+    // Before the call, which may replace a password.
+    let directory = std::env::current_dir().map_err(cannot_save)?;
+    rustix::fs::access(&directory, rustix::fs::Access::WRITE_OK).map_err(|error| cannot_save(error.into()))?;
+    let (mut output, user) = (client.value(spec, input)?, input["name"].as_str().unwrap_or_default());
+    for (part, owner, mode) in [("ca", "muster", 0o644), ("certificate", user, 0o644), ("key", user, 0o600)] {
+        if let Some(Value::Object(settings)) = output.get_mut("settings")
+            && let Some(Value::String(pem)) = settings.remove(&format!("ssl.{part}.pem"))
+        {
+            let path = save(&directory, &format!("{owner}-{part}"), &pem, mode).map_err(cannot_save)?;
+            terminal::complain(&format!("saved {}", path.display()));
+            settings.insert(format!("ssl.{part}.location"), path.display().to_string().into());
+        }
+    }
+    let printed = terminal::print(render::output(spec, &output, Format::Human));
+    printed.map_err(|error| OpError::new(ErrorCode::Internal, format!("cannot print: {error}")))
+}
+
+/// Never overwrites a file: earlier settings may refer to it.
+fn save(directory: &Path, stem: &str, pem: &str, mode: u32) -> io::Result<PathBuf> {
+    for suffix in std::iter::once(String::new()).chain((2..1_000).map(|number| format!("-{number}"))) {
+        let path = directory.join(format!("{stem}{suffix}.pem"));
+        match OpenOptions::new().write(true).create_new(true).mode(mode).open(&path) {
+            Ok(mut file) => return file.write_all(pem.as_bytes()).map(|()| path),
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            Err(_) if path.is_file() && std::fs::read(&path).is_ok_and(|there| there == pem.as_bytes()) => {
+                return Ok(path);
+            }
+            Err(_) => {}
+        }
+    }
+    Err(io::ErrorKind::AlreadyExists.into())
+}

@@ -1,0 +1,48 @@
+//! `acl.list`: the ACLs, or those that apply to a user or a resource.
+
+use auth::acl::{Acl, AclFilter, PatternFilter, ResourceType, WILDCARD};
+use ops::{Call, Example, Method, OpError, Operation, Scope};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::AclList;
+use crate::Ports;
+use crate::common::{READ_ERRORS, read};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// Only those that apply to this user.
+    user: Option<String>,
+    /// Only those that apply to this topic.
+    topic: Option<String>,
+    /// Only those that apply to this consumer group.
+    group: Option<String>,
+    /// Answer from this node's own copy, which may be behind, without asking the leader.
+    #[serde(default)]
+    stale: bool,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("acl.list", "List the ACLs of Kafka clients", (Method::Get, "/v1/acls"), run)
+        .docs("The filters include ACLs that apply through a prefix or `*`. Roles allow more: see `muster user list`.")
+        .examples(&[Example { command: "muster acl list --topic orders", says: "the ACLs that apply to one topic" }])
+        .scope(Scope::Leader)
+        .errors(READ_ERRORS)
+        .aliases(&["ls"])
+        .human(super::TABLE)
+}
+
+async fn run(call: Call<Ports>, Input { user, topic, group, stale }: Input) -> Result<AclList, OpError> {
+    let filter = |(resource_type, name): (_, Option<String>)| {
+        let (resource_type, name) = (Some(resource_type), Some(name?));
+        Some(AclFilter { resource_type, name, pattern: PatternFilter::Match, ..AclFilter::default() })
+    };
+    let filters: Vec<_> =
+        [(ResourceType::Topic, topic), (ResourceType::Group, group)].into_iter().filter_map(filter).collect();
+    let is_wanted = |acl: &&Acl| {
+        user.as_deref().is_none_or(|user| acl.user == super::user_name(user) || acl.user == WILDCARD)
+            && (filters.is_empty() || filters.iter().any(|filter| filter.matches(acl)))
+    };
+    Ok(AclList { acls: read(&call, stale).await?.acls.iter().filter(is_wanted).cloned().collect() })
+}

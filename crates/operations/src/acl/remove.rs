@@ -1,0 +1,41 @@
+//! `acl.remove`: deletes ACLs.
+
+use base::ErrorCode;
+use metadata::Command;
+use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use serde_json::Value;
+
+use super::{AclList, Rules};
+use crate::Ports;
+use crate::common::{WRITE_ERRORS, command, count, latest};
+
+pub(super) fn operation() -> Operation<Ports> {
+    Operation::new("acl.remove", "Remove ACLs", (Method::Post, "/v1/acls/remove"), run)
+        .docs("Takes the arguments with which the ACLs were added. If one of them does not exist, none is removed.")
+        .examples(&[Example {
+            command: "muster acl remove billing --operation read --topic orders",
+            says: "its consumers are refused from now on",
+        }])
+        .permission(Permission::Admin)
+        .audited(super::RULE_FIELDS)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .positional(&["user"])
+        .aliases(&["rm", "delete"])
+        .human(Human::Text(text))
+}
+
+async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
+    let (acls, metadata) = (rules.acls()?, latest(&call).await?);
+    if let Some(missing) = acls.iter().find(|acl| !metadata.acls.of_user(&acl.user).any(|known| known == *acl)) {
+        let error = OpError::new(ErrorCode::NotFound, format!("there is no ACL `{missing}`"));
+        return Err(error.hint("see all ACLs with `muster acl list`"));
+    }
+    command(&call, Command::DeleteAcls { acls: acls.clone() }).await?;
+    Ok(AclList { acls })
+}
+
+fn text(output: &Value) -> String {
+    format!("removed {}", count(output["acls"].as_array().map_or(0, Vec::len), "ACL"))
+}
