@@ -518,10 +518,8 @@ impl NodeCore {
         if let Some(unreachable) = self.peers.take_unreachable(members, self.replicas.stats.started(), self.now.mono) {
             self.effects.push(Effect::Unreachable(unreachable));
         }
-        if let Some(members) = self.peers.take_changed(self.config.me.node, &self.replicas.metadata) {
-            let departed = self.replicas.metadata.departed.values().map(|it| (it.node, it.endpoint)).collect();
-            self.effects.push(Effect::Members { members, departed });
-        }
+        let meta = self.replicas.groups.get(&GroupId::META).map(|group| &group.membership);
+        self.effects.extend(self.peers.take_roster(self.config.me.node, &self.replicas.metadata, meta, self.now.mono));
         if let Some(at_once) = self.publisher.take() {
             self.effects.push(Effect::Metadata { at_once });
         }

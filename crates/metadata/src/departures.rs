@@ -62,6 +62,12 @@ impl Metadata {
         if goes { CommandResult::Done } else { self.enter(context, node, to) }
     }
 
+    /// The members that are being removed, if logins are on. They serve no clients, and other nodes cut them off.
+    pub fn distrusted(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let nodes = (self.access.mode != auth::AccessMode::Off).then(|| self.nodes.values()).into_iter().flatten();
+        nodes.filter(|node| node.lifecycle == NodeLifecycle::Removing).map(|node| node.member.node)
+    }
+
     /// Whether new replicas and VMs may be placed on a node.
     #[must_use]
     pub fn takes_replicas(&self, node: NodeId) -> bool {

@@ -109,6 +109,7 @@ impl Listeners {
         let start = |reason: String| NodeError::Start { what: "the API", reason };
         let operations = operations::registry().map_err(|error| start(error.to_string()))?;
         tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
+        tasks::start(tree, "listeners/removal", stop_once_removed(handle.clone(), stop.clone()))?;
         let shared = Arc::new(handle.clone());
         let ports = Ports {
             core: shared.clone(),
@@ -197,6 +198,16 @@ async fn serve_api(
         // time of one more question to the leader to arrive there; a lease whose order is lost ends by itself.
         let _ = handle.request_within(LAST_WORDS_WITHIN, Target::Here, Request::Barrier).await;
     }
+}
+
+/// A removed node may have to run on to hand over its replicas, but it can no longer rely on hearing of revoked rights.
+async fn stop_once_removed(mut handle: NodeHandle, stop: CancellationToken) -> Result<(), String> {
+    let me = handle.me();
+    if handle.metadata.wait_for(|state| state.distrusted().any(|node| node == me)).await.is_ok() {
+        tracing::warn!("this node is being removed from the cluster, and no longer serves clients");
+        stop.cancel();
+    }
+    std::future::pending().await
 }
 
 /// A listener ended: as asked, or not.

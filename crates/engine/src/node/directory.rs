@@ -7,9 +7,10 @@ use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, Incarnation, Millis, Mono, NodeId, ReplicaId};
 use imbl::OrdMap;
 use metadata::{Metadata, NodeRecord};
-use wire::{Member, Members, RaftTiming};
+use wire::{Member, Members, Membership, RaftTiming};
 
-use crate::LeaderInfo;
+use super::cut_off::CutOff;
+use crate::{Effect, LeaderInfo};
 
 /// Between two looks at who is heard of.
 const LOOK_INTERVAL: Millis = Millis(250);
@@ -62,6 +63,7 @@ pub(crate) struct Peers {
     looked: Option<Mono>,
     /// Index of `__meta` at which the table was first seen with the members that it has.
     members_since: u64,
+    cut_off: CutOff,
 }
 
 impl Peers {
@@ -95,9 +97,31 @@ impl Peers {
         })
     }
 
+    /// Whom the driver is to talk to and whom to refuse, if that has changed.
+    pub fn take_roster(
+        &mut self,
+        me: NodeId,
+        metadata: &Metadata,
+        meta: Option<&Membership>,
+        now: Mono,
+    ) -> Option<Effect> {
+        let heard = |node| self.known.get(&node).and_then(|peer| peer.heard);
+        let is_up = |node| node == me || heard(node).is_some_and(|at| now.since(at) < NODE_UNREACHABLE_AFTER);
+        if meta.is_some_and(|meta| self.cut_off.update(metadata, meta, is_up, now)) {
+            (self.told, self.told_ahead) = Default::default();
+        }
+        let all = self.take_changed(me, metadata)?.into_iter();
+        let (cut, members): (Vec<_>, _) = all.partition(|it| it.node != me && self.cut_off.nodes.contains(&it.node));
+        let departed = metadata.departed.values().map(|it| (it.node, it.endpoint));
+        Some(Effect::Members {
+            members,
+            departed: departed.chain(cut.iter().map(|it| (it.node, it.address.endpoint))).collect(),
+        })
+    }
+
     /// The members, if they are others than those told last. A joiner's first table may be older than what it was told when
     /// it was admitted: only one that has this node itself says who the members are.
-    pub fn take_changed(&mut self, me: NodeId, metadata: &Metadata) -> Option<Vec<Member>> {
+    fn take_changed(&mut self, me: NodeId, metadata: &Metadata) -> Option<Vec<Member>> {
         self.ahead.take_if(|(index, _)| *index <= metadata.applied);
         if let Some((index, members)) = &self.ahead {
             let new = *index != self.told_ahead && members.iter().any(|member| member.node == me);

@@ -92,7 +92,8 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 
 fn exposure(metadata: &Metadata) -> Option<String> {
     let created = metadata.authorities.first()?.created;
-    let former = &metadata.departed.values().find(|node| node.at >= created)?.name;
+    let departed = metadata.departed.values().find(|node| node.at >= created).map(|node| node.name.clone());
+    let former = departed.or_else(|| Some(node_name(metadata, metadata.distrusted().next()?)))?;
     Some(format!("the former node {former} had the authority's key: unless its disk is safe, run `muster tls rotate`"))
 }
 
