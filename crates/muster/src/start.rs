@@ -160,7 +160,9 @@ fn announce(format: Format, began: Instant, node: &Node) {
         "name": name, "node": node.id().0, "pid": std::process::id(), "seconds": seconds, "kafka": kafka.to_string(),
         "kafka_advertised": told, "api": api.to_string(), "peers": peers,
     });
-    let api_flag = if api.port() == node::API_PORT { String::new() } else { format!(" --api {api}") };
+    // With a stored login, commands without --api go to another cluster.
+    let logged_in = crate::login::store::load().is_ok_and(|logins| !logins.is_empty());
+    let api_flag = if api.port() == node::API_PORT && !logged_in { String::new() } else { format!(" --api {api}") };
     let text = format!(
         "{name} (node {}) is ready after {seconds:.2} s\n  Kafka  {kafka}{for_clients}\n  API    {api}\n  Peers  {peer} (UDP)\n\nTry next:\n  \
          {muster}{api_flag} status\n  {muster}{api_flag} vm create hello --wait\n  \

@@ -4,7 +4,7 @@ use base::{Millis, Wall};
 use data_encoding::HEXLOWER;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::ServerName;
 use time::OffsetDateTime;
@@ -33,7 +33,7 @@ impl Authority {
     /// # Errors
     /// If the system gives no random numbers, or `now` is no date.
     pub fn generate(now: Wall) -> Result<Authority, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         // Clients look issuers up by name, and may trust several clusters.
         let id = HEXLOWER.encode(&Fingerprint::of(key.public_key_raw()).0[..6]);
         let mut params = params(&format!("muster authority {id}"), &[], now, AUTHORITY_LIFETIME)?;
@@ -65,7 +65,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![purpose];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &issuer)?;
         let description = Description::of(certificate.der())?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem(), description })

@@ -54,7 +54,8 @@ pub(super) fn router<C: Send + Sync + 'static>(door: Arc<RestDoor<C>>, waits: &W
         let mounted = Mounted::new(service, false);
         router = router.nest_service(prefix, any(move |request| mounted.answer(request)));
     }
-    let document = crate::openapi::text(door.pipeline.registry(), &door.version);
+    // Shared: anyone can ask for it and never read the answer.
+    let document = Bytes::from(crate::openapi::text(door.pipeline.registry(), &door.version));
     let (ready, metrics) = (Arc::clone(&door), Arc::clone(&door));
     router
         .route("/openapi.json", get(move || std::future::ready(json_response(StatusCode::OK, document.clone()))))
@@ -174,7 +175,7 @@ fn query(uri: &Uri) -> Result<Vec<(String, String)>, OpError> {
     Ok(pairs)
 }
 
-fn json_response(status: StatusCode, body: String) -> Response {
+fn json_response(status: StatusCode, body: impl IntoResponse) -> Response {
     (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
 }
 

@@ -83,10 +83,10 @@ fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Tru
     let given = args.get_one::<Fingerprint>("fingerprint").map(|pin| Trust::Pinned(vec![*pin]));
     // Nobody can be between this process and a node on the same host.
     let own_node = targets.iter().find(|target| doors::socket::connect(**target).is_some());
-    let (trust, targets) = match (given.or(route::trust_from_environment()?), own_node) {
+    let (trust, targets) = match (given.or(route::trust_from_environment()?).or(known.map(Login::trust)), own_node) {
         (Some(trust), _) => (trust, targets),
         (None, Some(target)) => (Trust::Unverified, vec![*target]),
-        (None, None) => (known.map_or(Trust::System, Login::trust), targets),
+        (None, None) => (Trust::System, targets),
     };
     let stream = handshake(&trust, address, &targets).map_err(|error| {
         Client::along(Route { channel: Channel::Tls(trust.clone()), ..Route::anonymous(address) })

@@ -47,6 +47,7 @@ pub(super) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster tls issue billing --expires-in-s 90d", says: "valid for 90 days" }])
         .permission(Permission::Admin)
+        .names(&["user"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
@@ -55,6 +56,7 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    crate::user::require_manager(&call, &*crate::common::latest(&call).await?, &input.user)?;
     let Issued { certificate, key, description } =
         issue_for(&call, &input.user, Millis(input.expires_in_s * 1_000)).await?;
     Ok(Output { certificate, key, fingerprint: description.fingerprint.to_string(), expires_ms: description.expires.0 })

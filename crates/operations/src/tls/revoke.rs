@@ -37,6 +37,7 @@ pub(super) fn operation() -> Operation<Ports> {
     .docs("Takes effect at once, also on open connections. The user's password and logins are not affected.")
     .examples(&[Example { command: "muster tls revoke billing", says: "all certificates of this user" }])
     .permission(Permission::Admin)
+    .names(&["user"])
     .audited(&["fingerprint"])
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
@@ -49,6 +50,7 @@ async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Ou
     let only = fingerprint.map(|text| text.parse().map(|Fingerprint(bytes)| bytes)).transpose();
     let only = only.map_err(|error| OpError::new(ErrorCode::InvalidArgument, error.to_string()))?;
     let metadata = latest(&call).await?;
+    crate::user::require_manager(&call, &metadata, &user)?;
     let held = metadata.access.users.get(&user).into_iter().flat_map(|user| &user.certificates);
     let revoked = held.filter(|(known, _)| only.is_none_or(|only| only == *known)).count();
     if revoked == 0 && only.is_some() {
