@@ -34,12 +34,10 @@ fn watchers_leave_room_for_calls_and_a_full_api_still_answers_probes() {
             until_told(&mut watchers[number], "\"put\"")?;
         }
 
-        // Connections that say nothing are closed after a while: the rest is taken anew each time.
-        wait_until(PATIENCE, "calls are refused, and probes are not", || {
+        wait_until(PATIENCE, "silent connections make room for calls and probes", || {
             let silent = (WAITS_MAX..CONNECTIONS_MAX).map(|_| TcpStream::connect(node.api));
             let silent = silent.collect::<Result<Vec<_>, _>>()?;
-            let refused = node.api().get("/v1/kv/a")?;
-            ensure!(refused.status == 503 && refused.body["detail"] == "too many connections", "{refused:?}");
+            node.api().get("/v1/kv/a")?.ok()?;
             ensure!(node.api().get("/readyz")?.ok()?["ready"] == true, "it is not ready");
             let metrics = node.api().text("/metrics")?;
             ensure!(metrics.status == 200, "{metrics:?}");
@@ -47,6 +45,8 @@ fn watchers_leave_room_for_calls_and_a_full_api_still_answers_probes() {
             Ok(())
         })?;
 
+        node.api().delete("/v1/kv/a")?.ok()?;
+        until_told(&mut watchers[0], "\"delete\"")?;
         drop(watchers);
         wait_until(PATIENCE, "there is room again", || {
             watcher(node.api)?;

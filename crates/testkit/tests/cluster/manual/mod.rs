@@ -157,7 +157,7 @@ fn try_page(test: &str, page: &str) -> anyhow::Result<()> {
 }
 
 /// Starts a VM once outside: the first one on a host downloads its kernel, for which it needs the host's network.
-fn fetch_kernel() {
+pub(crate) fn fetch_kernel() {
     static FETCHED: Once = Once::new();
     FETCHED.call_once(|| {
         Folder::scenario("manual-kernel", |folder| {

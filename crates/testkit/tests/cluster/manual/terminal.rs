@@ -27,6 +27,8 @@ impl Terminal {
         script.args(["--default-signal=INT", "script"]);
         script.args(["--quiet", "--flush", "--return", "--command", command, "/dev/null"]).current_dir(folder);
         script.env("PATH", path).env("SHELL", "/bin/bash").env("TERM", "dumb").env("NO_COLOR", "1");
+        // Stored logins stay in the folder.
+        script.env("XDG_CONFIG_HOME", log.join("config"));
         let process = Process::start_with_input(&mut script, Stdio::from(screen), name, log)?;
         Ok(Terminal { process, keyboard })
     }

@@ -1,1 +1,0 @@
-//! Certificates, and logging in from another host.

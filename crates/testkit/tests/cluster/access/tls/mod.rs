@@ -1,0 +1,35 @@
+//! Certificates, the Unix socket, logging in from another host, and abuse of the API's port.
+
+mod certificates;
+mod hostile;
+mod laptop;
+mod removal;
+mod socket;
+
+use anyhow::ensure;
+use testkit::{Folder, Process, Shell, enter_own_network, wait_until};
+
+use crate::support::{PATIENCE, machine_shared};
+
+fn is_long() -> bool {
+    std::env::var_os("TEST_LONG").is_some()
+}
+
+/// Runs the test of this name with its own network, processes and mounts.
+fn isolated(test: &str, body: impl FnOnce(&Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let _machine = machine_shared();
+    if !enter_own_network(&["--exact", &format!("access::tls::{test}"), "--nocapture"])? {
+        Folder::scenario(test.split(':').next().unwrap_or(test), body);
+    }
+    Ok(())
+}
+
+/// A script that runs on, once it has said `expect`.
+fn background(shell: &Shell, name: &str, script: &str, expect: &str) -> anyhow::Result<Process> {
+    let process = shell.start(name, script)?;
+    wait_until(PATIENCE, script, || {
+        ensure!(process.output().contains(expect), "it says {:?}", process.output());
+        Ok(())
+    })?;
+    Ok(process)
+}
