@@ -36,7 +36,7 @@ pub enum Identity {
     /// A token of this cluster.
     Token(TokenHash),
     /// A token of the identity provider.
-    External { name: String, groups: Vec<String>, expires: Wall },
+    External { issuer: String, name: String, groups: Vec<String>, expires: Wall },
 }
 
 impl Identity {

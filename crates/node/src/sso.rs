@@ -47,7 +47,7 @@ impl NodeHandle {
             self.catch_up().await;
         }
         let Subject { name, expires, .. } = operations::admit_subject(&*current()?, &subject)?;
-        Ok(Identity::External { name, groups: subject.groups, expires })
+        Ok(Identity::External { issuer: issuer.provider().issuer.clone(), name, groups: subject.groups, expires })
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use auth::{AuditOutcome, AuditPartition, AuditRecord};
-use base::{ErrorCode, GroupId, Wall};
+use base::{ErrorCode, GroupId};
 use futures::future::{ready, try_join_all};
 use futures::stream::{iter, once, select_all, try_unfold};
 use futures::{StreamExt, TryStreamExt};
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::Ports;
-use crate::common::latest;
+use crate::common::{latest, moment};
 use crate::topic::consume::{ERRORS, read_range};
 use crate::topic::position::ends;
 use crate::topic::records::{RecordView, given};
@@ -173,17 +173,6 @@ fn merge(partitions: Vec<Typed<AuditRecord>>) -> Typed<AuditRecord> {
 fn decode(record: RecordView) -> Result<AuditRecord, OpError> {
     serde_json::from_slice(&given("value", record.value.unwrap_or_default(), record.encoding)?).map_err(|error| {
         OpError::new(ErrorCode::Corrupt, format!("the audit entry at offset {} cannot be read: {error}", record.offset))
-    })
-}
-
-/// A time or an age, in milliseconds since 1970.
-fn moment(field: &str, text: &str, now: Wall) -> Result<i64, OpError> {
-    let age = ops::parse_time(text).map(|age| now.0.saturating_sub_unsigned(age));
-    age.or_else(|| text.parse().ok().map(Timestamp::as_millisecond)).ok_or_else(|| {
-        OpError::field(
-            field,
-            format!("is {text:?}: expected a time such as 2026-01-31T10:00:00Z, or an age such as 2h"),
-        )
     })
 }
 

@@ -227,6 +227,15 @@ pub(crate) fn age_ms(call: &Call<Ports>, then: Wall) -> u64 {
     u64::try_from(call.clock.now().wall.0.saturating_sub(then.0)).unwrap_or(0)
 }
 
+/// The time in `field`, which may be given as an age, in milliseconds since 1970.
+pub(crate) fn moment(field: &str, text: &str, now: Wall) -> Result<i64, OpError> {
+    let ago = ops::parse_time(text.trim_end_matches("ago").trim()).map(|age| now.0.saturating_sub_unsigned(age));
+    ago.or_else(|| text.parse().ok().map(jiff::Timestamp::as_millisecond)).ok_or_else(|| {
+        OpError::field(field, format!("is {text:?}, which is not a time"))
+            .hint("use `2h ago` or 2026-01-31T03:12:00Z; on the command line also 03:12 or `2026-01-31 03:12`")
+    })
+}
+
 pub(crate) fn unexpected() -> OpError {
     OpError::new(ErrorCode::Internal, "the node's core sent an unexpected answer")
         .hint("this is a bug in muster: please report it")

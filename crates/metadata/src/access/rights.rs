@@ -30,6 +30,7 @@ impl Metadata {
                 TokenHolder::External { name, groups } => (name.clone(), self.grants_of_groups(groups)?),
             },
             Identity::External { expires, .. } if *expires <= now => return None,
+            Identity::External { issuer, .. } if *issuer != self.sso.as_ref()?.settings.provider.issuer => return None,
             Identity::External { name, groups, .. } => (name.clone(), self.grants_of_groups(groups)?),
         };
         Some(Principal { name, identity: identity.clone(), grants })

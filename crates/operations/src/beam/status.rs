@@ -15,7 +15,7 @@ use super::calls::BeamRequest;
 use super::holder::{self, Attached};
 use super::{history, text};
 use crate::Ports;
-use crate::common::{count, unexpected};
+use crate::common::{count, moment, unexpected};
 
 /// How far a sample may be from the time that was asked for, beyond the interval. People give times in minutes.
 const TOLERANCE_MS: u64 = 60_000;
@@ -71,18 +71,12 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn parse(text: &str, now: Wall) -> Result<(Wall, Offset), OpError> {
-    if let Some(ago) = ops::parse_time(text.trim_end_matches("ago").trim()) {
-        return Ok((Wall(now.0.saturating_sub_unsigned(ago)), Offset::UTC));
-    }
-    let at: Timestamp = text.parse().map_err(|_| {
-        OpError::field("at", format!("is {text:?}, which is not a time"))
-            .hint("use `2h ago` or 2026-01-31T03:12:00Z; on the command line also 03:12 or `2026-01-31 03:12`")
-    })?;
-    if at.as_millisecond() > now.0.saturating_add_unsigned(TOLERANCE_MS) {
+    let at = moment("at", text, now)?;
+    if at > now.0.saturating_add_unsigned(TOLERANCE_MS) {
         return Err(OpError::field("at", format!("is {text:?}, which is in the future")));
     }
     let zone = Pieces::parse(text).ok().and_then(|pieces| pieces.to_numeric_offset());
-    Ok((Wall(at.as_millisecond()), zone.unwrap_or(Offset::UTC)))
+    Ok((Wall(at), zone.unwrap_or(Offset::UTC)))
 }
 
 /// Also of a cluster that has been detached.

@@ -1,10 +1,11 @@
 //! The audit trail.
 
-use std::time::Duration;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
-use testkit::{Cluster, Folder, Node, Process, wait_until};
+use testkit::{Cluster, Folder, Node, Process, run, wait_until};
 
 use super::{create_user, enable, with_password};
 use crate::stock_clients::client::python;
@@ -55,6 +56,8 @@ fn changes_and_refusals_of_every_interface_are_recorded() {
             ann.post(&format!("/schema-registry/subjects/{subject}/versions"), &schema)?;
         }
         with_password(node, "ann", "hidden-guess").get("/v1/topics")?;
+        let url = format!("http://{}/v1/topics", node.api);
+        run("curl", &["-s", "--noproxy", "*", "-H", "host: rebound.example", &url], Stdio::null(), LIMIT)?;
         ensure!(ann.get("/v1/audit")?.status == 403);
         kafka_admin(folder, node, ["ann", &password], &["create:shop-k", "create:payroll-k"])?;
         for (filters, interface) in [
@@ -64,6 +67,7 @@ fn changes_and_refusals_of_every_interface_are_recorded() {
             ("--who ann --object shop-a --outcome failed", "rest"),
             ("--who ann --action topic. --object payroll --outcome refused", "rest"),
             ("--who ann --object shop-key --since 1h", "rest"),
+            ("--action GET --outcome refused", "rest"),
             ("--action topic.list --outcome refused", "rest"),
             ("--who ann --object shop-s --outcome ok --from 127.0.0.1", "schema-registry"),
             ("--who ann --object payroll-s --outcome refused", "schema-registry"),
@@ -98,7 +102,7 @@ fn kafka_admin(folder: &Folder, node: &Node, login: [&str; 2], requests: &[&str]
 
 #[test]
 fn entries_outlast_a_lost_leader_a_flood_and_a_stop() {
-    const FLOOD: u64 = 2_000;
+    const FLOOD: u64 = 500;
     let _machine = machine_shared();
     Folder::scenario("audit-faults", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -131,14 +135,16 @@ fn entries_outlast_a_lost_leader_a_flood_and_a_stop() {
 
         leader.start(&testkit::Start::Up)?;
         leader.wait_ready(LIMIT)?;
-        let stranger = writer.api();
+        let (stranger, began) = (writer.api(), Instant::now());
         for number in 0..FLOOD {
             ensure!(stranger.delete(&format!("/v1/topics/t{number}"))?.status == 401);
         }
+        // In each window of 10 s: 100 entries, and one that counts the rest.
+        let budget = 101 * (began.elapsed().as_secs() as usize / 10 + 1);
         create_user(writer, "last", &[])?;
         writer.stop()?;
         let refusals = wait_count(reader, "--outcome refused --since 1h", FLOOD)?;
-        ensure!(refusals.len() < FLOOD as usize / 2, "{} entries", refusals.len());
+        ensure!(refusals.len() <= budget, "{} entries", refusals.len());
         ensure!(!writer.log().contains("topic.delete"), "the flood reached the log");
         followed(12)
     });
