@@ -46,7 +46,7 @@ fn watchers_leave_room_for_calls_and_a_full_api_still_answers_probes() {
         })?;
 
         node.api().delete("/v1/kv/a")?.ok()?;
-        until_told(&mut watchers[0], "\"delete\"")?;
+        until_told(&mut watchers[0], "\"deleted\"")?;
         drop(watchers);
         wait_until(PATIENCE, "there is room again", || {
             watcher(node.api)?;

@@ -11,7 +11,8 @@ use crate::access::{create_user, enable};
 use crate::support::{PATIENCE, machine_alone, machine_shared, wait_tolerant, wait_voters};
 
 const KAFKA_SETTINGS: &str = "security.protocol=ssl ssl.ca.location=DIR/ca.pem ssl.certificate.location=DIR/app.pem \
-                              ssl.key.location=DIR/app.pem ssl.endpoint.identification.algorithm=https";
+                              ssl.key.location=DIR/app.pem ssl.endpoint.identification.algorithm=https \
+                              message.timeout.ms=120000 linger.ms=50 topic.metadata.refresh.interval.ms=2000";
 
 #[test]
 fn nodes_renew_their_certificates_under_load() {
