@@ -1,7 +1,8 @@
 #!/usr/bin/env escript
 %% Writes tls.conf for -ssl_dist_optfile, with a new certificate, and its authority as ca.pem.
 main([]) ->
-    Key = [{key, {namedCurve, secp256r1}}, {digest, sha256}],
+    %% OTP 25 would give ECDSA signatures parameters, which rustls refuses.
+    Key = [{key, {rsa, 2048, 65537}}, {digest, sha256}],
     Name = {'Extension', {2, 5, 29, 17}, false, [{dNSName, "localhost"}]},
     Server = public_key:pkix_test_data(#{root => Key, peer => [{extensions, [Name]} | Key]}),
     Options = [{server, Server}, {client, [{verify, verify_none}]}],
