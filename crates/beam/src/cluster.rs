@@ -154,7 +154,7 @@ impl Cluster {
 
     pub(crate) async fn ask(&self, node: &NodeName, script: &Script, deadline: Instant) -> Result<Term, Error> {
         let member = self.member(node)?;
-        let turn = timeout_at(deadline, member.scans.acquire_many(script.is_scan.into())).await;
+        let turn = if script.is_scan { timeout_at(deadline, member.scans.acquire()).await.map(Some) } else { Ok(None) };
         let _turn = turn.map_err(|_| Error::Busy(format!("{node}: earlier requests have not finished yet")))?;
         let mut running = self.start(node, script, deadline).await?;
         match timeout_at(deadline, running.next()).await {

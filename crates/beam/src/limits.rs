@@ -52,6 +52,8 @@ pub const ITEMS_MAX: usize = 100;
 pub const TOP_MAX: u32 = 1000;
 /// Processes listed in the supervision trees of one node.
 pub const TREE_ENTRIES_MAX: usize = 5000;
+/// A supervisor with more messages in its queue is not asked for its children.
+pub const SUPERVISOR_QUEUE_MAX: usize = 20;
 /// Children listed of one supervisor.
 pub const CHILDREN_MAX: usize = 500;
 

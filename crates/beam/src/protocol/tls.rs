@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{CertificateError, ClientConfig, RootCertStore};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
@@ -23,20 +25,23 @@ pub struct Tls {
 
 impl Tls {
     /// `identity` is a client certificate and its key. A node's certificate must be valid for `server_name`, or by default
-    /// for the host in the node's name.
+    /// for the host in the node's name, unless `ca_pem` contains that very certificate.
     ///
     /// # Errors
     /// If a certificate, the key or the name cannot be used.
     pub fn new(ca_pem: &str, identity: Option<(&str, &str)>, server_name: Option<&str>) -> Result<Self, Error> {
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(ca_pem, "the certificate authority")? {
-            let added = roots.add(certificate);
-            added.map_err(|error| Error::Invalid(format!("the certificate authority cannot be used: {error}")))?;
-        }
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let unusable =
+            |error: &dyn fmt::Display| Error::Invalid(format!("the certificate authority cannot be used: {error}"));
+        let (pinned, mut roots) = (certificates(ca_pem, "the certificate authority")?, RootCertStore::empty());
+        pinned.iter().try_for_each(|certificate| roots.add(certificate.clone())).map_err(|error| unusable(&error))?;
+        let by_authority = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone()).build();
+        let verifier = Verifier { pinned, by_authority: by_authority.map_err(|error| unusable(&error))? };
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match identity {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => {
@@ -73,6 +78,51 @@ impl fmt::Debug for Tls {
     }
 }
 
+/// Many clusters share one self-signed certificate that names no host. The usual checks would refuse it.
+#[derive(Debug)]
+struct Verifier {
+    pinned: Vec<CertificateDer<'static>>,
+    by_authority: Arc<WebPkiServerVerifier>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if self.pinned.contains(certificate) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        self.by_authority.verify_server_cert(certificate, intermediates, name, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.by_authority.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.by_authority.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.by_authority.supported_verify_schemes()
+    }
+}
+
 fn parse_name(name: &str) -> Result<ServerName<'static>, Error> {
     let advice = "use a DNS name or IP address from the nodes' certificates";
     name.to_owned().try_into().map_err(|_| Error::invalid(name, "a TLS server name", advice))
@@ -90,7 +140,7 @@ pub(super) fn explain(error: &io::Error) -> Option<ConnectError> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let advice = match error {
         rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
-            "set the TLS server name to one that the certificate has"
+            "set the TLS server name to one that the certificate has, or give the certificate itself as the authority"
         }
         rustls::Error::InvalidCertificate(_) => "check the node's certificate, and that the given authority issued it",
         rustls::Error::AlertReceived(_) => "give a client certificate that the node trusts",

@@ -44,6 +44,7 @@ pub(crate) fn prepare(source: &str) -> String {
         ITEMS_MAX,
         QUEUES_SAMPLED,
         RESULT_CHARS_MAX,
+        SUPERVISOR_QUEUE_MAX,
         TREE_ENTRIES_MAX,
         WATCHED_MAX,
         WATCHED_SUPERVISOR_BYTES_MAX,
@@ -113,12 +114,7 @@ impl Script {
             Some((remote.receive().await?, remote))
         };
         let remote = match timeout_at(deadline, spawn).await {
-            Ok(Some((Signal::Exit(reason), _))) => {
-                return Err(Error::Refused(match json::text(&reason, &node).as_str() {
-                    "system_limit" => format!("{node}: the process table is full: look for a leak, or raise +P"),
-                    reason => format!("{node}: cannot spawn a process: {reason:.100}"),
-                }));
-            }
+            Ok(Some((Signal::Exit(reason), _))) => return Err(guard_failure(&reason, &node)),
             Ok(Some((_, remote))) if Instant::now() < deadline => remote,
             Ok(None) => return Err(Error::Disconnected { node }),
             _ => return Err(Error::Silent { node }),
@@ -154,12 +150,20 @@ impl Running {
                     let peers = peers.iter().filter_map(|peer| json::text(peer, &node).parse().ok()).collect();
                     return Output::Finished { result: result_of(outcome, node), peers };
                 }
-                _ => Error::Refused(format!("{node}: the request was ended ({:.100})", json::text(&reason, &node))),
+                _ => guard_failure(&reason, &node),
             },
             Some(Signal::Spawned(_)) | None => Error::Disconnected { node },
         };
         Output::Finished { result: Err(failure), peers: Vec::new() }
     }
+}
+
+/// The guard could not be spawned, or has ended without an outcome. After a crash, `reason` is `{Error, Stack}`.
+fn guard_failure(reason: &Term, node: &str) -> Error {
+    Error::Refused(match json::text(reason.fields().first().unwrap_or(reason), node).as_str() {
+        "system_limit" => format!("{node}: the process table is full: look for a leak, or raise +P"),
+        reason => format!("{node}: muster's process on the node has ended with the reason {reason:.100}"),
+    })
 }
 
 fn result_of(outcome: &Term, node: String) -> Result<Term, Error> {

@@ -5,12 +5,13 @@ end,
 % {ok, Children}, or {unknown, Why}. A supervisor that waits for anything but a request is not asked: each attempt
 % would leave a message in its queue. It is looked at up to Retries more times, since it may just be starting a child.
 Children = fun Ask(P, MemoryMax, Retries, Wait) ->
-    case process_info(P, [memory, status, current_function]) of
+    case process_info(P, [memory, status, current_function, message_queue_len]) of
         undefined -> {unknown, [<<"has ended">>]};
         [{_, Memory} | _] when Memory > MemoryMax -> {unknown, [<<"is too large to be asked for its children">>]};
-        [_, {_, S}, {_, {M, _, _} = In}]
-          when S =:= suspended; S =:= waiting, M =/= gen_server, In =/= {erlang, hibernate, 3} ->
+        [_, {_, S}, {_, {M, _, _} = In}, {_, Queue}]
+          when Queue > ?SUPERVISOR_QUEUE_MAX; S =:= suspended; S =:= waiting, M =/= gen_server, In =/= {erlang, hibernate, 3} ->
             if Retries > 0 -> receive after 20 -> Ask(P, MemoryMax, Retries - 1, Wait) end;
+               S =:= running; S =:= runnable -> {unknown, [<<"is busy: it has ">>, Queue, <<" messages">>]};
                true -> {unknown, [<<"is blocked in ">>, {function, In}]}
             end;
         _ ->

@@ -2,7 +2,7 @@
 %
 % Three processes take part. The tracer only counts and forwards; once it has ended, the node stops producing events.
 % This worker formats them and sends them to Owner, which can block. The janitor sets the trace up, and removes it when
-% the tracer ends for any reason. It is linked to nothing, and never waits for the network.
+% either of them ends for any reason. It is linked to nothing, and never waits for the network.
 Worker = self(),
 [{_, Guard}, Heap] = process_info(Worker, [parent, max_heap_size]),
 {Module, Function, Arity} = Pattern,
@@ -34,12 +34,12 @@ Forward = fun Forward(0) -> Worker ! {ended, count};
 end,
 Tracer = spawn_opt(erlang, apply, [Forward, [Count]], [link, {priority, high}, {message_queue_data, on_heap}, Heap]),
 Janitor = fun() ->
-    Ended = monitor(process, Tracer),
+    [monitor(process, P) || P <- [Tracer, Worker]],
     Own = [P || Traced =:= processes, P <- [self(), Worker, Guard, Tracer]],
     Await = fun() ->
         Worker ! started,
         erlang:send_after(Duration, Tracer, time),
-        receive {'DOWN', Ended, _, _, _} -> ok end
+        receive {'DOWN', _, _, _, _} -> exit(Tracer, kill) end
     end,
     catch if HasSessions ->
         Session = trace:session_create(muster, Tracer, []),

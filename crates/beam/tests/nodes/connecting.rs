@@ -94,23 +94,26 @@ fn credentials() -> [String; 3] {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_checks_both_sides() {
     let host = Host::start().await;
-    let ([ca, cert, key], [other_ca, _, other_key]) = (credentials(), credentials());
+    let ([ca, cert, key], [other_ca, other_cert, other_key]) = (credentials(), credentials());
     let options = r#"[{server, [{cacertfile, "ca"}, {certfile, "cert"}, {keyfile, "key"},
                                 {verify, verify_peer}, {fail_if_no_peer_cert, true}]}]."#;
     for (name, text) in [("ca", &*ca), ("cert", &cert), ("key", &key), ("options", options)] {
         std::fs::write(host.folder.path().join(name), text).unwrap();
     }
-    let a = host.erlang("a@127.0.0.1", "-proto_dist inet_tls -ssl_dist_optfile options -kernel net_setuptime 90");
+    let a = host.erlang("a@127.0.0.1", "-proto_dist inet_tls -ssl_dist_optfile options");
     let with = |ca, identity, name| Config { tls: Some(Tls::new(ca, identity, name).unwrap()), ..host.config(&a) };
     let identity = Some((&*cert, &*key));
 
-    for (own_name, server_name) in [("m", None), ("n", Some("shop.test"))] {
-        let cluster = Cluster::new(Config { own_name: own_name.into(), ..with(&ca, identity, server_name) });
+    for (own_name, trusted, server_name) in
+        [("m", &ca, None), ("n", &ca, Some("shop.test")), ("o", &cert, Some("any.test"))]
+    {
+        let cluster = Cluster::new(Config { own_name: own_name.into(), ..with(trusted, identity, server_name) });
         assert!(call(&cluster, "lists:seq(1, 8000)").await.unwrap().ends_with("8000]"));
     }
     assert_eq!(refusal(host.config(&a), &a.name).await, ConnectError::TlsExpected);
     for (config, expected) in [
         (with(&ca, None, None), "client certificate"),
+        (with(&other_cert, identity, None), "the given authority"),
         (with(&other_ca, identity, None), "the given authority"),
         (with(&ca, identity, Some("other.test")), "server name"),
         (Config { cookie: Cookie::new("stale").unwrap(), ..with(&ca, identity, None) }, "wrong cookie"),

@@ -18,7 +18,8 @@ pub const PATIENT: Duration = Duration::from_secs(90);
 pub const BRIEF: Duration = Duration::from_millis(300);
 
 const FLAGS: &str = "-setcookie crumbs -start_epmd false +S 2 +sbwt none +sbwtdcpu none +sbwtdio none -pa . \
-                     -kernel inet_dist_use_interface {127,0,0,1} -kernel prevent_overlapping_partitions false";
+                     -kernel inet_dist_use_interface {127,0,0,1} -kernel prevent_overlapping_partitions false \
+                     -kernel net_setuptime 90";
 
 /// Polls until `look` succeeds. Its error is what it saw instead.
 pub async fn until<T, E: Debug>(mut look: impl AsyncFnMut() -> Result<T, E>) -> T {

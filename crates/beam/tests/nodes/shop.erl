@@ -28,7 +28,7 @@ server() -> gen_server:start_link(shop, server, []).
 
 init(shop_sup) ->
     {ok, {#{intensity => 100}, [
-        #{id => cart, start => {shop, server, [cart]}},
+        #{id => cart, start => {shop, server, [cart]}, shutdown => infinity},
         #{id => {till, 1}, start => {shop, server, []}},
         #{id => once, start => {shop, server, [once]}, restart => temporary},
         #{id => pool, start => {shop, supervisor, [pool]}, type => supervisor}]}};

@@ -94,12 +94,13 @@ async fn work_is_bounded_and_leaves_nothing_on_the_node() {
     .await;
     assert_eq!(a.eval("cart ! continue, gen_server:call(cart, get, 90000)"), "hush");
 
-    // A restart that has run out of time is completed.
+    // A restart that is abandoned halfway is completed.
     let old = a.eval("gen_server:cast(cart, block), whereis(cart)");
+    a.wait_for("shop:queue(cart)", "0").await;
     let cart = process("cart");
     tokio::select! {
-        _ = cluster.restart(&cart, None, PATIENT) => {}
-        () = a.wait_for("shop:queue(shop_sup)", "1") => {}
+        result = cluster.restart(&cart, None, PATIENT) => panic!("the child cannot stop yet: {result:?}"),
+        () = a.wait_for("{shop:queue(cart), shop:queue(shop_sup)}", "{1,1}") => {}
     }
     a.wait_for("shop:workers()", "[]").await;
     a.eval(&format!(r#"list_to_pid("{old}") ! continue"#));
