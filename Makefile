@@ -145,6 +145,12 @@ bench-kafka: stock-clients
 	$(CARGO) build --release -p muster
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example kafka -- $(KAFKA_JARS)
 
+## make bench-beam   what watching Erlang nodes costs; 70 minutes, or parts: BEAM="top idle=60 polling=600"
+.PHONY: bench-beam
+bench-beam: setup
+	$(CARGO) build --release -p muster
+	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example beam -- $(BEAM)
+
 ## make ci      what must pass before a change lands: formatting, tidy, clippy, `make test`, `make plants`
 .PHONY: ci
 ci: setup
