@@ -26,6 +26,7 @@ pub enum SortBy {
 /// An Erlang process.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Process {
+    // `describe.erl` relies on the order of the fields.
     /// The node that it runs on.
     pub node: String,
     /// Its pid on that node.

@@ -1,7 +1,7 @@
-% A list with the Process report of P, or an empty list if it has ended.
-Describe = fun(P) ->
-    [#{node => node(), pid => P, name => Name(P), initial_call => {function, Origin(P)},
-       current_function => {function, F}, status => S, memory_bytes => M, reductions => R, queue => Q}
+% A list with the Process report of P, or an empty list if it has ended. Reductions is a number or `total`.
+% The report is a list of the fields in their order, because their names would nearly double the size of `top`.
+Describe = fun(P, Reductions) ->
+    [[node(), P, Name(P), {function, Origin(P)}, {function, F}, S, M, case Reductions of total -> R; _ -> Reductions end, Q]
      || [{_, F}, {_, S}, {_, M}, {_, R}, {_, Q}]
             <- [process_info(P, [current_function, status, memory, reductions, message_queue_len])]]
 end,

@@ -42,4 +42,4 @@ Globals = try Lookup(global:registered_names(), fun global:whereis_name/1) catch
     ports => #{used => Info(port_count), limit => Info(port_limit)},
     atoms => #{used => Info(atom_count), limit => Info(atom_limit)},
     ets_tables => Info(ets_count),
-    queues => [#{pid => P, name => Name(P), length => N} || {{_, N}, P} <- Rank(message_queue_len, ?QUEUES_SAMPLED), N > 0]}}.
+    queues => [#{pid => P, name => Name(P), length => N} || {{_, N}, P} <- Rank(message_queue_len, 1, ?QUEUES_SAMPLED), N > 0]}}.

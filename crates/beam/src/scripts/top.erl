@@ -1,17 +1,17 @@
 % The Limit highest processes by Item. With a Window, by their reductions within that many milliseconds.
-{parent, Guard} = process_info(self(), parent),
+Own = [self(), element(2, process_info(self(), parent))],
+Wanted = Limit + length(Own),
 Ranked = case Window of
-    undefined -> [{P, #{}} || {_, P} <- Rank(Item, Limit + 1)];
+    undefined -> [{P, total} || {_, P} <- Rank(Item, 0, Wanted)];
     _ ->
-        Before = maps:from_list(lists:append(
-            [lists:zip(Pids, element(1, lists:unzip(Measure(Pids, Item)))) || Pids <- Everyone()])),
+        Before = maps:from_list(lists:append([lists:zip(Pids, Measure(Pids, Item)) || Pids <- Everyone()])),
         receive after Window -> ok end,
         Gains = fun(Pids) ->
             Old = maps:with(Pids, Before),
-            Changed = Measure(Pids, Item) -- lists:zip(maps:values(Old), maps:keys(Old)),
-            Highest([{Now - Then, P} || {{_, Now}, P} <- Changed, {_, Then} <- [maps:get(P, Old, {new, 0})]], Limit + 1)
+            Changed = lists:zip(Pids, Measure(Pids, Item)) -- maps:to_list(Old),
+            Highest([{Now - Then, P} || {P, {_, Now}} <- Changed, {_, Then} <- [maps:get(P, Old, {new, 0})]], Wanted)
         end,
-        [{P, #{reductions => N}} || {N, P} <- Highest(lists:flatmap(Gains, Everyone()), Limit + 1)]
+        [{P, Gain} || {Gain, P} <- Highest(lists:flatmap(Gains, Everyone()), Wanted)]
 end,
-#{processes => [maps:merge(D, Gain) || {P, Gain} <- lists:sublist(lists:keydelete(Guard, 1, Ranked), Limit), D <- Describe(P)],
+#{processes => lists:sublist([D || {P, Gain} <- Ranked, not lists:member(P, Own), D <- Describe(P, Gain)], Limit),
   total => erlang:system_info(process_count), silent => []}.
