@@ -133,7 +133,9 @@ pub(crate) async fn answer<B: Broker>(
 fn withhold(view: &View, request: &FetchRequest, version: i16, asked: &mut [RequestedPartition]) {
     for one in asked {
         let topic = &request.topics[one.topic];
-        if let Err(error) = view.topic(&TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE)) {
+        if let Err(error @ ResponseError::TopicAuthorizationFailed) =
+            view.topic(&TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE))
+        {
             one.source = Err((None, error));
         }
     }

@@ -54,7 +54,7 @@ impl Cases {
             let applied = self.node.metadata().applied;
             let response = format!("{:?}", self.ann.call(version, request.clone()).await);
             let codes = [(Topic, 29), (Group, 30), (Cluster, 31), (Txn, 53)].into_iter();
-            let refused = codes.filter(|(_, code)| response.contains(&format!("error_code: {code},"))).map(|it| it.0);
+            let refused = codes.filter(|(_, code)| response.contains(&format!("error_code: {code}"))).map(|it| it.0);
             assert!(refused.eq(missing.map(|it| it.0)), "without {missing:?}: {response}");
             let audited = self.node.logins().audited();
             let reasons =

@@ -102,14 +102,14 @@ func (a withFranz) upToEnd(visit func(*kgo.Record)) {
 }
 
 func (a withFranz) options() []kgo.Opt {
-	return []kgo.Opt{
+	return append(readLogin().franzOptions(),
 		kgo.SeedBrokers(a.brokers...),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),
 		// By default each failover would take the test 5 seconds longer.
 		kgo.MetadataMinAge(pace),
-		kgo.FetchMaxWait(5 * pace),
-	}
+		kgo.FetchMaxWait(5*pace),
+	)
 }
 
 func (a withFranz) memberOptions() []kgo.Opt {

@@ -124,6 +124,7 @@ func (a withSarama) read() {
 
 func saramaConfig() *sarama.Config {
 	config := sarama.NewConfig()
+	readLogin().configureSarama(config)
 	config.Version = sarama.MaxVersion
 	config.Net.MaxOpenRequests = 1
 	config.Producer.Idempotent = true

@@ -1,3 +1,5 @@
+import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -16,6 +18,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.apache.kafka.common.utils.Utils;
 
 /**
  * Apache Kafka's Java client in the roles that ../README.md describes. The same class runs with the jars of 3.9, except for
@@ -169,6 +172,14 @@ public record Client(String brokers, String topic, String group, String protocol
     private Map<String, Object> settings(Map<String, Object> own) {
         var settings = new HashMap<>(own);
         settings.put("bootstrap.servers", brokers);
+        var login = System.getenv("KAFKA_LOGIN");
+        if (login != null) {
+            try {
+                settings.putAll(Utils.propsToStringMap(Utils.loadProps(login)));
+            } catch (IOException error) {
+                throw new UncheckedIOException(error);
+            }
+        }
         return settings;
     }
 

@@ -15,7 +15,18 @@ const CODECS = ["none", "gzip", "snappy", "lz4", "zstd"];
 const [brokers, role, topic, group, , stop] = process.argv.slice(2);
 // By default it gives up before an election is over.
 const retry = { retries: 100, maxRetryTime: 500 };
-const kafka = new Kafka({ brokers: brokers.split(","), logCreator: () => (entry) => console.error("%j", entry.log) });
+const logCreator = () => (entry) => console.error("%j", entry.log);
+const kafka = new Kafka({ brokers: brokers.split(","), logCreator, ...login(process.env.KAFKA_LOGIN) });
+
+function login(path) {
+  if (!path) return {};
+  const settings = JSON.parse(fs.readFileSync(path));
+  const [mechanism, username, password] = ["mechanism", "username", "password"].map((key) => settings[`sasl.${key}`]);
+  return {
+    ssl: { ca: settings["ssl.ca.pem"], cert: settings["ssl.certificate.pem"], key: settings["ssl.key.pem"] },
+    sasl: mechanism && { mechanism, username, password, oauthBearerProvider: async () => ({ value: password }) },
+  };
+}
 
 const running = () => !fs.existsSync(stop);
 const pause = () => new Promise((resolve) => setTimeout(resolve, PACE_MS));

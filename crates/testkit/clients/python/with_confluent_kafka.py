@@ -8,6 +8,7 @@ import time
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
+import login
 import samples
 
 PARTITIONS = 3
@@ -15,6 +16,7 @@ PACE_SECONDS = 0.1
 HANG_SECONDS = 10
 
 brokers, role, topic, group, protocol, stop = sys.argv[1:]
+connection = {"bootstrap.servers": brokers, **login.for_confluent_kafka()}
 
 
 def fail_unless_delivered(error, _record):
@@ -38,7 +40,7 @@ def polls(consumer):
 def new_consumer(auto_commit):
     return Consumer(
         {
-            "bootstrap.servers": brokers,
+            **connection,
             "group.id": group,
             "group.protocol": protocol,
             "auto.offset.reset": "earliest",
@@ -57,7 +59,7 @@ def retried(call, *arguments):
 
 
 def produce():
-    producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True})
+    producer = Producer({**connection, "enable.idempotence": True})
     count = 0
     while not os.path.exists(stop):
         for partition in range(PARTITIONS):
@@ -75,7 +77,7 @@ def consume():
 
 
 def transactional_producer():
-    producer = Producer({"bootstrap.servers": brokers, "transactional.id": group})
+    producer = Producer({**connection, "transactional.id": group})
     retried(producer.init_transactions)
     return producer
 
@@ -124,7 +126,7 @@ def copy():
 def await_commits():
     consumer = Consumer(
         {
-            "bootstrap.servers": brokers,
+            **connection,
             "group.id": group,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
@@ -147,7 +149,7 @@ def await_commits():
 
 def write():
     for codec in samples.CODECS:
-        producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True, "compression.type": codec})
+        producer = Producer({**connection, "enable.idempotence": True, "compression.type": codec})
         for record in samples.batch(group, codec):
             producer.produce(topic, **record, on_delivery=fail_unless_delivered)
         producer.flush()

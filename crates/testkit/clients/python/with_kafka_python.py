@@ -11,6 +11,7 @@ import time
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.errors import KafkaTimeoutError
 
+import login
 import samples
 
 PARTITIONS = 3
@@ -18,6 +19,7 @@ PACE_MS = 100
 STUCK_SECONDS = 8
 
 brokers, role, topic, group, _protocol, stop = sys.argv[1:]
+connection = {"bootstrap_servers": brokers, **login.for_kafka_python()}
 
 
 def polls(consumer):
@@ -31,7 +33,7 @@ def polls(consumer):
 def new_consumer(auto_commit):
     return KafkaConsumer(
         topic,
-        bootstrap_servers=brokers,
+        **connection,
         group_id=group,
         auto_offset_reset="earliest",
         isolation_level="read_committed",
@@ -40,7 +42,7 @@ def new_consumer(auto_commit):
 
 
 def produce():
-    producer = KafkaProducer(bootstrap_servers=brokers)
+    producer = KafkaProducer(**connection)
     count = 0
     while not os.path.exists(stop):
         sent = [producer.send(topic, b"%d" % (count + at), partition=at) for at in range(PARTITIONS)]
@@ -83,7 +85,7 @@ def abandon(producer):
 def transactional_producer():
     """A new instance, which ends the transaction of the previous one."""
     while True:
-        producer = KafkaProducer(bootstrap_servers=brokers, transactional_id=group)
+        producer = KafkaProducer(**connection, transactional_id=group)
         try:
             with time_limit():
                 producer.init_transactions()
@@ -126,7 +128,7 @@ def write():
     for codec in samples.CODECS:
         compression = None if codec == "none" else codec
         producer = KafkaProducer(
-            bootstrap_servers=brokers, compression_type=compression, batch_size=500_000, linger_ms=PACE_MS
+            **connection, compression_type=compression, batch_size=500_000, linger_ms=PACE_MS
         )
         for acknowledgement in [producer.send(topic, **record) for record in samples.batch(group, codec)]:
             acknowledgement.get()
@@ -134,7 +136,7 @@ def write():
 
 
 def read():
-    consumer = KafkaConsumer(topic, bootstrap_servers=brokers, auto_offset_reset="earliest")
+    consumer = KafkaConsumer(topic, **connection, auto_offset_reset="earliest")
     for record in consumer:
         if samples.show(record.offset, record.key, record.headers, record.value):
             break

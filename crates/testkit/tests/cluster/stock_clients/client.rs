@@ -54,11 +54,22 @@ pub struct Clients<'a> {
     brokers: String,
     folder: &'a Path,
     started: usize,
+    login: Option<PathBuf>,
 }
 
 impl<'a> Clients<'a> {
     pub fn new(library: Library, brokers: &Brokers, folder: &'a Folder) -> Clients<'a> {
-        Clients { library, brokers: brokers.bootstrap(), folder: folder.path(), started: 0 }
+        Clients::at(library, brokers.bootstrap(), folder.path())
+    }
+
+    pub fn at(library: Library, brokers: String, folder: &'a Path) -> Clients<'a> {
+        Clients { library, brokers, folder, started: 0, login: None }
+    }
+
+    /// Further clients log in with the settings in this file.
+    pub fn with_login(&mut self, settings: PathBuf) -> &mut Self {
+        self.login = Some(settings);
+        self
     }
 
     /// Further clients are of this library.
@@ -88,6 +99,7 @@ impl<'a> Clients<'a> {
         self.started += 1;
         let name = format!("{}-{role}", self.started);
         let stop = self.folder.join(format!("{name}.stop"));
+        command.envs(self.login.iter().map(|path| ("KAFKA_LOGIN", path)));
         command.args([&self.brokers, role, topic, group, protocol]).arg(&stop);
         Ok(Client { process: Process::start(&mut command, &name, self.folder)?, stop })
     }
@@ -103,6 +115,11 @@ impl Client {
     pub fn lines(&self) -> Vec<String> {
         let output = self.process.output();
         output.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')).map(str::to_owned).collect()
+    }
+
+    /// What its library has logged.
+    pub fn log(&self) -> String {
+        self.process.log()
     }
 
     pub fn numbers(&self) -> Vec<usize> {
