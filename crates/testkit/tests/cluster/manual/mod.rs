@@ -106,6 +106,11 @@ fn agents() -> anyhow::Result<()> {
 }
 
 #[test]
+fn kafka_security() -> anyhow::Result<()> {
+    try_page("kafka_security", "docs/guides/kafka-security.md")
+}
+
+#[test]
 fn vm_disks() -> anyhow::Result<()> {
     try_page("vm_disks", "docs/guides/vm-disks.md")
 }
