@@ -15,7 +15,8 @@ case Action of
         receive {'DOWN', Monitor, _, _, _} -> ok after min(1000, Timeout div 2) -> ok end;
     _ ->
         % erlang:suspend_process/1 would work on any process, but only for as long as this worker lives.
-        HandlesSys(Pid) orelse Refuse(<<" is not a gen_server or another OTP behaviour: only those can be suspended and resumed">>),
+        HandlesSys(Pid)
+            orelse Refuse(<<" is not a gen_server or another OTP behaviour: only those can be suspended and resumed">>),
         try sys:Action(Pid, Timeout div 2)
         catch exit:_ when Action =:= suspend ->
                 % The request stays in the queue, so it must be undone.

@@ -13,7 +13,8 @@ Frame = fun({M, F, A, Place}) ->
             | [{join, [<<" (">>, unicode:characters_to_binary(File), <<":">>, Line, <<")">>]}
                || {file, File} <- Place, {line, Line} <- Place]]}
 end,
-case {Describe(Pid, total), process_info(Pid, [parent, trap_exit, priority, links, monitors, monitored_by, current_stacktrace])} of
+case {Describe(Pid, total),
+      process_info(Pid, [parent, trap_exit, priority, links, monitors, monitored_by, current_stacktrace])} of
     {[Process], [{_, Parent}, {_, Traps}, {_, Priority}, {_, Links}, {_, Monitors}, {_, MonitoredBy}, {_, Stack}]} ->
         #{process => Process, parent => Parent, trap_exit => Traps, priority => Priority,
           application => case application:get_application(Pid) of {ok, App} -> {name, App}; _ -> undefined end,

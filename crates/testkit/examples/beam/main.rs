@@ -81,7 +81,8 @@ fn idle(folder: &Folder, processes: usize, period: Duration) -> anyhow::Result<(
         let percent = |at: usize| cpu_time([pids[at]]).map(|now| 100.0 * (now - before[at]).div_duration_f64(period));
         let (erlang, muster) = (percent(0)?, percent(1)?);
         println!(
-            "idle for {period:?} with {processes} more processes, {state}: Erlang node {erlang:.3} %, muster {muster:.3} % of a core"
+            "idle for {period:?} with {processes} more processes, {state}: \
+             Erlang node {erlang:.3} %, muster {muster:.3} % of a core"
         );
     }
     Ok(())
