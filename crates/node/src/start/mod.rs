@@ -1,0 +1,385 @@
+//! Starting a node: what happens in which order.
+
+mod core_thread;
+mod stop;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::limits::{
+    CHECKPOINT_BYTES_MAX, CHECKPOINT_CHUNK_BYTES, META_CHECKPOINT_ENTRIES, META_CHECKPOINT_KEEP_ENTRIES,
+    WAL_SEGMENT_BYTES,
+};
+use base::{ClusterId, Millis, NodeId, VersionRange};
+use engine::{CoreConfig, Reply, Request, Target};
+use metadata::Metadata;
+use runtime::{CancellationToken, Registry, Supervisor};
+use tokio::sync::{mpsc, oneshot, watch};
+use transport::{Identity, Local, Transport, TransportConfig, TransportError};
+use vmm::{Vmm, VmmConfig};
+use wire::{Member, NodeAddress};
+
+use self::core_thread::{ended_by_core, start_core, wait_recovered};
+pub use self::stop::run;
+use crate::config::Config;
+use crate::console;
+use crate::data_dir::{ClusterRecord, DataDir, Keeper};
+use crate::disk::Disk;
+use crate::driver::{Departed, End, Sinks, Sources};
+use crate::error::NodeError;
+use crate::formation;
+use crate::handle::{NodeHandle, REQUEST_QUEUE, Views};
+use crate::host;
+use crate::join;
+use crate::listeners::{self, Listeners};
+use crate::metrics::{Scraper, Turns};
+use crate::services::Services;
+use crate::tasks;
+use crate::vault::Vault;
+use crate::{vms, webhooks};
+
+/// Completions, reports, actions and lines that wait for their taker.
+const QUEUE: usize = 4_096;
+
+/// A running node.
+pub struct Node {
+    handle: NodeHandle,
+    /// The configured name; the cluster may call it otherwise.
+    told_name: String,
+    /// Where Kafka listens.
+    pub kafka: SocketAddr,
+    /// Where Kafka clients are told to connect.
+    pub kafka_advertised: String,
+    /// Where the API listens.
+    pub api: SocketAddr,
+    /// Where peers connect (UDP).
+    pub peer: Vec<SocketAddr>,
+    stop_clients: CancellationToken,
+    /// Cancelled when the API's clients have been answered or cut off.
+    clients_gone: CancellationToken,
+    stop_core: CancellationToken,
+    core_ended: oneshot::Receiver<End>,
+    departed: oneshot::Receiver<Departed>,
+    supervisor: Supervisor,
+    vmm: Arc<Vmm>,
+    _data: Arc<DataDir>,
+}
+
+/// Returns when the core says that the node is ready.
+pub(crate) async fn becomes_ready(handle: NodeHandle) {
+    let within = Millis(1_000);
+    loop {
+        if let Ok(Reply::Status(status)) = handle.request_within(within, Target::Here, Request::Status).await
+            && status.ready
+        {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// What exists before the node knows its cluster.
+struct Ground {
+    data: Arc<DataDir>,
+    supervisor: Supervisor,
+    registry: Registry,
+    handle: NodeHandle,
+    requests: mpsc::Receiver<crate::handle::CoreRequest>,
+    metadata: watch::Sender<Arc<Metadata>>,
+}
+
+impl Ground {
+    fn lay(config: &Config) -> Result<Ground, NodeError> {
+        let data = Arc::new(DataDir::open(&config.data_dir)?);
+        let supervisor = Supervisor::new(tokio::runtime::Handle::current());
+        let (queue, requests) = mpsc::channel(REQUEST_QUEUE);
+        let (metadata, view) = watch::channel(Arc::new(Metadata::default()));
+        let handle = NodeHandle { queue, views: Arc::new(Views::default()), metadata: view };
+        Ok(Ground { data, supervisor, registry: Registry::new(), handle, requests, metadata })
+    }
+}
+
+impl Node {
+    /// Starts a node: locks the data directory, takes its ports, finds its cluster, recovers, then serves.
+    ///
+    /// # Errors
+    /// See [`NodeError`]; nothing is left running.
+    pub async fn start(config: Config) -> Result<Node, NodeError> {
+        config.check().map_err(NodeError::Config)?;
+        vms::check_kernel(&config)?;
+        let ground = Ground::lay(&config)?;
+        let listeners = Listeners::bind(&config, ground.handle.clone(), &ground.registry).await?;
+        formation::found_cluster(&ground.data, &config)?;
+        let identity = Identity::load_or_create(&ground.data.identity())?;
+        let (vm_events, vm_event_queue) = mpsc::channel(QUEUE);
+        let mut vmm_config = VmmConfig::new(ground.data.path(), &config.name);
+        vmm_config.kernel.clone_from(&config.kernel);
+        vmm_config.images = image_dir().unwrap_or(vmm_config.images);
+        let vmm = Arc::new(Vmm::new(vmm_config, vm_events)?);
+        let vault = Vault::new(ground.handle.clone(), identity.clone(), config.secrets_key_file.as_deref())?;
+        vmm.set_secret_source(vms::secret_source(vault.clone()));
+        let transport_config = TransportConfig {
+            identity: identity.clone(),
+            listen: config.peer_listen,
+            relay: config.relay.clone(),
+            hints: config.peers.iter().flat_map(|peer| peer.addresses.clone()).collect(),
+        };
+        let bound = Transport::bind(transport_config, &ground.supervisor, &ground.registry);
+        let (bound, hypervisor) = tokio::join!(bound, vmm.detect());
+        let (transport, inboxes) = bound.map_err(|error| peers_refused(error, &config))?;
+
+        let mut me = Member {
+            node: NodeId(0),
+            name: config.name.clone(),
+            address: NodeAddress {
+                endpoint: identity.endpoint(),
+                direct: transport.listen_addrs().iter().map(ToString::to_string).collect(),
+                relay_url: config.relay.clone(),
+                kafka: config.kafka_advertise.clone().unwrap_or_else(|| listeners.kafka_address.to_string()),
+                api: config.api_advertise.clone().unwrap_or_else(|| listeners.api_address.to_string()),
+            },
+            capabilities: host::measure(ground.data.path(), &hypervisor),
+            labels: config.labels.clone(),
+            store: ground.data.store()?,
+            versions: config.versions(),
+        };
+        let record = formation::find_place(&ground.data, config.join.as_ref(), &transport, &me).await?;
+        me.node = record.node;
+        take_place(&ground, &transport, &record, (me.versions, ground.data.home()?));
+
+        let adopted = vmm.adopt().await?;
+        for vm in &adopted {
+            tracing::info!(vm = %vm.id, name = vm.name, "running VM adopted");
+        }
+        let node = Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault };
+        node.run(&config, me, record).await
+    }
+
+    /// The node, as its listeners see it.
+    #[must_use]
+    pub fn handle(&self) -> &NodeHandle {
+        &self.handle
+    }
+
+    /// This node's id.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.handle.me()
+    }
+
+    /// What the cluster calls it: its configured name, unless another member had that one.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.handle.metadata().name_of(self.id(), &self.told_name).to_owned()
+    }
+
+    fn warn_of_its_name(&self) {
+        let name = self.name();
+        if name != self.told_name {
+            let told = &self.told_name;
+            tracing::warn!(
+                "another member is called {told}, so the cluster calls this node {name}: to change that, start it under another name"
+            );
+        }
+    }
+
+    /// Its cluster.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterId {
+        self.handle.cluster()
+    }
+}
+
+/// The errors of listening name the setting as the user does.
+fn peers_refused(error: TransportError, config: &Config) -> NodeError {
+    let refused = |address, error| listeners::refused("the node", address, config.named("peer_listen"))(error);
+    match error {
+        TransportError::AddressInUse(address) => refused(address, std::io::ErrorKind::AddrInUse.into()),
+        TransportError::Listen { address, source } => refused(address, source),
+        other => other.into(),
+    }
+}
+
+/// Images are made once per host and user, not per data directory: `$XDG_CACHE_HOME/muster/images` or
+/// `~/.cache/muster/images`, if there is such a place.
+fn image_dir() -> Option<std::path::PathBuf> {
+    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(std::path::PathBuf::from);
+    let cache = set("XDG_CACHE_HOME").or_else(|| set("HOME").map(|home| home.join(".cache")))?;
+    let images = cache.join("muster").join("images");
+    std::fs::create_dir_all(&images).ok()?;
+    Some(images)
+}
+
+/// From now on this process speaks to others as a member.
+fn take_place(ground: &Ground, transport: &Transport, record: &ClusterRecord, (versions, home): (VersionRange, u64)) {
+    // Set once per process, here.
+    let _ = ground.handle.views.place.set((record.node, record.cluster));
+    let _ = ground.handle.views.process.set(record.incarnation);
+    ground.supervisor.set_node(record.node, record.incarnation);
+    transport.set_local(Local {
+        cluster: record.cluster,
+        cluster_incarnation: record.cluster_incarnation(),
+        recovery: record.recovery_id(),
+        node: record.node,
+        incarnation: record.incarnation,
+        home,
+        versions,
+    });
+    transport.set_cluster_version(record.cluster_version);
+    if let Some(accepted) = &record.joined {
+        let members = accepted.members.iter().map(|m| (m.address.endpoint, (m.node, m.address.clone()))).collect();
+        if let Err(error) = transport.set_members(&Arc::new(members), Arc::default()) {
+            tracing::warn!(%error, "a member is not dialled");
+        }
+    }
+}
+
+/// Everything that exists once the node knows its cluster.
+struct Parts {
+    ground: Ground,
+    listeners: Listeners,
+    transport: Transport,
+    inboxes: transport::Inboxes,
+    vmm: Arc<Vmm>,
+    vm_event_queue: mpsc::Receiver<vmm::VmEvent>,
+    adopted: Vec<vmm::AdoptedVm>,
+    vault: Vault,
+}
+
+impl Parts {
+    async fn run(self, config: &Config, me: Member, record: ClusterRecord) -> Result<Node, NodeError> {
+        let Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault } = self;
+        let peer = transport.listen_addrs();
+        let kafka_advertised = me.address.kafka.clone();
+        let (stop_clients, stop_core) = (CancellationToken::new(), CancellationToken::new());
+        let (vm_reports, vms) = mpsc::channel(QUEUE.max(adopted.len()));
+        vms::say_adopted(&vm_reports, adopted);
+        let (vm_actions, vm_action_queue) = mpsc::channel(QUEUE);
+        let (console_lines, console_queue) = mpsc::channel(QUEUE);
+        let (joins, join_queue) = mpsc::channel(QUEUE);
+        let (disk_done, disk_events) = mpsc::channel(QUEUE);
+        let (recovered, recovery) = oneshot::channel();
+        let (departed_told, mut departed) = oneshot::channel();
+
+        let tree = ground.supervisor.clone();
+        let services = Services::new(ground.handle.clone(), transport.clone());
+        let (handle, ports) = (&ground.handle, listeners.ports());
+        let images = vms::serve(&vms::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports })?;
+        start_services(&tree, handle, &vault, &services, config)?;
+        start_vm_tasks(&tree, &vmm, (vm_action_queue, vm_event_queue), vm_reports, console_lines)?;
+        let lines = console::write_when_ready(ground.handle.clone(), record.incarnation, console_queue);
+        tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;
+        tasks::start(&tree, "joins", ended_by_node(join::serve_calls(ground.handle.clone(), join_queue)))?;
+
+        let core_config = core_config(config, me, &record);
+        let sinks = Sinks {
+            transport: transport.clone(),
+            disk: Disk::start(ground.data.journal(), disk_done, &ground.registry)?,
+            vm_actions,
+            joins,
+            views: ground.handle.views.clone(),
+            metadata: ground.metadata,
+            supervisor: ground.supervisor.clone(),
+            record: Keeper::new(ground.data.clone(), record),
+            recovered: Some(recovered),
+            departed: Some(departed_told),
+            turns: Turns::new(&ground.registry),
+        };
+        let sources =
+            Sources { control: inboxes.control, bulk: inboxes.bulk, disk: disk_events, requests: ground.requests, vms };
+        let mut core_ended = start_core(core_config, ground.handle.clone(), sources, sinks, stop_core.clone())?;
+        wait_recovered(recovery, &mut core_ended, &mut departed, &stop_core).await?;
+        let (kafka, api) = (listeners.kafka_address, listeners.api_address);
+        let (handle, supervisor) = (ground.handle.clone(), ground.supervisor.clone());
+        let scraper = Scraper::new(handle, ground.registry, supervisor, transport, ground.data.path());
+        let clients_gone = listeners.serve(
+            ground.handle.clone(),
+            (services, images, vault),
+            scraper,
+            host_names(config),
+            &tree,
+            &stop_clients,
+        )?;
+        Ok(Node {
+            handle: ground.handle,
+            told_name: config.name.clone(),
+            kafka,
+            kafka_advertised,
+            api,
+            peer,
+            stop_clients,
+            clients_gone,
+            stop_core,
+            core_ended,
+            departed,
+            supervisor: ground.supervisor,
+            vmm,
+            _data: ground.data,
+        })
+    }
+}
+
+/// Starts what needs the core only as a client does.
+fn start_services(
+    tree: &Supervisor,
+    handle: &NodeHandle,
+    vault: &Vault,
+    services: &Services,
+    config: &Config,
+) -> Result<(), NodeError> {
+    crate::access::report::serve(handle, services, config);
+    tasks::start(tree, "audit", handle.audit().run())?;
+    tasks::start(tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
+    tasks::start(tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))?;
+    tasks::start(tree, "webhooks", ended_by_node(webhooks::run(handle.clone(), vault.clone())))?;
+    crate::beam::serve(handle, vault, services, tree)
+}
+
+/// Starts what connects the core with the VMs of this node.
+fn start_vm_tasks(
+    tree: &Supervisor,
+    vmm: &Arc<Vmm>,
+    (actions, events): (mpsc::Receiver<compute::VmAction>, mpsc::Receiver<vmm::VmEvent>),
+    reports: mpsc::Sender<engine::Event>,
+    console_lines: mpsc::Sender<console::ConsoleLines>,
+) -> Result<(), NodeError> {
+    tasks::start(tree, "vms/host", ended_by_node(host::watch_hypervisor(vmm.clone(), reports.clone())))?;
+    tasks::start(tree, "vms/actions", ended_by_node(vms::run_actions(vmm.clone(), actions, reports.clone())))?;
+    tasks::start(tree, "vms/events", ended_by_node(vms::forward_events(events, reports, console_lines)))
+}
+
+fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfig {
+    CoreConfig {
+        me,
+        cluster: record.cluster,
+        formation: formation::formation(record),
+        incarnation: record.incarnation,
+        seed: record.seed,
+        segment_bytes: WAL_SEGMENT_BYTES,
+        election_timeout: config.election_timeout,
+        heartbeat_interval: config.heartbeat_interval,
+        checkpoint_entries: META_CHECKPOINT_ENTRIES,
+        retention_check: base::limits::RETENTION_CHECK,
+        checkpoint_keep_entries: META_CHECKPOINT_KEEP_ENTRIES,
+        compaction_keys_max: base::limits::COMPACTION_KEYS_MAX,
+        checkpoint_part_bytes: CHECKPOINT_CHUNK_BYTES,
+        checkpoint_bytes_max: CHECKPOINT_BYTES_MAX,
+        node_lost_after: config.node_lost_after.unwrap_or(base::limits::NODE_LOST_AFTER),
+        observe: false,
+    }
+}
+
+/// A task whose queues are open as long as the node runs.
+async fn ended_by_node(task: impl Future<Output = ()>) -> Result<(), String> {
+    task.await;
+    Err("its queue was closed".into())
+}
+
+/// Names, besides addresses and `localhost`, by which clients may call the API.
+fn host_names(config: &Config) -> Vec<String> {
+    let host = |advertised: &String| advertised.rsplit_once(':').map_or(advertised.clone(), |(host, _)| host.into());
+    config.api_advertise.iter().map(host).chain(config.api_host.clone()).collect()
+}
