@@ -66,65 +66,14 @@ use ops::{Operation, Registry, RegistryError};
 pub fn operations() -> Vec<Operation<Ports>> {
     let mut all = vec![
         audit::operation(),
-        cluster::consensus::operation(),
-        cluster::hold::operation(),
-        cluster::release::operation(),
-        cluster::status::operation(),
-        cluster::version::operation(),
         group::delete::operation(),
         group::describe::operation(),
         group::list::operation(),
         group::reset::operation(),
-        image::delete::operation(),
-        image::import::operation(),
-        image::inspect::operation(),
-        image::list::operation(),
-        image::pull::operation(),
-        image::upload::operation(),
-        kv::cas::operation(),
-        kv::delete::operation(),
-        kv::get::operation(),
-        kv::list::operation(),
-        kv::put::operation(),
-        kv::watch::operation(),
-        lease::grant::operation(),
-        lease::keep::operation(),
-        lease::list::operation(),
-        lease::revoke::operation(),
-        lock::acquire::operation(),
-        lock::list::operation(),
-        lock::release::operation(),
-        node::drain::operation(),
-        node::leave::operation(),
-        node::list::operation(),
-        node::remove::operation(),
-        node::replace::operation(),
-        node::resume::operation(),
         group::replicas::operation(),
         schema::list::operation(),
         schema::show::operation(),
         task::list::operation(),
-        token::create::operation(),
-        token::list::operation(),
-        token::revoke::operation(),
-        topic::configure::operation(),
-        topic::reassign::operation(),
-        topic::consume::operation(),
-        topic::create::operation(),
-        topic::delete::operation(),
-        topic::describe::operation(),
-        topic::list::operation(),
-        topic::produce::operation(),
-        vm::create::operation(),
-        vm::delete::operation(),
-        vm::explain::operation(),
-        vm::inspect::operation(),
-        vm::list::operation(),
-        vm::logs::operation(),
-        vm::start::operation(),
-        vm::stop::operation(),
-        vm::update::operation(),
-        vm::wait::operation(),
     ];
     all.extend([access::operations(), api_token::operations(), user::operations()].into_iter().flatten());
     all.extend(sso::operations());
@@ -135,6 +84,15 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(tls::operations());
     all.extend(beam::operations());
     all.extend(volume::operations());
+    all.extend(cluster::operations());
+    all.extend(image::operations());
+    all.extend(kv::operations());
+    all.extend(lease::operations());
+    all.extend(lock::operations());
+    all.extend(node::operations());
+    all.extend(token::operations());
+    all.extend(topic::operations());
+    all.extend(vm::operations());
     all
 }
 

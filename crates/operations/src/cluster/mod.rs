@@ -15,6 +15,10 @@ pub(crate) mod status;
 mod tolerance;
 pub(crate) mod version;
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![consensus::operation(), hold::operation(), release::operation(), status::operation(), version::operation()]
+}
+
 /// The cluster version after the change.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Held {

@@ -18,6 +18,17 @@ use serde::Serialize;
 use crate::Ports;
 use crate::common::{age_ms, node_name};
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![
+        delete::operation(),
+        import::operation(),
+        inspect::operation(),
+        list::operation(),
+        pull::operation(),
+        upload::operation(),
+    ]
+}
+
 /// Names that an error lists.
 const NAMES_SHOWN_MAX: usize = 10;
 

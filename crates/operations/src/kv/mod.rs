@@ -21,6 +21,17 @@ use crate::Ports;
 use crate::common::{command_result, unexpected};
 use crate::rights;
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![
+        cas::operation(),
+        delete::operation(),
+        get::operation(),
+        list::operation(),
+        put::operation(),
+        watch::operation(),
+    ]
+}
+
 /// Programs call these often.
 pub(crate) const LIMITS: Limits = Limits {
     concurrent: 4_096,

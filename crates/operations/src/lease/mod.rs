@@ -12,6 +12,10 @@ use ops::{Call, OpError};
 use crate::Ports;
 use crate::common::{failure, unexpected};
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![grant::operation(), keep::operation(), list::operation(), revoke::operation()]
+}
+
 /// Renews a lease, and returns for how many milliseconds it lasts from when this was called.
 pub(crate) async fn renew(call: &Call<Ports>, lease: LeaseId, deadline: base::Mono) -> Result<u64, OpError> {
     let asked = call.context.core.request(Target::Leader(GroupId::META), deadline, Request::KeepLease { lease });

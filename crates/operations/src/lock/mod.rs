@@ -14,6 +14,10 @@ use bytes::Bytes;
 use metadata::{KeyRecord, Metadata};
 use ops::OpError;
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![acquire::operation(), list::operation(), release::operation()]
+}
+
 pub(crate) const PREFIX: &str = "locks/";
 
 /// Whether a text can be the name of a lock.

@@ -19,6 +19,17 @@ pub(crate) mod remove;
 pub(crate) mod replace;
 pub(crate) mod resume;
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![
+        drain::operation(),
+        leave::operation(),
+        list::operation(),
+        remove::operation(),
+        replace::operation(),
+        resume::operation(),
+    ]
+}
+
 /// How long a node may take to answer before it counts as dead.
 const ALIVE_WAIT: Millis = Millis(1_000);
 

@@ -3,3 +3,7 @@
 pub(crate) mod create;
 pub(crate) mod list;
 pub(crate) mod revoke;
+
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![create::operation(), list::operation(), revoke::operation()]
+}

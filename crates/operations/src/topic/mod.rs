@@ -24,6 +24,19 @@ pub(crate) mod produce;
 pub(crate) mod reassign;
 pub(crate) mod records;
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![
+        configure::operation(),
+        reassign::operation(),
+        consume::operation(),
+        create::operation(),
+        delete::operation(),
+        describe::operation(),
+        list::operation(),
+        produce::operation(),
+    ]
+}
+
 /// A topic in a list.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct TopicView {

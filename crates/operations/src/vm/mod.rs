@@ -28,6 +28,21 @@ pub(crate) mod stop;
 pub(crate) mod update;
 pub(crate) mod wait;
 
+pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+    vec![
+        create::operation(),
+        delete::operation(),
+        explain::operation(),
+        inspect::operation(),
+        list::operation(),
+        logs::operation(),
+        start::operation(),
+        stop::operation(),
+        update::operation(),
+        wait::operation(),
+    ]
+}
+
 /// A virtual machine.
 #[derive(Clone, PartialEq, Serialize, JsonSchema)]
 pub(crate) struct VmView {

@@ -67,19 +67,19 @@ fn pauses_grow_and_only_always_never_gives_up() {
 
 #[test]
 fn an_update_disturbs_no_more_than_it_must() {
-    let world = running(json!({ "env": ["A=secret", "B=2"] }));
+    let world = running(json!({ "env": ["A=hunter2", "B=2"] }));
     let update = |mut settings: Value| {
         settings["name"] = "web".into();
         world.value("vm.update", settings)
     };
-    assert_eq!(update(json!({ "env": ["A=secret"] })).unwrap()["changed"], false);
+    assert_eq!(update(json!({ "env": ["A=hunter2"] })).unwrap()["changed"], false);
     assert!(update(json!({ "memory_mib": 2_000 })).unwrap_err().message.contains("is unchanged"));
     assert_eq!(update(json!({ "restart": "always" })).unwrap()["phase"], "Running");
 
     let start = web(&world).start_id();
     update(json!({ "env": ["C=3"], "unset": ["env:B"], "failover": "no" })).unwrap();
     let vm = finish(&world, 143);
-    assert!(vm["phase"] == "Starting" && vm["epoch"] == 1 && !vm.to_string().contains("secret"), "{vm}");
+    assert!(vm["phase"] == "Starting" && vm["epoch"] == 1 && !vm.to_string().contains("hunter2"), "{vm}");
     assert_eq!(vm["settings"]["env"], json!(["A", "C"]));
     for start in [start, web(&world).start_id()] {
         assert!(matches!(world.apply(Command::ExpireVm { start }), CommandResult::Refused { .. }));
