@@ -82,6 +82,12 @@ test-vms:
 	$(CARGO) build -p muster
 	MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CARGO) test -p testkit --test vms
 
+## make test-long   logins, TLS and Erlang clusters with every client and full durations; `make test` has a short form
+.PHONY: test-long
+test-long: stock-clients
+	$(CARGO) build -p muster
+	TEST_LONG=1 MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CARGO) test -p testkit --test cluster -- access:: beam::
+
 ## make interop   stock Kafka clients, Streams, Connect and tools against muster; `make test` has a short form
 .PHONY: interop
 interop: stock-clients

@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 
 fn muster(args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_muster"))
+        .env("XDG_CONFIG_HOME", env!("CARGO_TARGET_TMPDIR"))
         .args(args)
         .env_remove("MUSTER_API")
         .env("COLUMNS", "120")

@@ -78,6 +78,10 @@ impl Process {
     /// If the files or the process cannot be made.
     pub fn start_with_input(command: &mut Command, input: Stdio, name: &str, folder: &Path) -> anyhow::Result<Self> {
         let (stdout, stderr) = (folder.join(format!("{name}.out")), folder.join(format!("{name}.err")));
+        // A developer's own `muster login` would send commands to that cluster.
+        if command.get_envs().all(|(name, _)| name != "XDG_CONFIG_HOME") {
+            command.env("XDG_CONFIG_HOME", folder.join("config"));
+        }
         let child = command
             .stdin(input)
             .stdout(append(&stdout)?)

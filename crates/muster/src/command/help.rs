@@ -12,10 +12,14 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Start nodes", &["up", "join", "dev", "demo"]),
     (
         "Use the cluster",
-        &["status", "run", "vm", "image", "volume", "secret", "topic", "group", "schema", "kv", "lock", "lease"],
+        &[
+            "status", "run", "vm", "image", "volume", "secret", "topic", "group", "schema", "kv", "lock", "lease",
+            "beam",
+        ],
     ),
-    ("Operate the cluster", &["node", "token", "cluster", "recover", "log", "replica", "task", "version"]),
-    ("For programs", &["command", "console"]),
+    ("Control access", &["login", "logout", "whoami", "access", "user", "api-token", "acl", "sso", "tls", "audit"]),
+    ("Operate the cluster", &["node", "token", "cluster", "webhook", "recover", "log", "replica", "task", "version"]),
+    ("For programs", &["mcp", "command", "console"]),
 ];
 
 /// What the commands of a group are for.

@@ -2,10 +2,7 @@
 
 use std::fmt::Write as _;
 
-use base::{Millis, limits};
-
-/// Names, types and descriptions of the limits: what the values belong to is read from where they are defined.
-const SOURCE: &str = include_str!("../../../base/src/limits.rs");
+use base::Millis;
 
 /// The value of a limit as people write it.
 trait Value {
@@ -17,6 +14,12 @@ impl Value for Millis {
         let units = [(24 * 3_600_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")];
         let fits = units.into_iter().find(|(unit, _)| self.0 >= *unit && self.0.is_multiple_of(*unit));
         fits.map_or_else(|| "0".to_owned(), |(unit, name)| format!("{} {name}", self.0 / unit))
+    }
+}
+
+impl Value for std::time::Duration {
+    fn text(self, name: &str) -> String {
+        Millis(self.as_millis() as u64).text(name)
     }
 }
 
@@ -56,9 +59,11 @@ fn grouped(value: u64) -> String {
     text
 }
 
-/// The doc comment of a constant.
-fn description(name: &str) -> String {
-    let (before, _) = SOURCE.split_once(&format!("\npub const {name}: ")).unwrap_or_else(|| panic!("no {name}"));
+/// The doc comment of a constant in a crate's `limits.rs`.
+fn description(krate: &str, name: &str) -> String {
+    let path = format!("{}/../{}/src/limits.rs", env!("CARGO_MANIFEST_DIR"), krate.replace('_', "-"));
+    let source = std::fs::read_to_string(path).expect("the crate has limits");
+    let (before, _) = source.split_once(&format!("\npub const {name}: ")).unwrap_or_else(|| panic!("no {name}"));
     let mut lines: Vec<_> = before.lines().rev().map_while(|line| line.strip_prefix("/// ")).collect();
     lines.reverse();
     assert!(!lines.is_empty(), "{name} has no description");
@@ -66,34 +71,42 @@ fn description(name: &str) -> String {
 }
 
 macro_rules! section {
-    ($text:ident, $heading:literal, $($name:ident)*) => {
+    ($text:ident, $heading:literal, $($krate:ident: $($name:ident)*),*) => {
         writeln!($text, "\n## {}\n\n| limit | value |\n|---|---|", $heading).expect("memory");
-        $(
-            let (name, value) = (stringify!($name), limits::$name);
-            writeln!($text, "| {} | {} |", description(name), value.text(name)).expect("memory");
-        )*
+        $($(
+            let (name, value) = (stringify!($name), $krate::limits::$name);
+            writeln!($text, "| {} | {} |", description(stringify!($krate), name), value.text(name)).expect("memory");
+        )*)*
     };
 }
 
 #[test]
 fn limits_that_users_can_meet() {
     let mut text = String::new();
-    section!(text, "Cluster", NODES_MAX META_VOTERS_MAX CHECKPOINT_BYTES_MAX JOIN_TOKENS_MAX JOIN_TOKEN_TTL_DEFAULT
+    section!(text, "Cluster", base: NODES_MAX META_VOTERS_MAX CHECKPOINT_BYTES_MAX JOIN_TOKENS_MAX JOIN_TOKEN_TTL_DEFAULT
         OUTBOX_EVENTS_MAX);
-    section!(text, "Topics and Kafka clients", TOPIC_NAME_BYTES_MAX TOPIC_PARTITIONS_MAX RECORD_BATCH_BYTES_MAX
+    section!(text, "Topics and Kafka clients", base: TOPIC_NAME_BYTES_MAX TOPIC_PARTITIONS_MAX RECORD_BATCH_BYTES_MAX
         LARGE_BATCH_BYTES_MAX
         PARTITION_INFLIGHT_BYTES_MAX PARTITION_PRODUCERS_MAX RECORD_TIMESTAMP_AHEAD_MAX FETCH_BYTES_MAX
         KAFKA_FRAME_BYTES_MAX KAFKA_REQUEST_ELEMENTS_MAX KAFKA_CONNECTIONS_MAX KAFKA_PIPELINE_MAX KAFKA_IDLE_TIMEOUT
-        KAFKA_WRITE_TIMEOUT);
-    section!(text, "Keys, leases and locks", KV_KEY_BYTES_MAX KV_VALUE_BYTES_MAX KV_BYTES_MAX KV_KEYS_AT_ONCE_MAX
+        KAFKA_WRITE_TIMEOUT, kafka: KAFKA_LOGIN_TIMEOUT KAFKA_PENDING_LOGINS_MAX KAFKA_LOGIN_BYTES_MAX);
+    section!(text, "Keys, leases and locks", base: KV_KEY_BYTES_MAX KV_VALUE_BYTES_MAX KV_BYTES_MAX KV_KEYS_AT_ONCE_MAX
         KV_LIST_MAX KV_HISTORY_CHANGES_MAX KV_HISTORY_BYTES_MAX LEASES_MAX LEASE_TTL_MIN LEASE_TTL_MAX);
-    section!(text, "Schema registry", SCHEMA_BYTES_MAX SCHEMA_REGISTRY_BYTES_MAX SUBJECT_NAME_BYTES_MAX
+    section!(text, "Schema registry", base: SCHEMA_BYTES_MAX SCHEMA_REGISTRY_BYTES_MAX SUBJECT_NAME_BYTES_MAX
         SUBJECT_VERSIONS_MAX SCHEMA_REFERENCES_MAX SCHEMA_CHECK_BYTES_MAX SCHEMA_CHECK_TIME_MAX
         SCHEMA_CHECK_MEMORY_BYTES_MAX SCHEMA_CHECKS_MAX SCHEMA_LIST_BYTES_MAX SERVICE_BODIES_BYTES_MAX);
-    section!(text, "Virtual machines", VMS_MAX VM_NAME_BYTES_MAX VM_MEMORY_MIB_MIN VM_CPUS_MAX VM_RESTARTS_MAX
-        CONSOLE_LINE_BYTES_MAX);
-    section!(text, "API and command line", REQUEST_DEADLINE_DEFAULT REQUEST_DEADLINE_MAX API_BODY_BYTES_MAX
+    section!(text, "Virtual machines", base: VMS_MAX VM_NAME_BYTES_MAX VM_MEMORY_MIB_MIN VM_CPUS_MAX VM_RESTARTS_MAX
+        CONSOLE_LINE_BYTES_MAX, guest_protocol: COMMANDS_MAX COLLECTED_BYTES_MAX,
+        guestnet: OUTBOUND_CONNECTIONS_MAX INBOUND_CONNECTIONS_MAX DATAGRAM_SOCKETS_MAX);
+    section!(text, "Images", images: IMAGE_BYTES_MAX TREE_BYTES_MAX LAYERS_MAX DOCUMENT_BYTES_MAX DISK_BYTES_MAX);
+    section!(text, "Access", auth: USERS_MAX NAME_BYTES_MAX GRANTS_MAX PASSWORD_BYTES_MIN ACLS_MAX API_TOKENS_MAX
+        USER_LOGINS_MAX USER_CERTIFICATES_MAX LOGIN_LIFETIME GUESSES_FREE GUESS_INTERVAL AUDIT_WAITING_BYTES_MAX,
+        tls: TLS_HANDSHAKE_TIMEOUT CERTIFICATE_LIFETIME_MAX, sso: SSO_TOKEN_BYTES_MAX SSO_KEYS_AGE_MAX);
+    section!(text, "Secrets and webhooks", metadata: SECRETS_MAX SECRET_BYTES_MAX VM_SECRETS_MAX WEBHOOKS_MAX);
+    section!(text, "Erlang clusters", metadata: ATTACHMENTS_MAX, beam: NODES_MAX INPUT_BYTES_MAX TERM_DEPTH_MAX
+        COPIED_BYTES_MAX RESULT_CHARS_MAX TOP_MAX TREE_ENTRIES_MAX TRACE_DURATION_MAX TRACE_EVENTS_MAX TRACES_MAX);
+    section!(text, "API and command line", base: REQUEST_DEADLINE_DEFAULT REQUEST_DEADLINE_MAX API_BODY_BYTES_MAX
         API_HEAD_BYTES_MAX API_HEADER_TIMEOUT API_BODY_TIMEOUT API_CONNECTIONS_MAX API_WAITS_MAX
-        IDEMPOTENCY_KEY_BYTES_MAX IDEMPOTENCY_KEPT ONCE_MAX);
+        IDEMPOTENCY_KEY_BYTES_MAX IDEMPOTENCY_KEPT ONCE_MAX, doors: API_ANONYMOUS_BODY_BYTES_MAX API_JSON_VALUES_MAX);
     super::check("limits", "limits", &text);
 }
