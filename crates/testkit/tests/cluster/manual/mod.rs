@@ -71,6 +71,11 @@ fn vm_failover() -> anyhow::Result<()> {
 }
 
 #[test]
+fn erlang_clusters() -> anyhow::Result<()> {
+    try_page("erlang_clusters", "docs/guides/erlang-clusters.md")
+}
+
+#[test]
 fn vm_programs() -> anyhow::Result<()> {
     try_page("vm_programs", "docs/guides/vm-programs.md")
 }

@@ -1,1 +1,0 @@
-//! Seeing and operating an attached cluster.
