@@ -58,7 +58,14 @@ impl Holder {
     async fn answer(self, ask: AskHolder) -> Result<BeamOutcome, RequestError> {
         let (held, request, timeout) = self.accept(&ask).await?;
         let shared = ask.once.map(|key| held.outcomes.of(key)).unwrap_or_default();
-        Ok(shared.get_or_init(|| carry_out(&held.connection, request, timeout)).await.clone())
+        let kept = shared.get_or_try_init(|| async {
+            match carry_out(&held.connection, request, timeout).await {
+                // Nothing was done, so a repeat may try again.
+                Err(refused @ (ErrorCode::Busy | ErrorCode::NotFound | ErrorCode::InvalidArgument, _)) => Err(refused),
+                outcome => Ok(outcome),
+            }
+        });
+        Ok(kept.await.and_then(Clone::clone))
     }
 
     /// The attachment, the request, and the time that is left for it.
