@@ -45,8 +45,8 @@ fn watchers_leave_room_for_calls_and_a_full_api_still_answers_probes() {
             Ok(())
         })?;
 
-        node.api().delete("/v1/kv/a")?.ok()?;
-        until_told(&mut watchers[0], "\"deleted\"")?;
+        node.api().put("/v1/kv/later", &json!({ "value": "b" }))?.ok()?;
+        until_told(&mut watchers[0], "\"later\"")?;
         drop(watchers);
         wait_until(PATIENCE, "there is room again", || {
             watcher(node.api)?;
