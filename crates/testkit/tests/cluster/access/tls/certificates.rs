@@ -54,7 +54,7 @@ fn nodes_renew_their_certificates_under_load() {
             })?;
         }
         let written: BTreeSet<_> = producer.stop()?.values().collect();
-        let flags: Vec<_> = settings.iter().flat_map(|setting| ["-X", setting]).collect();
+        let flags: Vec<_> = settings.iter().flat_map(|setting| ["-X", setting]).chain(["-e"]).collect();
         ensure!(written == cluster.kcat().consume_with("load", &flags)?.iter().map(|record| record.text()).collect());
         eprintln!("{} certificates, {handshakes} handshakes, {} records", seen.len(), written.len());
         watch.ensure_running()?;
