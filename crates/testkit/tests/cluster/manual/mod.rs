@@ -56,6 +56,11 @@ fn readme() -> anyhow::Result<()> {
 }
 
 #[test]
+fn access() -> anyhow::Result<()> {
+    try_page("access", "docs/guides/access.md")
+}
+
+#[test]
 fn vm_images() -> anyhow::Result<()> {
     try_page("vm_images", "docs/guides/vm-images.md")
 }
