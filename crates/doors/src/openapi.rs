@@ -6,9 +6,7 @@ use base::ErrorCode;
 use ops::{Idempotency, Registry, Spec};
 use serde_json::{Map, Value, json};
 
-use crate::rest::{
-    DEADLINE_HEADER, HEAD_TOO_LARGE, IDEMPOTENCY_HEADER, OF_OPERATIONS, head_too_large, status_of, waits_long,
-};
+use crate::rest::{DEADLINE_HEADER, HEAD_TOO_LARGE, IDEMPOTENCY_HEADER, OF_OPERATIONS, head_too_large, status_of};
 
 /// The document, pretty-printed, with a newline at its end.
 pub fn text<C: Send + Sync + 'static>(registry: &Registry<C>, version: &str) -> String {
@@ -40,7 +38,16 @@ pub fn document<C: Send + Sync + 'static>(registry: &Registry<C>, version: &str)
         },
         "servers": [{ "url": "http://127.0.0.1:7400", "description": "A node on this machine" }],
         "paths": paths,
-        "components": { "schemas": { "Problem": problem_schema() } },
+        // The empty alternative holds until logins are required.
+        "security": [{ "token": [] }, { "password": [] }, { "certificate": [] }, {}],
+        "components": {
+            "schemas": { "Problem": problem_schema() },
+            "securitySchemes": {
+                "token": { "type": "http", "scheme": "bearer" },
+                "password": { "type": "http", "scheme": "basic" },
+                "certificate": { "type": "mutualTLS" },
+            },
+        },
     }))
 }
 
@@ -62,6 +69,9 @@ fn operation(spec: &Spec) -> Value {
             "burst": spec.limits.burst,
         },
     });
+    if spec.guard == ops::Guard::Public {
+        out["security"] = json!([]);
+    }
     if spec.route.method.has_body() {
         let body = body_schema(spec);
         let required = body.get("required").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
@@ -141,7 +151,7 @@ fn responses(spec: &Spec) -> Value {
         by_status.entry(refusal.status.as_u16()).or_default().push(says);
     }
     let stopping = ErrorCode::ShuttingDown;
-    if waits_long(spec) && !spec.all_errors().contains(&stopping) {
+    if spec.waits_long() && !spec.all_errors().contains(&stopping) {
         by_status.entry(status_of(stopping)).or_default().push(format!("`{stopping}`"));
     }
     for (status, says) in by_status {
@@ -167,7 +177,11 @@ fn probes() -> [(&'static str, Value); 4] {
     let get = |id: &str, summary: &str, mut responses: Value| {
         responses["503"] = responses.get("503").cloned().unwrap_or_else(|| problem("`busy` (too many connections)"));
         responses["403"] = problem("`permission_denied` (the `Host` header is not one of this API's names)");
-        json!({ "get": { "operationId": id, "summary": summary, "tags": ["probe"], "responses": responses } })
+        let mut get = json!({ "operationId": id, "summary": summary, "tags": ["probe"], "responses": responses });
+        if responses.get("401").is_none() {
+            get["security"] = json!([]);
+        }
+        json!({ "get": get })
     };
     [
         ("/healthz", get("healthz", "Check that the process answers", json!({ "200": text("`ok`") }))),

@@ -17,7 +17,8 @@ pub enum Guard {
     Handler,
     /// For none: a login is enough.
     Login,
-    /// Not even a login is needed. The caller is [`Principal::nobody`].
+    /// Not even a login is needed. The caller is [`Principal::nobody`]. If the output has a field `user`, the call has
+    /// logged that user in, and is audited as theirs.
     Public,
 }
 

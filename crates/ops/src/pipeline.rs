@@ -142,7 +142,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             resolved: account.resolved.clone(),
         };
         match self.run(prepared, call, allowed, &mut account).await {
-            Ok(output) => Ok(self.deliver(output, permit, turn.filter(|_| !spec.resumes), account)),
+            Ok(output) => Ok(self.deliver(spec, output, permit, turn, account)),
             Err(error) => {
                 account.record.undeclared =
                     !spec.errors.contains(&error.code) && !PIPELINE_ERRORS.contains(&error.code);
@@ -244,10 +244,15 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         }
     }
 
-    fn deliver(&self, output: Output, permit: Permit, turn: Option<Turn>, mut account: Account) -> Output {
+    fn deliver(&self, spec: &Spec, output: Output, permit: Permit, turn: Option<Turn>, mut account: Account) -> Output {
         match output {
             Output::Value(value) => {
-                if let Some(turn) = turn {
+                if spec.guard == Guard::Public
+                    && let Some(user) = value["user"].as_str()
+                {
+                    account.record.principal = Some(user.to_owned());
+                }
+                if let Some(turn) = turn.filter(|_| !spec.resumes) {
                     turn.keep(&value, self.clock.now().mono);
                 }
                 drop(permit);
@@ -331,7 +336,9 @@ fn once_of<C: Send + Sync + 'static>(
     }
     let spec = operation.spec();
     let heeds = spec.idempotency == Idempotency::Keyed && !spec.streams;
-    Ok(heeds.then(|| Once::of(&principal.name, spec.name, key, &invocation.input)))
+    // Older nodes call every caller `local`, and a retry may go through one of them.
+    let name = if principal.identity == auth::Identity::Anonymous { Principal::LOCAL } else { &principal.name };
+    Ok(heeds.then(|| Once::of(name, spec.name, key, &invocation.input)))
 }
 
 fn allowed_time(limits: &Limits, asked: Option<Millis>) -> Millis {

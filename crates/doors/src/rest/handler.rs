@@ -9,10 +9,9 @@ use axum::extract::{Query, RawPathParams, Request};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, any, get, on};
-use base::limits::REQUEST_DEADLINE_MAX;
 use base::{ErrorCode, Millis};
 use futures::{Stream, StreamExt};
-use ops::{Invocation, Method, OpError, Output, Permission, Spec};
+use ops::{Invocation, Method, OpError, Output, Permission};
 use serde_json::{Value, json};
 
 use super::RestDoor;
@@ -129,7 +128,7 @@ async fn call<C: Send + Sync + 'static>(
     let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = input_from(spec, path, query(&parts.uri)?, body)?;
     let single = spec.single.is_some_and(|field| input[field] == true);
-    let mut wait = if waits_long(spec) && !single { Some(waits.enter()?) } else { None };
+    let mut wait = if spec.waits_long() && !single { Some(waits.enter()?) } else { None };
     let invoked = door.pipeline.invoke(Invocation { input, ..invocation });
     let output = match &mut wait {
         Some(wait) => wait.call(invoked).await?,
@@ -140,11 +139,6 @@ async fn call<C: Send + Sync + 'static>(
         (Output::Stream(items), Some(wait)) => Ok(ndjson(wait.stream(items), busy)),
         (Output::Stream(items), None) => Ok(ndjson(items, busy)),
     }
-}
-
-/// Whether calls may hold their connections for a long time.
-pub(crate) fn waits_long(spec: &Spec) -> bool {
-    spec.streams || spec.limits.deadline_max > REQUEST_DEADLINE_MAX
 }
 
 pub(super) fn text_header(headers: &HeaderMap, name: &str) -> Result<Option<String>, OpError> {

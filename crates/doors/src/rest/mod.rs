@@ -24,7 +24,6 @@ mod server;
 mod service;
 mod waits;
 
-pub(crate) use handler::waits_long;
 pub use handler::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
 pub use listener::Listener;
 pub(crate) use problem::{HEAD_TOO_LARGE, OF_OPERATIONS, head_too_large};

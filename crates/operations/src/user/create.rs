@@ -45,7 +45,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .names(&["name"])
         .positional(&["name"])
         .audited(&["role"])
-        .local(&[("password", Local::Text)])
+        .local(&[("password", Local::Secret)])
         .limits(super::hashing_limits())
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)

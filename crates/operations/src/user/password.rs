@@ -37,7 +37,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster user password billing", says: "generate one and show it once" }])
         .guard(Guard::Login)
         .positional(&["name"])
-        .local(&[("password", Local::Text)])
+        .local(&[("password", Local::Secret)])
         .limits(super::hashing_limits())
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
