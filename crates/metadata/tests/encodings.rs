@@ -181,6 +181,8 @@ fn commands() -> Vec<Command> {
         },
         Command::DeleteKeys { key: name(), prefix: true, expect: Some(KeyExpect::Absent) },
         Command::GrantLease { ttl_ms: 5_000 },
+        Command::GrantOwnedLease { ttl_ms: 5_000, owner: name() },
+        Command::ChangeAccess { change: metadata::AccessChange::DeleteUser { name: name() } },
         Command::ChangeVolume { name: name(), change: VolumeChange::Grow(128) },
         Command::FinishVolumeTask { name: name(), task: 7, failure: Some((ErrorCode::DiskFull, "why".into())) },
         Command::ChangeBeam { name: name(), change: metadata::BeamChange::Detach },

@@ -27,6 +27,8 @@ mod lock;
 mod node;
 mod ports;
 mod rights;
+#[cfg(test)]
+mod role_tests;
 mod schema;
 mod secret;
 mod sso;

@@ -100,6 +100,10 @@ impl World {
         self.state.lock().unwrap().timings.insert(NodeId(node), timing);
     }
 
+    pub fn restore(&self, metadata: &Metadata) {
+        self.state.lock().unwrap().metadata = metadata.clone();
+    }
+
     pub fn no_leader(&self) {
         self.state.lock().unwrap().leader = None;
     }
@@ -166,6 +170,14 @@ impl World {
 
     /// Where the calls of a node are carried out; each is another node's.
     pub fn pipeline(self: &Arc<Self>) -> Pipeline<Ports> {
+        self.pipeline_of(Arc::new(crate::registry().unwrap()), Arc::new(LoopbackOnly))
+    }
+
+    pub fn pipeline_of(
+        self: &Arc<Self>,
+        registry: Arc<ops::Registry<Ports>>,
+        authenticator: Arc<dyn ops::Authenticator>,
+    ) -> Pipeline<Ports> {
         let ports = Ports {
             core: Arc::clone(self) as Arc<dyn Core>,
             console: Arc::clone(self) as Arc<dyn ConsoleLog>,
@@ -177,10 +189,10 @@ impl World {
             vault: Arc::new(crate::vault::PlainVault),
         };
         Pipeline::new(
-            Arc::new(crate::registry().unwrap()),
+            registry,
             Arc::new(ports),
             Arc::clone(self) as Arc<dyn Clock>,
-            Arc::new(LoopbackOnly),
+            authenticator,
             Arc::clone(self) as Arc<dyn Observer>,
         )
     }

@@ -40,7 +40,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .permission(Permission::Operate)
         .idempotency(Idempotency::Idempotent)
         .guard(Guard::Handler)
-        .audited(&["name", "reference"])
+        .audited(&["name"])
         .errors(WRITE_ERRORS)
         .positional(&["reference"])
         .human(Human::Text(text))
@@ -51,6 +51,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     ops::require(&call.principal, Role::Operator, &name)
         .map_err(|error| error.hint("give it a name within your prefix: `muster image pull REFERENCE --name NAME`"))?;
     check_name(field, &name)?;
+    call.resolved("name", &name);
     if input.username.is_some() != input.password.is_some() {
         return Err(OpError::field("username", "and `password` must be given together"));
     }
