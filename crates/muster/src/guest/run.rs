@@ -30,7 +30,7 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let api = Api::new(registry, &private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
     let mut create = api.input("vm.create", args)?;
     if create["name"].is_null() {
-        create["name"] = json!(format!("run-{}", super::random_id()?));
+        create["name"] = json!(format!("{}run-{}", own_prefix(&api), super::random_id()?));
     }
     let typed = create["image"].as_str().unwrap_or_default();
     create["image"] = json!(image::ensure(&api.client, registry, typed, remote::format(args))?);
@@ -85,4 +85,13 @@ fn wait_until_running(api: &Api, vm: &Value) -> anyhow::Result<()> {
         }
         std::thread::sleep(LOOK_EVERY);
     }
+}
+
+/// What a generated name has to begin with for the caller's roles to cover it.
+fn own_prefix(api: &Api) -> String {
+    let caller = api.once("access.whoami", &json!({})).unwrap_or_default();
+    let roles = caller["roles"].as_array().into_iter().flatten();
+    let grants = roles.filter_map(|role| role.as_str()?.parse::<auth::Grant>().ok());
+    let prefixes = grants.filter(|grant| grant.role >= auth::Role::Operator).map(|grant| grant.prefix);
+    prefixes.filter(|prefix| metadata::valid_vm_name(&format!("{prefix}run")).is_ok()).min().unwrap_or_default()
 }
