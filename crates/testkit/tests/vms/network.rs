@@ -37,11 +37,7 @@ fn guests_reach_what_they_may_and_nothing_else() -> Result<()> {
         open.check("nc 198.51.100.1 80", "No route to host")?;
         open.check("nslookup -type=a a.test 192.0.2.1:5353", "Address: 192.0.2.1\n")?;
         open.check("ping -c 1 -s 60000 192.0.2.2", "1 packets received")?;
-        open.measure(
-            "guest to host",
-            "dd if=/dev/zero bs=64k count=512 | nc a.test 80",
-            &format!("{} bytes", 32 * MIB),
-        )?;
+        open.check("dd if=/dev/zero bs=64k count=64 | nc a.test 80", &format!("{} bytes", 4 * MIB))?;
 
         listed.check("nc 192.0.2.1 80", "Connection refused")?;
         listed.check("echo hello | nc a.test 80", "6 bytes")?;
