@@ -116,6 +116,7 @@ has_the_attributes_of_its_image() {
 }
 
 restart_vm() {
+    eventually test -S "/run/user/$(id -u muster)/bus"
     muster vm stop web
     muster vm wait web --until stopped
     muster vm start web
