@@ -60,11 +60,12 @@ impl Observer for Watcher {
         if record.panicked || record.undeclared {
             let message = record.message.as_deref().unwrap_or_default();
             tracing::error!(target: "audit", operation, door, principal, ended, took_ms, message, "a defect");
-        } else if record.ended == Ended::Ok || audited {
+        } else if record.ended == Ended::Ok || (audited && record.ended != Ended::Failed(ErrorCode::Internal)) {
             // Unlike the trail, the log has no bound on what strangers can cause.
             tracing::debug!(target: "audit", operation, door, principal, ended, took_ms);
         } else {
-            let message = record.message.as_deref().unwrap_or_default();
+            // Complaints about the input quote it, and it may be a secret.
+            let message = record.message.as_deref().filter(|_| record.stage != Stage::Validate).unwrap_or_default();
             tracing::info!(target: "audit", operation, door, principal, ended, took_ms, message);
         }
     }

@@ -33,6 +33,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster node remove node3", says: "node3 is gone for good" }])
         .permission(Permission::Admin)
+        .audited(&["force"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)

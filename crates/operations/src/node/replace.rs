@@ -37,6 +37,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     )
     .examples(&[Example { command: "muster node replace node3 --with node4", says: "move everything from node3 to node4" }])
     .permission(Permission::Admin)
+    .audited(&["with"])
     .scope(Scope::Leader)
     .idempotency(Idempotency::Idempotent)
     .errors(WRITE_ERRORS)

@@ -71,7 +71,7 @@ pub(super) fn operation() -> Operation<Ports> {
         says: "as a public client; otherwise add --client-secret-file",
     }])
     .permission(Permission::Admin)
-    .audited(&["issuer", "client_id", "audience", "name_claim", "groups_claim"])
+    .audited(&["client_id", "audience", "name_claim", "groups_claim"])
     .scope(Scope::Leader)
     .idempotency(Idempotency::Idempotent)
     .errors(WRITE_ERRORS)
@@ -93,6 +93,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {
         ca: input.ca,
     };
     call.context.issuers.check(&provider).await?;
+    // Only now is it known to contain no password.
+    call.resolved("issuer", &provider.issuer);
     let mut settings =
         SsoSettings { provider, client_secret: None, session: Millis(u64::from(input.session_minutes) * 60_000) };
     if let Some(secret) = input.client_secret {

@@ -63,6 +63,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster token create --uses 10 --expires-in-minutes 60", says: "for ten nodes, valid for an hour" },
         ])
         .permission(Permission::Admin)
+        .audited(&["uses", "expires_in_minutes"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)

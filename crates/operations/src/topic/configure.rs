@@ -43,6 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
         ])
         .permission(Permission::Operate)
+        .audited(&["config"])
         .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)

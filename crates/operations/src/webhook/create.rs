@@ -44,6 +44,7 @@ pub(super) fn operation() -> Operation<Ports> {
             says: "be told of lost nodes and failed VMs",
         }])
         .permission(Permission::Admin)
+        .audited(&["name"])
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
