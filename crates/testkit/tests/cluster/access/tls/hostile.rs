@@ -45,6 +45,8 @@ fn users_get_in_during_floods() -> anyhow::Result<()> {
         ] {
             let _flood = (0..count).map(|_| send(node, sent)).collect::<Result<Vec<_>, _>>()?;
             let began = Instant::now();
+            // On a busy machine, the queue of new connections can outlast the command line's timeouts.
+            answers(node, "GET /healthz HTTP/1.1\r\nconnection: close\r\n\r\n", "200 OK").context(what)?;
             user.run("muster kv put large - < large").context(what)?;
             let (took, growth) = (began.elapsed(), resident_mib(pid).saturating_sub(before));
             eprintln!("{count} {what}: a write took {took:?}, the node grew by {growth} MiB");
