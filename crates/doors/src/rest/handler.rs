@@ -1,7 +1,7 @@
 //! From HTTP requests to calls of the pipeline, and back.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -53,11 +53,12 @@ pub(super) fn router<C: Send + Sync + 'static>(door: Arc<RestDoor<C>>, waits: &W
         let mounted = Mounted::new(service, false);
         router = router.nest_service(prefix, any(move |request| mounted.answer(request)));
     }
-    // Shared: anyone can ask for it and never read the answer.
-    let document = Bytes::from(crate::openapi::text(door.pipeline.registry(), &door.version));
+    // Rendered on demand, so that it does not delay the start. Shared, because anyone can ask and never read the answer.
+    let (registry, version) = (Arc::clone(door.pipeline.registry()), door.version.clone());
+    let document = Arc::new(LazyLock::new(move || Bytes::from(crate::openapi::text(&registry, &version))));
     let (ready, metrics) = (Arc::clone(&door), Arc::clone(&door));
     router
-        .route("/openapi.json", get(move || std::future::ready(json_response(StatusCode::OK, document.clone()))))
+        .route("/openapi.json", get(move || std::future::ready(json_response(StatusCode::OK, Bytes::clone(&document)))))
         .route("/healthz", get(|| std::future::ready("ok\n")))
         .route("/readyz", get(move || async move { readiness(ready.probes.ready().await) }))
         .route(
