@@ -106,6 +106,9 @@ async fn applied(call: &Call<Ports>, command: Command) -> Result<(u64, CommandRe
 }
 
 async fn proposed(call: &Call<Ports>, deadline: Mono, command: Command) -> Result<(u64, CommandResult), OpError> {
+    if crate::revocation::needs_latest(call, &command) {
+        latest(call).await?;
+    }
     let target = Target::Leader(GroupId::META);
     let asked = call.context.core.request(target, deadline, Request::Command(command));
     match asked.await.map_err(failure)? {
@@ -132,7 +135,9 @@ pub(crate) async fn read(call: &Call<Ports>, stale: bool) -> Result<Arc<Metadata
 pub(crate) async fn latest(call: &Call<Ports>) -> Result<Arc<Metadata>, OpError> {
     let barrier = call.context.core.request(Target::Here, call.deadline, Request::Barrier);
     barrier.await.map_err(failure)?;
-    Ok(call.context.core.metadata())
+    let metadata = call.context.core.metadata();
+    crate::revocation::check(call, &metadata)?;
+    Ok(metadata)
 }
 
 /// A node and its answer.

@@ -26,6 +26,7 @@ mod list_tests;
 mod lock;
 mod node;
 mod ports;
+mod revocation;
 mod rights;
 #[cfg(test)]
 mod role_tests;

@@ -30,6 +30,21 @@ pub fn require(principal: &Principal, role: Role, name: &str) -> Result<(), OpEr
     principal.require(role, name).map_err(denied)
 }
 
+/// Demands that a caller still has a login, and every role with which the call was admitted.
+///
+/// # Errors
+/// `unauthenticated` or `permission_denied`.
+pub fn require_still(admitted: &Principal, now: Option<&Principal>) -> Result<(), OpError> {
+    let Some(now) = now else {
+        return Err(OpError::new(ErrorCode::Unauthenticated, "this call no longer has a valid login")
+            .hint("log in with `muster login`, or ask for new credentials"));
+    };
+    admitted.grants.iter().find(|grant| !now.may(grant.role, &grant.prefix)).map_or(Ok(()), |grant| {
+        let message = format!("{} has lost the role {grant}", now.name);
+        Err(OpError::new(ErrorCode::PermissionDenied, message).hint("retry if another role allows this"))
+    })
+}
+
 pub(crate) fn check(principal: &Principal, spec: &Spec, input: &Value) -> Result<(), OpError> {
     let role = spec.permission.role();
     match spec.guard {

@@ -34,7 +34,7 @@ mod validate;
 pub use admission::Proof;
 pub use auth::{Principal, Role};
 pub use authenticate::{Authenticator, Credentials, LoopbackOnly, SocketPeer};
-pub use authorize::{Guard, require};
+pub use authorize::{Guard, require, require_still};
 pub use error::{OpError, remedy};
 pub use nearest::nearest;
 pub use observe::{Clock, Ended, Observer, Record, Stage};

@@ -56,14 +56,8 @@ impl Authenticator for NodeHandle {
         Box::pin(std::future::poll_fn(move |context| {
             let _while_the_call_lasts = &listed;
             while timer.poll_tick(context).is_ready() {}
-            let Some(now) = handle.principal(&before.identity) else { return Poll::Ready(ended()) };
-            let lost = before.grants.iter().find(|grant| !now.may(grant.role, &grant.prefix));
-            lost.map_or(Poll::Pending, |grant| {
-                let message = format!("{} has lost the role {grant}", now.name);
-                Poll::Ready(
-                    OpError::new(ErrorCode::PermissionDenied, message).hint("retry if another role allows this"),
-                )
-            })
+            let now = handle.principal(&before.identity);
+            ops::require_still(&before, now.as_ref()).err().map_or(Poll::Pending, Poll::Ready)
         }))
     }
 }
