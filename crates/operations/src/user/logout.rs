@@ -11,8 +11,9 @@ use crate::common::{WRITE_ERRORS, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.logout", "End all of a user's logins", (Method::Delete, "/v1/users/{name}/logins"), run)
-        .docs("An open invitation ends too. The password and client certificates stay valid.")
-        .examples(&[Example { command: "muster user logout ann", says: "after she has lost her laptop" }])
+        .docs("An open invitation ends too. The password and client certificates stay valid. A login can set a new password, so \
+             use `user password` if one may have been stolen.")
+        .examples(&[Example { command: "muster user logout ann", says: "on all of her machines" }])
         .permission(Permission::Admin)
         .names(&["name"])
         .positional(&["name"])
