@@ -85,6 +85,11 @@ impl Tool {
         if schema["properties"].is_null() {
             schema["properties"] = json!({});
         }
+        if !self.allowed
+            && let Some((field, fields)) = self.spec.changes_with.zip(schema["properties"].as_object_mut())
+        {
+            fields.retain(|name, _| name != field);
+        }
         if self.spec.streams {
             stream::add_fields(&mut schema["properties"], self.is_read_only());
         }
@@ -94,7 +99,8 @@ impl Tool {
     pub(crate) fn describe(&self) -> rmcp::model::Tool {
         let spec = &self.spec;
         let description = format!("{}. {}{}", spec.summary, spec.docs, if spec.streams { stream::DOCS } else { "" });
-        let hints = ToolAnnotations::new().read_only(self.is_read_only()).destructive(!self.is_read_only());
+        let changes = !self.is_read_only() || (self.allowed && spec.changes_with.is_some());
+        let hints = ToolAnnotations::new().read_only(!changes).destructive(changes);
         let schema = self.input_schema().as_object().cloned().unwrap_or_default();
         rmcp::model::Tool::new(self.name.clone(), description, schema)
             .with_title(spec.summary)

@@ -161,6 +161,12 @@ impl<C: Send + Sync + 'static> Operation<C> {
     }
 
     #[must_use]
+    pub fn changes_with(mut self, field: &'static str) -> Self {
+        self.spec.changes_with = Some(field);
+        self
+    }
+
+    #[must_use]
     pub fn always_audited(mut self) -> Self {
         self.spec.always_audited = true;
         self
@@ -279,6 +285,7 @@ fn spec<I: JsonSchema, O: JsonSchema>(
         guard: Guard::Everything,
         audited: &[],
         always_audited: false,
+        changes_with: None,
         scope: Scope::Local,
         idempotency: Idempotency::Read,
         errors: &[],

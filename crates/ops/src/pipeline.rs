@@ -399,7 +399,8 @@ impl Account {
     fn describe(&mut self, spec: &Spec, input: &Value) {
         let record = &mut self.record;
         record.known = true;
-        record.changes = spec.idempotency != Idempotency::Read;
+        record.changes =
+            spec.idempotency != Idempotency::Read || spec.changes_with.is_some_and(|field| !input[field].is_null());
         record.always_audited = spec.always_audited;
         for field in spec.object_fields().chain(spec.audited.iter().copied()) {
             let value = &input[field];

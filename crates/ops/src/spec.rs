@@ -272,6 +272,8 @@ pub struct Spec {
     pub always_audited: bool,
     pub scope: Scope,
     pub idempotency: Idempotency,
+    /// The input field with which a read changes something. Such calls are audited, and agents need permission for them.
+    pub changes_with: Option<&'static str>,
     /// The codes that the handler may fail with (those of the pipeline's stages come on top).
     pub errors: &'static [ErrorCode],
     pub limits: Limits,

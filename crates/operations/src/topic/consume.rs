@@ -91,6 +91,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
         ])
         .guard(Guard::Handler)
+        .changes_with("group")
+        .audited(&["group", "from", "tail"])
         .scope(Scope::Owner)
         .errors(ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })

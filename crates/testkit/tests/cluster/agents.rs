@@ -33,14 +33,17 @@ fn agents_get_what_is_allowed_and_permitted() {
             ("topic_consume", json!({ "name": "orders", "stream_wait_ms": 60_000 }), "/ended", json!("complete")),
         ];
         let tools = session(folder, node, json!({ "args": ["--allow", "all"] }), &calls)?;
-        ensure!(tools == json!(operations), "{tools}");
+        let mut all = json!(operations);
+        all["topic_consume"] = false.into();
+        ensure!(tools == all, "{tools}");
 
+        let in_group = ("topic_consume", json!({ "name": "orders", "group": "g" }), "/error/field", json!("group"));
         // With the handshake of older clients.
         let tools = session(
             folder,
             node,
             json!({ "args": ["--allow", "lock,vm.stop"], "mode": "legacy" }),
-            &[refused.clone(), get.clone()],
+            &[refused.clone(), get.clone(), in_group],
         )?;
         operations.retain(|name, read_only| *read_only == true || name.starts_with("lock_") || name == "vm_stop");
         ensure!(tools == json!(operations), "{tools}");
