@@ -286,6 +286,9 @@ fn secrets_and_webhooks() {
     let changes =
         [put, SecretChange::Delete("name".into()), SecretChange::AddKey(1, key), SecretChange::ShareKey(1, copies)];
     fixtures.each(|_| ClusterVersion::V3, &changes);
+    fixtures.finish();
+
+    let mut fixtures = Fixtures::of(CRATE, "webhooks");
     let target = Box::new(metadata::WebhookTarget {
         url: sealed,
         origin: "https://host".into(),
