@@ -3,6 +3,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use base::limits::REQUEST_DEADLINE_DEFAULT;
+use engine::{Request, Target};
 use kafka_protocol::messages::ApiKey;
 
 use crate::Broker;
@@ -17,8 +19,25 @@ pub(crate) struct Call<B> {
 }
 
 impl<B: Broker> Call<B> {
+    /// Requests that give access are judged by the leader's state. Otherwise a former admin could let themselves back
+    /// in through a node that has missed their removal.
+    pub(crate) async fn admit(
+        shared: &Arc<Shared<B>>,
+        connection: &ConnectionState,
+        api: ApiKey,
+    ) -> Result<Self, NotAdmitted> {
+        let call = Call::new(shared, connection, api)?;
+        let gives_access = matches!(api, ApiKey::CreateAcls | ApiKey::DeleteAcls | ApiKey::AlterUserScramCredentials);
+        if !(gives_access && call.caller.rights.is_super_user()) {
+            return Ok(call);
+        }
+        let barrier = shared.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::Barrier);
+        barrier.await.map_err(|_| NotAdmitted::Unconfirmed)?;
+        call.renewed(connection)
+    }
+
     /// Looks up the rights that the connection has now.
-    pub(crate) fn new(shared: &Arc<Shared<B>>, connection: &ConnectionState, api: ApiKey) -> Result<Self, NotAdmitted> {
+    fn new(shared: &Arc<Shared<B>>, connection: &ConnectionState, api: ApiKey) -> Result<Self, NotAdmitted> {
         let rights = connection.login.admit(&shared.broker.metadata(), api, &shared.reporter)?;
         let caller = Caller::new(api, rights, connection.host, shared.reporter.clone());
         Ok(Call { shared: shared.clone(), caller: Arc::new(caller) })

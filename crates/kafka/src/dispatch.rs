@@ -150,7 +150,7 @@ pub(crate) async fn start<B: Broker>(
         return Ok(now(api, outcome));
     }
     sasl.admit(api)?;
-    let call = Arc::new(Call::new(shared, connection, api)?);
+    let call = Arc::new(Call::admit(shared, connection, api).await?);
     let id = header.client_id.unwrap_or_default();
     if call.caller.is_anonymous() {
         connection.login.list_as_anonymous(&*shared.security, &id);

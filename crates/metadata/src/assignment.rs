@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 use serde_json::json;
 
 use crate::apply::{Context, refuse};
-use crate::{CommandResult, Metadata, PartitionRecord, ReplicaPlan, ReplicaRecord, free_topic_name};
+use crate::{CommandResult, Metadata, PartitionRecord, ReplicaPlan, ReplicaRecord};
 
 /// Where the replicas of a partition belong.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -221,7 +221,7 @@ impl Metadata {
         config: &[(String, String)],
     ) -> CommandResult {
         let factor = assignments.first().map_or(0, Vec::len);
-        if let Err(reason) = free_topic_name(name).and_then(|()| self.check_assignments(assignments, factor)) {
+        if let Err(reason) = self.check_new_name(name).and_then(|()| self.check_assignments(assignments, factor)) {
             return refuse(ErrorCode::InvalidArgument, reason);
         }
         let partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);

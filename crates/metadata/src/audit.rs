@@ -2,8 +2,8 @@
 //!
 //! The first release did not reserve its name. A user's topic of that name stays theirs until they delete it.
 
-use auth::AuditPartition;
-use base::{ClusterVersion, ErrorCode, GroupId};
+use auth::{AccessMode, AuditPartition};
+use base::{ErrorCode, GroupId};
 
 use crate::apply::{Context, refuse};
 use crate::{CommandResult, Metadata, OwnTopic, free_topic_name};
@@ -37,9 +37,12 @@ impl Metadata {
         self.own_topic(name).map_or(Ok(()), |_| free_topic_name(name))
     }
 
-    /// Older cluster versions are applied as their release does it.
-    pub(crate) fn check_new_name(&self, name: &str) -> Result<(), String> {
-        if self.cluster_version >= ClusterVersion::V3 { free_topic_name(name) } else { self.check_writable(name) }
+    /// Whether clients may create the topic. Until logins are on, names that the first release allowed stay free.
+    ///
+    /// # Errors
+    /// With a sentence that says whose it is.
+    pub fn check_new_name(&self, name: &str) -> Result<(), String> {
+        if self.access.mode == AccessMode::Off { self.check_writable(name) } else { free_topic_name(name) }
     }
 
     /// Which of muster's own topics an existing one is.

@@ -203,7 +203,7 @@ impl Metadata {
         else {
             return refuse(ErrorCode::NotFound, format!("topic {name} was deleted"));
         };
-        if let Err(reason) = free_topic_name(name).and_then(|()| topic.check_growth(partitions)) {
+        if let Err(reason) = self.check_writable(name).and_then(|()| topic.check_growth(partitions)) {
             return refuse(ErrorCode::InvalidArgument, reason);
         }
         let factor = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(self.staying().count());

@@ -58,7 +58,8 @@ fn an_older_topic_never_becomes_the_audit_trail() {
     assert!(accepts(&mut state, create()));
     state.cluster_version = ClusterVersion::V3;
     assert!(!accepts(&mut state, Command::StartAudit) && state.check_writable(AUDIT_TOPIC).is_ok());
-    assert!(accepts(&mut state, Command::DeleteTopic { name: name() }) && !accepts(&mut state, create()));
+    assert!(accepts(&mut state, Command::DeleteTopic { name: name() }) && accepts(&mut state, create()));
+    assert!(accepts(&mut state, Command::DeleteTopic { name: name() }));
     assert!(accepts(&mut state, Command::StartAudit) && state.check_writable(AUDIT_TOPIC).is_err());
     assert!(!accepts(&mut state, Command::DeleteTopic { name: name() }));
 }

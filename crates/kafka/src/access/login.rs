@@ -26,6 +26,8 @@ pub(crate) enum NotAdmitted {
     Unencrypted,
     #[error("the user was deleted, or the certificate or token has expired or was revoked")]
     Revoked,
+    #[error("the rights of an admin cannot be confirmed without a leader")]
+    Unconfirmed,
     #[error("none of the user's groups is mapped to a role")]
     NoRole,
     #[error("the session has expired, and the client did not authenticate again")]

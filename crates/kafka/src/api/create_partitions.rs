@@ -63,7 +63,7 @@ fn check(metadata: &Metadata, asked: &CreatePartitionsTopic) -> Result<Command, 
     let name = asked.name.as_str();
     let unknown = || (ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}"));
     let topic = metadata.topics.get(name).ok_or_else(unknown)?;
-    metadata::free_topic_name(name).map_err(|reason| (ResponseError::PolicyViolation, reason))?;
+    metadata.check_writable(name).map_err(|reason| (ResponseError::PolicyViolation, reason))?;
     let partitions = u32::try_from(asked.count).unwrap_or(0);
     topic.check_growth(partitions).map_err(|reason| (ResponseError::InvalidPartitions, reason))?;
     let assignments: Vec<_> =

@@ -56,7 +56,7 @@ async fn start_at<B: Broker>(
     let group = view.partition(topic, partition.partition_index)?;
     // What muster writes there is deleted by its own settings only.
     let name = view.topic(topic)?.name.clone();
-    metadata::free_topic_name(&name).map_err(|_| ResponseError::PolicyViolation)?;
+    view.metadata.check_writable(&name).map_err(|_| ResponseError::PolicyViolation)?;
     if !stream::topic::allows_deletion(&view.topic(topic)?.config) {
         return Err(ResponseError::PolicyViolation);
     }

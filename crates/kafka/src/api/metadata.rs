@@ -92,7 +92,7 @@ async fn create_missing<B: Broker>(call: &Arc<Call<B>>, wanted: &Option<Vec<Topi
         .filter(|name| stream::topic::check_name(name).is_ok() && view.metadata.check_collision(name).is_ok())
         .collect();
     let named = missing.len();
-    missing.retain(|name| metadata::free_topic_name(name).is_ok());
+    missing.retain(|name| view.metadata.check_new_name(name).is_ok());
     if missing.len() < named {
         // A console is made with its VM, perhaps a moment ago through another node: it must not be denied.
         let _ = call.broker.request(Target::Here, TOPIC_READY_WAIT, Request::Barrier).await;
@@ -131,7 +131,7 @@ pub(super) fn find<B: Broker>(
             .with_name(None),
         (Err(error), TopicRef::Name(name)) => {
             let never_made =
-                || metadata::free_topic_name(name).is_err() || view.metadata.check_collision(name).is_err();
+                || view.metadata.check_new_name(name).is_err() || view.metadata.check_collision(name).is_err();
             let invalid = stream::topic::check_name(name).is_err() || (creates && never_made());
             let error = match error {
                 ResponseError::TopicAuthorizationFailed => error,
@@ -148,7 +148,7 @@ fn describe<B: Broker>(call: &Call<B>, view: &View, topic: &TopicRecord, operati
     let partitions = topic.partitions.iter().enumerate().map(|(index, group)| partition(call, view, index, *group));
     let operations =
         if operations { call.caller.operations(ResourceType::Topic, &topic.name) } else { OPERATIONS_UNKNOWN };
-    let operations = if metadata::free_topic_name(&topic.name).is_ok() { operations } else { operations & !WRITE };
+    let operations = if view.metadata.check_writable(&topic.name).is_ok() { operations } else { operations & !WRITE };
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
         .with_topic_id(Uuid::from_bytes(topic.topic_id.0))

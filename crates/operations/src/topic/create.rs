@@ -63,7 +63,10 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
     rights::topic(&call, Role::Operator, &input.name)?;
     stream::topic::check_name(&input.name).map_err(|error| OpError::field("name", format!("is not valid: {error}")))?;
-    metadata::free_topic_name(&input.name)
+    call.context
+        .core
+        .metadata()
+        .check_new_name(&input.name)
         .map_err(|reason| OpError::field("name", format!("is not available: {reason}")))?;
     for (key, value) in &input.config {
         stream::topic::check_config(key, value)

@@ -42,7 +42,6 @@ fn changes_and_refusals_of_every_interface_are_recorded() {
     Folder::scenario("audit", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
-        fails(node, "topic create muster.audit", "kept for the audit trail")?;
         fails(node, "audit", "access enable")?;
         let (admin, password) = (enable(node)?, create_user(node, "ann", &["operator:shop-"])?);
         let ann = with_password(node, "ann", &password);
@@ -82,6 +81,7 @@ fn changes_and_refusals_of_every_interface_are_recorded() {
         let all = node.cli(&["topic", "consume", TOPIC])?.text() + &node.cli(&["audit"])?.text();
         ensure!(["hidden-", "\u{1b}", &password, &admin].iter().all(|it| !all.contains(it)), "{all}");
 
+        fails(node, "topic create muster.beam.shop", "is kept for")?;
         fails(node, "topic produce muster.audit forged", "kept for the audit trail")?;
         fails(node, "topic delete muster.audit", "cannot be deleted")?;
         let attempts =
