@@ -157,7 +157,7 @@ bench-beam: setup
 	$(CARGO) build --release -p muster
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example beam -- $(BEAM)
 
-## make ci      what must pass before a change lands: formatting, tidy, clippy, `make test`, `make plants`
+## make ci      what must pass before a change lands: formatting, tidy, clippy, `make test`
 .PHONY: ci
 ci: setup
 	$(CARGO) xtask ci

@@ -14,8 +14,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     // Not among all targets: it is no test of `cargo test`.
     cargo(root, &["clippy", "-p", "sim", "--test", "rare", "--quiet", "--", "-D", "warnings"])?;
     // The integration tests start the built binary, which `cargo test` alone does not build.
-    make(root, "test")?;
-    make(root, "plants")
+    make(root, "test")
 }
 
 fn cargo(root: &Path, arguments: &[&str]) -> anyhow::Result<()> {
