@@ -124,7 +124,9 @@ fn check_type(schema: &Value, value: &mut Value, path: &str) -> Result<(), OpErr
     }
     let expected = types.iter().find(|name| **name != "null").copied().unwrap_or("null");
     let article = if matches!(expected, "integer" | "array" | "object") { "an" } else { "a" };
-    Err(OpError::field(path, format!("must be {article} {expected}, is {}", shown(value))))
+    // A number in place of a string may be a password that lost its quotes, and errors are logged.
+    let given = if expected == "string" { kind(value).into() } else { shown(value) };
+    Err(OpError::field(path, format!("must be {article} {expected}, is {given}")))
 }
 
 /// JSON has only one kind of number: `569.0` and `5.69e2` are the integer 569. `None` if it has a fraction, or is written as
@@ -322,7 +324,7 @@ mod tests {
             (json!({}), "`name` is required"),
             (json!(null), "`name` is required"),
             (json!({"name": null}), "`name` must be a string, is null"),
-            (json!({"name": 7}), "`name` must be a string, is 7"),
+            (json!({"name": 7}), "`name` must be a string, is a number"),
             (json!({"name": ""}), "`name` must not be empty"),
             (json!({"name": "abcdef"}), "`name` must have at most 5 characters, has 6"),
             (json!({"name": "a", "cpu": 2}), "`cpu` is not a field of this operation; did you mean `cpus`?"),
@@ -339,8 +341,8 @@ mod tests {
                 json!({"name": "a", "mode": "fats"}),
                 "`mode` must be one of `fast`, `slow`, is \"fats\"; did you mean `fast`?",
             ),
-            (json!({"name": "a", "tags": ["x", 1]}), "`tags[1]` must be a string, is 1"),
-            (json!({"name": "a", "labels": {"zone": 1}}), "`labels.zone` must be a string, is 1"),
+            (json!({"name": "a", "tags": ["x", 1]}), "`tags[1]` must be a string, is a number"),
+            (json!({"name": "a", "labels": {"zone": 1}}), "`labels.zone` must be a string, is a number"),
             (json!({"name": "a", "inner": {}}), "`inner.deep` is required"),
             (
                 json!({"name": "a", "inner": {"deep": true, "deeep": 1}}),
