@@ -49,7 +49,8 @@ fn vm_gets_its_secrets_and_no_file_has_them() {
         ensure!(wrong.status == 400 && !wrong.body.to_string().contains(MARK), "{}", wrong.body);
 
         // It joins after the key was made.
-        cluster.add()?;
+        let token = cluster.token(1)?;
+        cluster.add()?.start(&Start::Join(token))?;
         cluster.wait_ready(PATIENCE)?;
         let first = &cluster.nodes[0];
         muster(first, &format!("image import busybox {}", guest_image::busybox(folder.path()).display()))?;

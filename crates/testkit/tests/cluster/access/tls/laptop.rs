@@ -32,6 +32,7 @@ fn a_laptop_logs_in_and_works() -> anyhow::Result<()> {
             host.with(&format!("LAPTOP={}; there() {{ nsenter --net --target $LAPTOP \"$@\"; }}", network.pid()));
         host.run(CABLE)?;
         cluster.nodes[0].api = "192.0.2.1:7400".parse()?;
+        cluster.nodes[0].kafka = "192.0.2.1:9092".parse()?;
         cluster.nodes[0].arguments =
             vec!["--schema-registry-listen=0.0.0.0:8081".into(), "--tls-name=alias.test".into()];
         cluster.form()?;
@@ -106,6 +107,11 @@ fn other_clients(node: &Node, host: &Shell, laptop: &Shell) -> anyhow::Result<()
     laptop.says("printf '%s\\r\\n' $PASSWORD | muster login $API --fingerprint $PIN --user admin", "as admin")?;
     laptop.says("get -u admin:$PASSWORD http://192.0.2.1:8081/subjects", "require TLS")?;
     laptop.says("get https://192.0.2.1:8081/subjects", "requires a login")?;
+    let kcat =
+        "there kcat -L -b 192.0.2.1 -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=admin -X sasl.password=$PASSWORD";
+    laptop.says(&format!("{kcat} -m 30 -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem"), "muster.events")?;
+    laptop.fails(&format!("{kcat} -X security.protocol=SASL_PLAINTEXT"), "Failed to acquire metadata")?;
+    host.soon_says("muster audit", "TLS is required")?;
     // A listener on 0.0.0.0 has this address too from now on.
     host.run("ip address add 192.0.2.3/24 dev host")?;
     laptop.soon_says("get -u admin:$PASSWORD https://192.0.2.3:8081/subjects", "[]")?;
