@@ -21,6 +21,32 @@ pub fn decode<C>(d: &mut Decoder<'_>, _: &mut C) -> Result<Bytes, DecodeError> {
     d.bytes().map(Bytes::copy_from_slice)
 }
 
+/// Smaller byte strings are copied: that is cheaper than sharing them.
+pub(crate) const SHARED_BYTES_MIN: usize = 4 << 10;
+
+/// What is being decoded, as a context of the decoder.
+pub trait Source {
+    /// `part` lies in what is being decoded.
+    fn take(&self, part: &[u8]) -> Bytes;
+}
+
+impl Source for () {
+    fn take(&self, part: &[u8]) -> Bytes {
+        Bytes::copy_from_slice(part)
+    }
+}
+
+impl Source for Bytes {
+    fn take(&self, part: &[u8]) -> Bytes {
+        if part.len() < SHARED_BYTES_MIN { Bytes::copy_from_slice(part) } else { self.slice_ref(part) }
+    }
+}
+
+/// Reads one definite byte string, without copying it if the source can share its memory.
+pub(crate) fn decode_shared<C: Source>(d: &mut Decoder<'_>, source: &mut C) -> Result<Bytes, DecodeError> {
+    d.bytes().map(|part| source.take(part))
+}
+
 /// `#[cbor(with = "wire::blob::list")]`: a `Vec<Bytes>` field as an array of byte strings.
 pub mod list {
     use super::{Bytes, DecodeError, Decoder, EncodeError, Encoder, Write};

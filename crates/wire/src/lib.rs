@@ -11,6 +11,7 @@
 pub mod agent;
 pub mod blob;
 mod codec;
+mod frame;
 mod hello;
 pub mod journal;
 mod member;
@@ -19,13 +20,14 @@ mod raft;
 mod token;
 
 pub use codec::{WireError, decode, encode, encode_of_size, is_encoding_of};
+pub use frame::PeerFrame;
 pub use hello::{
     Hello, HelloAck, HelloPurpose, JoinAccepted, JoinRequest, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Refusal,
 };
 pub use member::{Capabilities, Member, NodeAddress};
 pub use peer::{
-    Channel, CheckpointChunk, CheckpointPull, Forward, ForwardReply, Gossip, LeaderClaim, Members, PeerFrame,
-    PeerMessage, RaftTiming, RecordsPart, RecordsPull,
+    Channel, CheckpointChunk, CheckpointPull, Forward, ForwardReply, Gossip, LeaderClaim, Members, PeerMessage,
+    RaftTiming, RecordsPart, RecordsPull,
 };
 pub use raft::{
     Entry, EntryKind, HardState, Membership, MembershipChange, MembershipOp, MembershipStep, RaftMessage,

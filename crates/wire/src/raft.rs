@@ -25,6 +25,7 @@ pub enum EntryKind {
 
 /// One entry of a group's replicated log.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(context_bound = "crate::blob::Source")]
 pub struct Entry {
     /// Position in the log, from 1 up. Index 1 belongs to the birth checkpoint: the first entry is 2.
     #[n(0)]
@@ -36,7 +37,7 @@ pub struct Entry {
     #[n(2)]
     pub kind: EntryKind,
     /// The payload; empty for a `Noop`.
-    #[cbor(n(3), with = "crate::blob")]
+    #[cbor(n(3), encode_with = "crate::blob::encode", decode_with = "crate::blob::decode_shared")]
     pub data: Bytes,
 }
 
@@ -172,6 +173,7 @@ pub struct SnapshotMeta {
 
 /// One message between two replicas of a group. Fields as in the `raft` crate's `Message`.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(context_bound = "crate::blob::Source")]
 pub struct RaftMessage {
     #[n(0)]
     pub kind: RaftMessageKind,
