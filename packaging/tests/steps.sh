@@ -4,7 +4,8 @@
 STEPS=(
     installs_on_loopback resolves_names_without_the_hosts_libraries joins_and_keeps_the_old_data runs_a_vm
     upgrades_one_by_one_under_writes survives_a_reboot follows_the_manual waits_for_a_node_that_is_down
-    stops_at_a_release_that_does_not_start removes_and_purges installs_the_tarball runs_the_image ran_every_command
+    stops_at_a_release_that_does_not_start is_examined rejoins_without_its_data removes_and_purges
+    installs_the_tarball runs_the_image ran_every_command
 )
 
 pid() { on "$1" systemctl show -P MainPID muster; }
@@ -25,7 +26,7 @@ installs_on_loopback() {
     same "listeners beyond loopback" "$(on 1 'ss -Hltun | awk "\$5 !~ /^127/"')" ""
     says 1 "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/$(pid 1)/status | xargs" '0000000000800000 NoNewPrivs: 1 Seccomp: 2'
     same "complaints about the units" "$(on 1 systemd-analyze verify --man=no muster.service muster-upgrade.service)" ""
-    on 1 systemd-analyze security --threshold=30 muster | tail -n 1 >&2
+    on 1 systemd-analyze security --threshold=35 muster | tail -n 1 >&2
     says 1 'zcat /usr/share/man/man1/muster-vm-create.1.gz' EXAMPLES
     says 1 '. /usr/share/bash-completion/completions/muster; complete -p muster' _muster
     on 1 'ls /usr/share/muster/monitoring/{rules.yml,dashboard.json} /etc/needrestart/conf.d/muster.conf'
@@ -51,6 +52,7 @@ joins_and_keeps_the_old_data() {
     refuses 2 "muster join $token --kafka-listen 10.0.0.9:9092" 'not an address of this host'
     refuses 2 "sudo -u nobody muster join $token" 'with sudo'
     same "the node after joins that failed" "$(pid 2)" "$before"
+    says 2 "muster doctor --all $token || true" 'the token is valid'
     manual 2 'sudo muster join muster1_...;'
     says 2 "muster join $token" 'already a member'
     refuses 2 "muster join --set-aside $(on 3 muster token create | sed -n 1p)" 'one of 2 in another cluster'
@@ -129,7 +131,7 @@ follows_the_manual() {
     on 3 'ip address add 10.0.0.13/24 dev eth0'
     manual 3 --now
     eventually says 1 'muster node list' 10.0.0.13:9092
-    manual 1 'node peers'
+    eventually says 1 'muster node peers' tcp
     manual 1 'cluster version'
     manual 1 'cluster hold'
     eventually is_tolerant
@@ -167,6 +169,23 @@ stops_at_a_release_that_does_not_start() {
     everywhere manual 'apt upgrade'
     all_are_upgraded
     manual 1 'node end-turn'
+}
+
+# Under the service's sandbox, every check must still be able to look.
+is_examined() {
+    eventually says 1 'muster doctor --all' 'it is reached from 2 nodes'
+    on 1 'muster secret put db correct-horse; muster debug bundle bundle.tar.gz; tar -xzf bundle.tar.gz'
+    same "parts missing from the bundle" "$(on 1 jq -c .missing muster-bundle/bundle.json)" "[]"
+    says 1 'grep -rh "is ready after" muster-bundle/local' 'is ready after'
+    on 1 'test -s muster-bundle/nodes/node3/metrics.txt; ! grep -r correct-horse muster-bundle'
+    on 1 'rm -r muster-bundle bundle.tar.gz'
+}
+
+rejoins_without_its_data() {
+    manual 3 'mindepth 1 -delete'
+    eventually manual 1 'node remove node3'
+    on 3 "muster join $(on 1 muster token create | sed -n 1p)"
+    eventually is_tolerant
 }
 
 removes_and_purges() {

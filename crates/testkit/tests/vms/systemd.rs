@@ -19,29 +19,21 @@ WantedBy=multi-user.target
 ";
 
 #[test]
-fn vms_are_limited_and_outlive_the_service() -> Result<()> {
-    with_debian("systemd", "bookworm", |folder, node| {
-        let files = folder.path().join("files");
-        std::fs::create_dir(&files)?;
-        std::fs::write(files.join("steps"), include_str!("systemd.sh"))?;
-        std::fs::write(files.join("stock"), STOCK_UNIT)?;
-        std::fs::write(files.join("packaged"), PACKAGED_UNIT.replace("=/usr/bin/", "=/usr/local/bin/"))?;
-        let [from, to] = [muster_binary()?, files.join("muster")].map(|path| path.display().to_string());
-        ensure!(run("strip", &["-o", &to, &from], Stdio::null(), LIMIT)?.status.success(), "cannot strip {from}");
-        muster(node, "vm create box --image debian -m 2048 --egress none --keep-root --stop-grace 200s")?;
-        muster(node, "vm wait box --timeout-s 500")?;
-        wait_until(LIMIT, "the agent answers", || shell(node, "vm exec box", "cloud-init status --wait"))?;
-        muster(node, &format!("vm cp {}/. box:/root", files.display()))?;
-        step(node, "mv muster /usr/local/bin; prepare")?;
-
-        step(node, "install_unit stock")?;
+fn vms_are_limited_and_outlive_a_stock_unit() -> Result<()> {
+    with_host("systemd-stock", STOCK_UNIT, |node| {
+        step(node, "install_unit unit")?;
         step(node, "limited 'cgroup cpu io memory sandbox user'; limited_in_io; leaves_kvm_alone")?;
         step(node, "survives")?;
         reboot(node)?;
-        step(node, "uninstall")?;
+        step(node, "uninstall")
+    })
+}
 
+#[test]
+fn vms_are_limited_and_outlive_the_packaged_unit() -> Result<()> {
+    with_host("systemd-packaged", &PACKAGED_UNIT.replace("=/usr/bin/", "=/usr/local/bin/"), |node| {
         step(node, "useradd --system --home-dir /var/lib/muster --groups kvm muster")?;
-        step(node, "install_unit packaged")?;
+        step(node, "install_unit unit")?;
         step(node, r#"same 'in force' "$(in_force)" 'io sandbox'; has_the_attributes_of_its_image"#)?;
         step(node, "survives")?;
 
@@ -50,6 +42,24 @@ fn vms_are_limited_and_outlive_the_service() -> Result<()> {
         step(node, "survives")?;
         reboot(node)?;
         step(node, "limited 'cgroup cpu io memory sandbox'")
+    })
+}
+
+/// Boots the host, with muster installed and `unit` in a file of that name.
+fn with_host(name: &str, unit: &str, steps: impl FnOnce(&Node) -> Result<()>) -> Result<()> {
+    with_debian(name, "bookworm", |folder, node| {
+        let files = folder.path().join("files");
+        std::fs::create_dir(&files)?;
+        std::fs::write(files.join("steps"), include_str!("systemd.sh"))?;
+        std::fs::write(files.join("unit"), unit)?;
+        let [from, to] = [muster_binary()?, files.join("muster")].map(|path| path.display().to_string());
+        ensure!(run("strip", &["-o", &to, &from], Stdio::null(), LIMIT)?.status.success(), "cannot strip {from}");
+        muster(node, "vm create box --image debian -m 2048 --egress none --keep-root --stop-grace 200s")?;
+        muster(node, "vm wait box --timeout-s 500")?;
+        wait_until(LIMIT, "the agent answers", || shell(node, "vm exec box", "cloud-init status --wait"))?;
+        muster(node, &format!("vm cp {}/. box:/root", files.display()))?;
+        step(node, "mv muster /usr/local/bin; prepare")?;
+        steps(node)
     })
 }
 

@@ -28,6 +28,10 @@ fn plant(shell: &Shell, node: &Node, hook: &TcpListener) -> anyhow::Result<()> {
          muster topic create orders
          echo {MARK}-key:{MARK}-record | kcat -P -b {kafka} -t orders -K :
          muster webhook create chat http://{hook}/{MARK}-path?key={MARK}-query --bearer-secret db
+         echo {MARK}-passphrase >passphrase; echo {MARK}-access-key >access-key
+         muster backup schedule --store $PWD/backups --passphrase-file passphrase
+         ! muster backup list --store s3://none --endpoint http://{hook} --access-key-id id --deadline 1s \
+             --secret-access-key-file access-key --passphrase-file passphrase
          muster access enable --trial
          echo {MARK}-password | muster user create ann --role viewer --password-file -
          muster user create bob --role viewer -o json | jq -er .password >>planted
