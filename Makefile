@@ -156,6 +156,8 @@ soak-sim:
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
 		--nodes $$nodes --seconds 60 --compaction --transactions --keep-going || failed=1; \
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
+		--nodes $$nodes --engines 3 --seconds 60 --compaction --transactions --keep-going || failed=1; \
+		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
 		--nodes $$nodes --seconds 90 --clients 1 --failover --keep-going || failed=1; done; exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some

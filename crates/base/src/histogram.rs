@@ -70,6 +70,18 @@ pub struct Distribution {
 }
 
 impl Distribution {
+    /// Adds what another histogram counted.
+    pub fn absorb(&mut self, other: &Distribution) {
+        for (bucket, count) in &other.buckets {
+            match self.buckets.binary_search_by_key(bucket, |(bucket, _)| *bucket) {
+                Ok(at) => self.buckets[at].1 = self.buckets[at].1.saturating_add(*count),
+                Err(at) => self.buckets.insert(at, (*bucket, *count)),
+            }
+        }
+        self.sum_us = self.sum_us.saturating_add(other.sum_us);
+        self.max_us = self.max_us.max(other.max_us);
+    }
+
     /// Values counted.
     #[must_use]
     pub fn count(&self) -> u64 {
@@ -139,6 +151,18 @@ fn bound_us(bucket: usize) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_distributions_add_up_to_that_of_all_their_values() {
+        let of = |values: &[u64]| {
+            let mut histogram = Histogram::default();
+            values.iter().for_each(|us| histogram.observe_us(*us));
+            histogram.distribution()
+        };
+        let mut both = of(&[5, 700, 700]);
+        both.absorb(&of(&[90, 700, 8_000]));
+        assert_eq!(both, of(&[5, 90, 700, 700, 700, 8_000]));
+    }
 
     fn of(values: impl IntoIterator<Item = u64>) -> Distribution {
         let mut histogram = Histogram::default();

@@ -15,7 +15,7 @@ use minicbor::{Decode, Encode};
 use multiraft::Role;
 use wire::{Channel, Entry, JoinAccepted, Member, PeerMessage, RaftTiming};
 
-use crate::{Work, Worked};
+use crate::{EngineId, Engines, Mail, Work, Worked};
 
 /// What a node is told once, at start.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,6 +24,10 @@ pub struct CoreConfig {
     pub me: Member,
     pub cluster: base::ClusterId,
     pub formation: Formation,
+    /// How many cores the node has.
+    pub engines: Engines,
+    /// Which of them this is.
+    pub engine: EngineId,
     /// Of this process; higher than at every earlier start of the node.
     pub incarnation: Incarnation,
     /// Seeds election timeouts and other choices.
@@ -116,6 +120,11 @@ pub enum Event {
     DuplicateProcess {
         by: NodeId,
         other: Incarnation,
+    },
+    /// Another engine of this node sent [`Effect::Mail`].
+    Mail {
+        from: EngineId,
+        mail: Mail,
     },
     /// The hypervisor side reports.
     Vm(VmReport),
@@ -561,6 +570,11 @@ pub enum Effect {
     Reply {
         id: RequestId,
         outcome: Result<Reply, RequestError>,
+    },
+    /// For another engine of this node, as [`Event::Mail`].
+    Mail {
+        to: EngineId,
+        mail: Mail,
     },
     /// News for the readers of a partition.
     Publish {

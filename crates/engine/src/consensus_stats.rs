@@ -189,3 +189,10 @@ pub struct GroupConsensus {
     #[n(5)]
     pub applied: u64,
 }
+
+impl GroupConsensus {
+    /// Its place in [`ConsensusStats::listed`].
+    pub(crate) fn rank(&self) -> impl Ord + use<> {
+        (self.leader.is_some(), std::cmp::Reverse(self.term), self.group)
+    }
+}

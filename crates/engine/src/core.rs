@@ -10,6 +10,7 @@ use multiraft::{Outgoing, Role};
 use wire::{Channel, PeerMessage, RaftMessageKind};
 
 use crate::controllers::{Controllers, handover};
+use crate::engines::Siblings;
 use crate::errors::error;
 use crate::node::OwnParts;
 use crate::node::directory::{Leaders, Peers, node_of};
@@ -50,7 +51,7 @@ fn order(effect: &Effect) -> u8 {
     }
 }
 
-/// Everything of one node that decides: groups, tables, journal, planners. Events in, effects out.
+/// Everything of one engine that decides: groups, tables, journal, planners. Events in, effects out.
 pub struct NodeCore {
     pub(crate) config: CoreConfig,
     pub(crate) stage: Stage,
@@ -64,6 +65,7 @@ pub struct NodeCore {
     pub(crate) requests: Requests,
     pub(crate) controllers: Controllers,
     pub(crate) own: OwnParts,
+    pub(crate) siblings: Siblings,
     /// Why VMs run here without KVM, or not at all.
     pub(crate) without_kvm: Option<String>,
     pub(crate) full_disks: FullDisks,
@@ -93,6 +95,7 @@ impl NodeCore {
             requests: Requests::new(config.incarnation),
             controllers: Controllers::default(),
             own: OwnParts::default(),
+            siblings: Siblings::default(),
             without_kvm: None,
             full_disks: FullDisks::default(),
             disk_watch: DiskWatch::default(),
@@ -118,6 +121,7 @@ impl NodeCore {
             Event::PeerUp { node, incarnation } => self.peer_up(node, incarnation),
             Event::PeerDown { node } => self.peer_down(node),
             Event::Request { id, deadline, target, request } => self.on_request(id, deadline, target, request),
+            Event::Mail { from, mail } => self.on_mail(from, mail),
             Event::Expelled { by } => self.expelled(by),
             Event::Worked(worked) => self.with_replicas(|replicas, now| replicas.worked(worked, now)),
             Event::Waiting(arrivals) => self.replicas.stats.arrivals = Some(arrivals),
@@ -202,12 +206,13 @@ impl NodeCore {
         self.own.session.tick(self.now.mono);
         self.attend(|own, view| own.superseded.look(view));
         self.controllers.planner.due = true;
+        self.siblings.keys_due = true;
     }
 
     /// What follows from changed tables and roles: planners, reconciler, publication. Runs once per flush.
     fn after_changes(&mut self) {
         if std::mem::take(&mut self.partitions_due) {
-            let (me, current) = (self.me(), self.own.vms.is_current());
+            let (me, current) = (self.me(), self.tables_are_current());
             self.with_replicas(|replicas, now| replicas.follow_table(me, current, now));
         }
         self.follow_leaders();
@@ -218,7 +223,9 @@ impl NodeCore {
         self.control(|controllers, view| controllers.planner.drive(view));
         self.control(|controllers, view| controllers.leases.drive(view));
         self.control(|controllers, view| controllers.vm_leases.drive(view));
-        self.attend(|own, view| own.vms.drive(view));
+        if self.is_first() {
+            self.attend(|own, view| own.vms.drive(view));
+        }
         self.attend(|own, view| own.damage.drive(view));
         self.control(|controllers, view| controllers.outbox.drive(view));
         self.replicas.drive_coordinators(self.now);
@@ -361,11 +368,11 @@ impl NodeCore {
             News::Members => self.controllers.planner.due = true,
             News::Applied(applied) => self.applied(applied),
             News::ReadPoint { context, index } => self.read_point(&context, index),
-            News::Recovered(meta) => self.form_meta(meta),
+            News::Recovered(meta) if self.is_first() => self.form_meta(meta),
+            News::Recovered(_) => self.recovered_partitions(),
             News::MetaReplaced { members_before } => {
                 self.peers.follow(&members_before, &self.replicas.metadata);
-                self.publisher.changed(false);
-                self.partitions_due = true;
+                self.tables_changed(false);
             }
             News::MetaAdvanced => self.meta_advanced(),
             News::MetaRuns { replayed } => self.meta_runs(replayed),
@@ -380,6 +387,9 @@ impl NodeCore {
                 self.leaders.forget(group);
                 self.drop_unconfirmed(group);
                 self.effects.push(Effect::Unpublish { group });
+                if !self.is_first() {
+                    self.share_removal(group);
+                }
             }
             News::Forgotten => self.partitions_due = true,
             News::Fatal(reason) => self.fatal(reason),
@@ -465,8 +475,7 @@ impl NodeCore {
         let Applied { group, entry, command, answers, begins_term } = applied;
         if group == GroupId::META {
             let keys_only = command.as_ref().is_none_or(|command| command.keys_only);
-            self.publisher.changed(keys_only);
-            self.partitions_due |= !keys_only;
+            self.tables_changed(keys_only);
         }
         if let Some(command) = command {
             self.peers.follow(&command.members_before, &self.replicas.metadata);
@@ -498,22 +507,31 @@ impl NodeCore {
         }
         if self.stage == Stage::Recovering {
             self.stage = Stage::Running;
-            self.publisher.changed(false);
-            self.partitions_due = true;
+            self.tables_changed(false);
             self.effects.push(Effect::Recovered);
         }
+    }
+
+    fn tables_changed(&mut self, keys_only: bool) {
+        self.publisher.changed(keys_only);
+        self.partitions_due |= !keys_only;
+        self.siblings.changed |= !keys_only;
     }
 
     fn publish(&mut self) {
         let updates = self.replicas.take_updates().into_iter();
         self.effects.extend(updates.map(|(group, update)| Effect::Publish { group, update }));
         let changed = self.leaders.take_changed(&self.peers, self.now.mono);
+        if !self.is_first() {
+            return self.share_leaders(changed);
+        }
         if !changed.is_empty() {
             self.effects.push(Effect::Leaders(changed));
         }
         if self.stage != Stage::Running {
             return;
         }
+        self.share_tables();
         let members = self.replicas.metadata.nodes.keys().copied().filter(|node| *node != self.config.me.node);
         if let Some(unreachable) = self.peers.take_unreachable(members, self.replicas.stats.started(), self.now.mono) {
             self.effects.push(Effect::Unreachable(unreachable));

@@ -93,12 +93,11 @@ impl NodeCore {
             queues.unapplied_max = queues.unapplied_max.max(lag);
             queues.proposals += group.stats.proposals() as u64;
         }
-        let rank = |one: &GroupConsensus| (one.leader.is_some(), std::cmp::Reverse(one.term), one.group);
         if listed_max < all.len() {
-            all.select_nth_unstable_by_key(listed_max, rank);
+            all.select_nth_unstable_by_key(listed_max, GroupConsensus::rank);
             all.truncate(listed_max);
         }
-        all.sort_unstable_by_key(rank);
+        all.sort_unstable_by_key(GroupConsensus::rank);
         (all, totals, queues)
     }
 
@@ -165,6 +164,7 @@ impl NodeCore {
         match self.stage {
             Stage::New | Stage::Recovering => return (false, "recovering".into()),
             Stage::Stopped => return (false, "stopped".into()),
+            Stage::Running if !self.is_first() => return (true, String::new()),
             Stage::Running => {}
         }
         let me = self.me();
@@ -215,9 +215,9 @@ impl NodeCore {
             }
             None => {
                 let replicas = self.replicas.metadata.partitions.get(&group).into_iter().flat_map(|it| &it.replicas);
+                let elsewhere = if self.owns(group) { ", of which this node has no replica" } else { "" };
                 format!(
-                    "no leader known for group {group}, of which this node has no replica: last term heard of {}, replicas \
-                     on nodes {:?}; {heard}",
+                    "no leader known for group {group}{elsewhere}: last term heard of {}, replicas on nodes {:?}; {heard}",
                     self.leaders.term(group),
                     replicas.map(|replica| replica.node.0).collect::<Vec<_>>()
                 )

@@ -259,7 +259,12 @@ mod tests {
         let groups = ["one", "two"].map(|name| metadata.topics[&console_topic(name)].partitions[0]);
         let (queue, asked) = mpsc::channel(64);
         let (keep, metadata) = watch::channel(Arc::new(metadata));
-        let handle = NodeHandle { queue, views: Arc::new(Views::default()), metadata };
+        let handle = NodeHandle {
+            engines: engine::Engines::ONE,
+            queues: [queue].into(),
+            views: Arc::new(Views::default()),
+            metadata,
+        };
         let (lines, line_queue) = mpsc::channel(2 * CONSOLE_WAITING_MAX);
         let task = tokio::spawn(write_lines(handle, Incarnation(1), line_queue));
         (lines, asked, groups, Keep { _metadata: keep, task })

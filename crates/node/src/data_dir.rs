@@ -6,7 +6,7 @@
 //! DIR/cluster       which cluster, which node, how it came to be (replaced atomically)
 //! DIR/reserve       space kept free for the record, so that it can be written on a full disk
 //! DIR/node-ports    where the nodes listen, which is closed to guests
-//! DIR/journal/      write-ahead log and checkpoints; `STORE` in it identifies this data
+//! DIR/journal/      write-ahead log and checkpoints; `STORE` in it identifies this data; see [`crate::journals`]
 //! DIR/journal-N/    the same after the N-th recovery from a lost majority; older ones are kept until somebody deletes them
 //! DIR/vms, images   virtual machines and the built-in image
 //! DIR/vm-images     imported images

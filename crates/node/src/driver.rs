@@ -1,4 +1,4 @@
-//! The thread that owns the core: hands in events, carries out effects, decides nothing.
+//! The thread that owns the core of one engine: hands in events, carries out effects, decides nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::RequestId;
 use base::limits::EVENTS_PER_FLUSH_MAX;
-use engine::{Arrivals, Effect, Event, NodeCore, Reply, RequestError, TaskLine};
+use engine::{Arrivals, Effect, EngineId, Event, Mail, NodeCore, Reply, RequestError, TaskLine};
 
 use metadata::Metadata;
 use runtime::{CancellationToken, Clock, PULSE, Pulse, Supervisor, take_ready};
@@ -53,24 +53,50 @@ pub(crate) struct Sources {
     pub disk: mpsc::Receiver<Event>,
     pub requests: mpsc::Receiver<CoreRequest>,
     pub vms: mpsc::Receiver<Event>,
+    /// From the node's other engines.
+    pub mail: mpsc::Receiver<Event>,
 }
 
 /// Everything that the core's effects reach.
 pub(crate) struct Sinks {
     pub transport: Transport,
     pub disk: Disk,
+    pub views: Arc<Views>,
+    pub supervisor: Supervisor,
+    pub turns: Turns,
+    pub post: Post,
+    /// The first engine has them.
+    pub node: Option<NodeSinks>,
+}
+
+/// What the effects reach that concern the node as a whole.
+pub(crate) struct NodeSinks {
     pub vm_actions: mpsc::Sender<compute::VmAction>,
     pub joins: mpsc::Sender<JoinCall>,
-    pub views: Arc<Views>,
     pub metadata: watch::Sender<Arc<Metadata>>,
-    pub supervisor: Supervisor,
     /// What the data directory says of this node's cluster.
     pub record: Keeper,
     /// Told once, when recovery is done.
     pub recovered: Option<oneshot::Sender<()>>,
     /// Told once, if the cluster has forgotten this node.
     pub departed: Option<oneshot::Sender<Departed>>,
-    pub turns: Turns,
+}
+
+/// The way from one engine to the others.
+pub(crate) struct Post {
+    pub from: EngineId,
+    pub mailboxes: Vec<mpsc::Sender<Event>>,
+}
+
+impl Post {
+    /// No engine may wait for another, and no mail may be lost: a full mailbox ends the node.
+    fn send(&self, to: EngineId, mail: Mail) -> Result<(), End> {
+        match self.mailboxes[to.0].try_send(Event::Mail { from: self.from, mail }) {
+            Err(mpsc::error::TrySendError::Full(_)) => Err(End::Fatal(format!("engine {to} has stopped working"))),
+            // One that has ended says why.
+            Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
+        }
+    }
 }
 
 /// The cluster has forgotten this node; `asked`: as it was asked to.
@@ -128,13 +154,14 @@ impl Driver {
                 _ = tick.tick() => due = true,
                 // Before the peers, who may always have something to say: a disk that is not heard seems to be stuck.
                 Some(event) = self.sources.disk.recv() => self.core.handle(Clock.now(), event),
+                Some(event) = self.sources.mail.recv() => self.core.handle(Clock.now(), event),
                 Some(incoming) = self.sources.control.recv() => self.on_incoming(incoming),
                 Some(event) = self.sources.vms.recv() => self.core.handle(Clock.now(), event),
                 Some(asked) = self.sources.requests.recv() => self.on_request(asked),
                 Some(event) = self.offload.next() => self.core.handle(Clock.now(), event),
                 Some(incoming) = self.sources.bulk.recv() => self.on_incoming(incoming),
                 () = std::future::ready(()), if self.core.has_more() => {}
-                () = self.sinks.views.looked_at() => {}
+                () = self.sinks.views.looked_at(), if self.sinks.node.is_some() => {}
             }
             let began = Instant::now();
             let turn = flushed.clamp(TURN, TURN_MAX);
@@ -189,10 +216,12 @@ impl Driver {
             vms: sources.vms.len() as u64,
             requests: sources.requests.len() as u64,
         };
-        depths.control.set(arrivals.control as f64);
-        depths.bulk.set(arrivals.bulk as f64);
-        depths.disk.set(arrivals.disk as f64);
-        depths.vms.set(arrivals.vms as f64);
+        if self.sinks.node.is_some() {
+            depths.control.set(arrivals.control as f64);
+            depths.bulk.set(arrivals.bulk as f64);
+            depths.disk.set(arrivals.disk as f64);
+            depths.vms.set(arrivals.vms as f64);
+        }
         self.core.handle(Clock.now(), Event::Waiting(arrivals));
     }
 
@@ -204,7 +233,7 @@ impl Driver {
     fn take_one(&mut self, taken: usize, requests_left: &mut usize) -> bool {
         if let Some(event) = self.answers.pop() {
             self.core.handle(Clock.now(), event);
-        } else if let Some(event) = take_ready(&mut self.sources.disk) {
+        } else if let Some(event) = take_ready(&mut self.sources.disk).or_else(|| take_ready(&mut self.sources.mail)) {
             self.core.handle(Clock.now(), event);
         } else if taken.is_multiple_of(BULK_EVERY)
             && let Some(incoming) = self.sources.bulk.try_recv()
@@ -253,7 +282,9 @@ impl Driver {
             Incoming::DuplicateProcess { by, other } => Event::DuplicateProcess { by, other },
             Incoming::Join { request, endpoint, reply } => {
                 // A full queue drops the reply, which refuses the stranger as busy.
-                let _ = self.sinks.joins.try_send(JoinCall { request, endpoint, reply });
+                if let Some(node) = &self.sinks.node {
+                    let _ = node.joins.try_send(JoinCall { request, endpoint, reply });
+                }
                 return;
             }
         };
@@ -284,7 +315,14 @@ impl Driver {
                     return Err(End::Fatal(reason));
                 }
             }
-            Effect::Unpublish { group } => self.sinks.views.remove(group),
+            Effect::Mail { to, mail } => self.sinks.post.send(to, mail)?,
+            Effect::Unpublish { group } => {
+                self.sinks.views.remove(group);
+                // Of the others' groups, the first engine goes on telling who leads.
+                if self.sinks.node.is_some() {
+                    self.sinks.views.forget_leader(group);
+                }
+            }
             Effect::Leaders(changed) => self.sinks.views.set_leaders(changed),
             Effect::Unreachable(nodes) => self.sinks.views.set_unreachable(nodes),
             Effect::Lagging(replicas) => self.sinks.views.set_lagging(replicas),
@@ -308,29 +346,33 @@ impl Driver {
                 });
             }
             Effect::Work(work) => self.offload.work(work),
-            Effect::Formed => self.sinks.record.formed().map_err(End::Fatal)?,
+            Effect::Formed => self.node().record.formed().map_err(End::Fatal)?,
             Effect::Recovered => {
-                if let Some(recovered) = self.sinks.recovered.take() {
+                if let Some(recovered) = self.node().recovered.take() {
                     let _ = recovered.send(());
                 }
             }
             Effect::Applied { .. } | Effect::Role { .. } => {}
             // The core does nothing any more; whatever works with it is stopped in good order.
             Effect::Departed { asked, reason } => {
-                if let Some(departed) = self.sinks.departed.take() {
+                if let Some(departed) = self.node().departed.take() {
                     let _ = departed.send(Departed { asked, reason });
                 }
             }
-            Effect::Outdone { by } => self.sinks.record.outdone(by),
+            Effect::Outdone { by } => self.node().record.outdone(by),
             Effect::Warning(what) => tracing::warn!("{what}"),
             Effect::Fatal(reason) => return Err(End::Fatal(reason)),
         }
         Ok(())
     }
 
+    fn node(&mut self) -> &mut NodeSinks {
+        self.sinks.node.as_mut().expect("only the first engine acts for the node")
+    }
+
     fn pass_on_vm_actions(&mut self) {
         while let Some(action) = self.vm_backlog.pop_front() {
-            if let Err(mpsc::error::TrySendError::Full(action)) = self.sinks.vm_actions.try_send(action) {
+            if let Err(mpsc::error::TrySendError::Full(action)) = self.node().vm_actions.try_send(action) {
                 return self.vm_backlog.push_front(action);
             }
         }
@@ -347,11 +389,12 @@ impl Driver {
     fn show_metadata(&mut self) {
         self.unshown = false;
         let mut metadata = self.core.metadata().clone();
-        metadata.access.mode = self.sinks.record.access_mode(metadata.access.mode, metadata.applied);
+        metadata.access.mode = self.node().record.access_mode(metadata.access.mode, metadata.applied);
         self.sinks.transport.set_cluster_version(metadata.cluster_version);
-        self.sinks.record.at_version(metadata.cluster_version, &self.sinks.supervisor);
+        let supervisor = self.sinks.supervisor.clone();
+        self.node().record.at_version(metadata.cluster_version, &supervisor);
         self.sinks.transport.set_latest(metadata.sessions.values().map(|session| (session.node, session.incarnation)));
-        self.sinks.metadata.send_replace(Arc::new(metadata));
+        self.node().metadata.send_replace(Arc::new(metadata));
         self.sinks.views.changed();
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, SessionId};
-use engine::{LeaderInfo, Reply, Request, RequestError, Target};
+use engine::{Engines, LeaderInfo, Reply, Request, RequestError, Target};
 use kafka::PartitionReader;
 use metadata::{Command, CommandResult, Metadata};
 use runtime::Clock;
@@ -135,6 +135,9 @@ impl Views {
         if let Some(reader) = self.readers.write().unwrap_or_else(PoisonError::into_inner).remove(&group) {
             reader.close();
         }
+    }
+
+    pub fn forget_leader(&self, group: GroupId) {
         self.leaders.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
     }
 
@@ -155,7 +158,9 @@ impl Drop for Looking {
 /// A node, as its listeners and operations see it. Clones are handles to the same node.
 #[derive(Clone)]
 pub struct NodeHandle {
-    pub(crate) queue: mpsc::Sender<CoreRequest>,
+    pub(crate) engines: Engines,
+    /// One for each engine.
+    pub(crate) queues: Arc<[mpsc::Sender<CoreRequest>]>,
     pub(crate) views: Arc<Views>,
     pub(crate) metadata: watch::Receiver<Arc<Metadata>>,
 }
@@ -182,7 +187,7 @@ impl NodeHandle {
         sessions.find(|(_, known)| known.node == node && known.incarnation == *process).map(|(session, _)| *session)
     }
 
-    /// Asks the core. The request is handed over at once, in the order of calls; the answer comes by the deadline.
+    /// Asks the core. The request is handed over at once, for each group in the order of calls; the answer comes by the deadline.
     pub fn request(
         &self,
         target: Target,
@@ -190,7 +195,8 @@ impl NodeHandle {
         request: Request,
     ) -> impl Future<Output = Result<Reply, RequestError>> + Send + 'static {
         let (reply, answer) = oneshot::channel();
-        let sent = self.queue.try_send(CoreRequest { deadline, target, request, reply });
+        let queue = &self.queues[self.engines.of_request(target, &request).0];
+        let sent = queue.try_send(CoreRequest { deadline, target, request, reply });
         async move {
             let failed = |code, message: &str| RequestError { code, message: message.into(), leader: None };
             match sent {

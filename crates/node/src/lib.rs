@@ -34,6 +34,7 @@ mod handle;
 mod host;
 pub mod inspect;
 mod join;
+mod journals;
 mod listeners;
 mod metrics;
 mod observe;

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use engine::Engines;
+
 use crate::mistake::Mistake;
 
 /// A kind of fault that the run may inject. All of them are inside what the design promises to survive; see the
@@ -202,6 +204,8 @@ pub struct SimConfig {
     pub seed: u64,
     /// 1 to 5.
     pub nodes: usize,
+    /// Engines of the first node, 1 to 16. Each further node has one fewer, and after one this many again.
+    pub engines: usize,
     /// Virtual seconds of faults and load, before the finale.
     pub seconds: u64,
     pub faults: FaultSet,
@@ -225,12 +229,17 @@ pub struct SimConfig {
 }
 
 impl SimConfig {
+    pub(crate) fn engines_of(&self, node: usize) -> Engines {
+        Engines::new(self.engines - node % self.engines).expect("the configuration is within the limit")
+    }
+
     /// Three nodes and every fault.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         SimConfig {
             seed,
             nodes: 3,
+            engines: 1,
             seconds: 30,
             faults: FaultSet::all(),
             only: None,

@@ -7,6 +7,7 @@ use base::GroupId;
 use base::simulation::{Mark, mark, mark_if};
 use journal::{DiskOpKind, FileId};
 
+use crate::engines::Process;
 use crate::queue::NodeIx;
 use crate::stats::Stats;
 use crate::world::World;
@@ -61,7 +62,7 @@ impl World {
     }
 
     fn leads(&self, node: NodeIx, which: impl Fn(GroupId) -> bool) -> bool {
-        let status = self.nodes[node].core.as_ref().map(engine::NodeCore::status);
+        let status = self.nodes[node].core.as_ref().map(Process::status);
         status.is_some_and(|status| status.groups.iter().any(|view| view.role == "leader" && which(view.group)))
     }
 }

@@ -16,6 +16,7 @@ use wire::{Channel, Entry, EntryKind, PeerFrame, PeerMessage};
 use crate::check::{Held, Seen};
 use crate::config::Fault;
 use crate::disk::BROKEN;
+use crate::engines::Process;
 use crate::mistake::{Mistake, Seam};
 use crate::node::Stage;
 use crate::queue::{Ev, NodeIx};
@@ -153,6 +154,7 @@ impl World {
             Effect::Outdone { .. } | Effect::Unreachable(_) | Effect::Lagging(_) => {}
             Effect::Members { members, departed } => self.members_told(node, members, departed),
             Effect::Vm(action) => self.vm_action(node, &action),
+            Effect::Mail { .. } => unreachable!("mail stays within its process"),
             Effect::Work(work) => self.work(node, work),
             Effect::Formed => {
                 let (boot, delay) = (self.nodes[node].boot, us(self.random.between(200, 5_000)));
@@ -318,7 +320,7 @@ impl World {
     }
 
     fn came_back(&mut self, node: NodeIx) {
-        let Some(status) = self.nodes[node].core.as_ref().map(engine::NodeCore::status) else { return };
+        let Some(status) = self.nodes[node].core.as_ref().map(Process::status) else { return };
         // Partitions are recovered later, when the table that knows them is.
         for view in status.groups.into_iter().filter(|view| view.role != "recovering") {
             let verdict = self.checks.elections.came_back(view.group, view.replica, view.term);

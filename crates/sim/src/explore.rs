@@ -70,6 +70,7 @@ impl Explorer {
         SimConfig {
             nodes,
             seconds,
+            engines: [1, 1, 3, 4][(seed % 7 % 4) as usize],
             faults: self.faults(),
             compaction: seed % 5 < 2,
             locks: seed.is_multiple_of(2),

@@ -10,6 +10,7 @@ use metadata::{NodeLifecycle, NodeRecord, crowding, spread};
 use multiraft::Role;
 
 use crate::check::{Judged, Violation, outlasts};
+use crate::engines::Process;
 use crate::node::{HOST_MEMORY_MIB, SimNode};
 use crate::queue::{Ev, NodeIx};
 use crate::requests::Outcome;
@@ -188,7 +189,7 @@ impl World {
         if disturbed || self.unsettled_group().is_some() || self.replicas_move() || self.misplaced().is_some() {
             return;
         }
-        let state = self.nodes.iter().find_map(|it| it.core.as_ref()).map(engine::NodeCore::metadata);
+        let state = self.nodes.iter().find_map(|it| it.core.as_ref()).map(Process::metadata);
         let strays = self.strays();
         let groups = state.into_iter().flat_map(|state| state.partitions.keys()).chain([&GroupId::META]);
         let stay = groups.filter(|group| strays.get(group).is_none_or(|(_, home)| self.is_retired(*home)));
@@ -219,7 +220,7 @@ impl World {
     /// A partition whose leadership should have gone back to its first replica by now. A node that was lost again soon
     /// after it got leaderships back may have to wait for longer than a run does.
     fn stray_that_could_go(&self) -> Option<String> {
-        let state = self.nodes.iter().find_map(|it| it.core.as_ref()).map(engine::NodeCore::metadata)?;
+        let state = self.nodes.iter().find_map(|it| it.core.as_ref()).map(Process::metadata)?;
         let serves = |node: NodeId| {
             let active = |record: &NodeRecord| record.lifecycle == NodeLifecycle::Active;
             !self.is_retired(node) && state.nodes.get(&node).is_some_and(active)
@@ -275,7 +276,7 @@ impl World {
     /// Once all are equal and nobody asks for anything, the logs grow only by what was still to be done (a learner is
     /// promoted, a machine comes up): whatever follows from an entry comes to an end.
     fn watch_logs(&mut self) {
-        let status = self.nodes.iter().find_map(|it| it.core.as_ref()).map(engine::NodeCore::status);
+        let status = self.nodes.iter().find_map(|it| it.core.as_ref()).map(Process::status);
         let ends = status.into_iter().flat_map(|status| status.groups).map(|view| (view.group, view.last_index));
         let ends: BTreeMap<GroupId, u64> = ends.collect();
         if self.finale.logs.as_ref().is_some_and(|before| *before != ends) {
@@ -330,7 +331,7 @@ impl World {
         {
             return Some(what);
         }
-        if let Some(state) = self.nodes.iter().find_map(|it| it.core.as_ref()).map(engine::NodeCore::metadata) {
+        if let Some(state) = self.nodes.iter().find_map(|it| it.core.as_ref()).map(Process::metadata) {
             if !state.outbox.is_empty() {
                 return Some(format!("{} events wait in the outbox", state.outbox.len()));
             }

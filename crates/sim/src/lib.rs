@@ -41,6 +41,7 @@ mod coverage;
 mod departures;
 pub mod disk;
 mod drive;
+mod engines;
 mod explore;
 mod failover;
 mod finale;

@@ -116,6 +116,9 @@ struct WorldArgs {
     /// Nodes in the cluster.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
     nodes: u8,
+    /// Engines of the first node; each further node has one fewer, in turns.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
+    engines: u8,
     /// Virtual seconds of load and faults, before the finale.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
@@ -153,6 +156,7 @@ impl WorldArgs {
         let WorldArgs {
             seed,
             nodes,
+            engines,
             seconds,
             faults,
             only,
@@ -168,6 +172,7 @@ impl WorldArgs {
         SimConfig {
             seed,
             nodes: usize::from(nodes),
+            engines: usize::from(engines),
             seconds,
             faults,
             only,

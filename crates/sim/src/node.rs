@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use base::{EndpointId, GroupId, Incarnation, Mono, NodeId, Now, RecoveryId, VersionRange, Wall, hash64, limits};
-use engine::{CoreConfig, Event, Formation, LeaderInfo, NodeCore};
+use engine::{CoreConfig, EngineId, Engines, Event, Formation, LeaderInfo};
 use metadata::Metadata;
 use wire::{Capabilities, JoinAccepted, Member, NodeAddress};
 
 use crate::disk::VirtualDisk;
+use crate::engines::Process;
 use crate::queue::NodeIx;
 use crate::schedule::Successor;
 use crate::time::Nanos;
@@ -47,7 +48,7 @@ pub struct SimNode {
     /// Counts starts of the process; the incarnation.
     pub boot: u64,
     /// The process, while it runs.
-    pub core: Option<NodeCore>,
+    pub core: Option<Process>,
     /// The process stands still.
     pub frozen: bool,
     /// Not before this moment does it go on.
@@ -244,7 +245,7 @@ impl SimNode {
 
     /// What a process that starts now is told. On a stranger's machine none does.
     #[must_use]
-    pub fn config(&self, seed: u64) -> Option<CoreConfig> {
+    pub fn config(&self, seed: u64, engines: Engines) -> Option<CoreConfig> {
         let formation = match &self.stage {
             Stage::Stranger => return None,
             Stage::Founder => Formation::Bootstrap,
@@ -256,6 +257,8 @@ impl SimNode {
             me: self.member.clone(),
             cluster: cluster_id(seed),
             formation,
+            engines,
+            engine: EngineId::FIRST,
             incarnation: Incarnation(self.boot),
             seed: hash64(&[seed, 5, self.ix as u64, self.boot]),
             // So small that runs recycle segments, truncate logs and install snapshots.
@@ -274,10 +277,10 @@ impl SimNode {
     }
 
     /// Starts the process.
-    pub fn start(&mut self, seed: u64, world: Nanos) {
+    pub fn start(&mut self, seed: u64, engines: Engines, world: Nanos) {
         self.boot += 1;
-        if let Some(config) = self.config(seed) {
-            let mut core = NodeCore::new(config, self.now(world));
+        if let Some(config) = self.config(seed, engines) {
+            let mut core = Process::new(&config, self.now(world));
             // Some processes archive as on a nearly full disk.
             if hash64(&[seed, 11, self.ix as u64, self.boot]).is_multiple_of(8) {
                 core.handle(self.now(world), engine::Event::DiskSpace { free_bytes: 0 });
@@ -297,7 +300,7 @@ impl SimNode {
     /// Those who look see what the core has applied.
     pub fn show(&mut self) {
         self.unshown = false;
-        self.shown = self.core.as_ref().map(NodeCore::metadata).cloned().unwrap_or_default();
+        self.shown = self.core.as_ref().map(Process::metadata).cloned().unwrap_or_default();
     }
 
     /// The process is gone, and what it had in memory with it.

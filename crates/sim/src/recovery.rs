@@ -3,15 +3,18 @@
 //! set up anew, and a second run begins with it, with all its faults, checks and its finale. In between: nothing that the
 //! survivor knew to be committed is another, and nothing that was given out is given out again.
 
+use std::cell::RefCell;
+
 use base::{GroupId, Incarnation, LeaseId, NodeId, RecoveryId, VersionRange, Wall, hash64};
-use engine::CoreConfig;
-use engine::offline::{Survivor, inspect, recover};
+use engine::offline::{Hands, Survivor, inspect, recover};
+use engine::{CoreConfig, Engines};
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, OpId};
 use metadata::Metadata;
 
 use crate::check::{Checks, Violation, Watcher};
 use crate::config::SimConfig;
 use crate::disk::{DiskMood, VirtualDisk};
+use crate::engines::{for_disk, for_engine};
 use crate::node::{SimNode, Stage, segment_bytes};
 use crate::pipelined::Pipelined;
 use crate::queue::NodeIx;
@@ -116,11 +119,11 @@ fn revive(mut before: World, ix: NodeIx, lost: Option<NodeIx>) -> Result<(End, L
         before.end_process(ended, seed.is_multiple_of(2));
     }
     let compacted = before.compacted_group();
-    let World { nodes, checks, clients, .. } = before;
+    let World { cfg, nodes, checks, clients, .. } = before;
     let mut nodes: Vec<Option<SimNode>> = nodes.into_iter().map(Some).collect();
     let count = nodes.len();
     let mut survivor = nodes[ix].take().ok_or("it is gone")?;
-    let (found, state, disk) = rewrite(&mut survivor, seed)?;
+    let (found, state, disk) = rewrite(&mut survivor, seed, cfg.engines_of(ix))?;
     check_state(&found, &state, &checks, applied)?;
     let mut fresh = checks_after(count, &checks, &found, &state)?;
     if let Some(remains) = compacted.and_then(|group| found.partitions.get(&group)) {
@@ -136,7 +139,8 @@ fn revive(mut before: World, ix: NodeIx, lost: Option<NodeIx>) -> Result<(End, L
     let forgotten = match lost {
         None => None,
         Some((place, mut lost)) => {
-            let forgotten = Forgotten::of(&mut lost, seed, id);
+            // It is tried as a lone core.
+            let forgotten = Forgotten::of(&mut lost, seed, id).filter(|_| cfg.engines_of(place) == Engines::ONE);
             nodes[place] = Some(lost);
             forgotten
         }
@@ -159,22 +163,21 @@ fn revive(mut before: World, ix: NodeIx, lost: Option<NodeIx>) -> Result<(End, L
 }
 
 /// Makes what is on the survivor's disk the whole cluster, on another disk.
-fn rewrite(survivor: &mut SimNode, seed: u64) -> Result<(Survivor, Metadata, VirtualDisk), String> {
+fn rewrite(survivor: &mut SimNode, seed: u64, engines: Engines) -> Result<(Survivor, Metadata, VirtualDisk), String> {
     let (id, bytes, recovery) = (survivor.id(), segment_bytes(seed), recovery_of(seed));
-    let (mut old, mut new) = (Hands::of(&mut survivor.disk), VirtualDisk::new(seed));
-    let found = inspect(id, bytes, &mut |kind| old.only_read(kind)).map_err(|error| error.to_string())?;
-    let mut writes = Hands::of(&mut new);
+    let (old, mut new) = (Direct::to(&mut survivor.disk), VirtualDisk::new(seed));
+    let found = inspect(id, bytes, hands(&old, engines, Direct::only_read)).map_err(|error| error.to_string())?;
     let first = (STORE, recovery, Wall(1_735_689_600_000));
-    let state = recover(&found, bytes, (&mut |kind| old.only_read(kind), &mut |kind| writes.carry_out(kind)), first);
+    let writes = Direct::to(&mut new);
+    let both = (hands(&old, engines, Direct::only_read), hands(&writes, engines, Direct::carry_out));
+    let state = recover(&found, bytes, both, first);
     let state = state.map_err(|error| error.to_string())?;
     if state.recovery != Some(recovery) {
         return Err(format!("it was recovered as {recovery}, and is of recovery {:?}", state.recovery));
     }
     new.crash(); // It was durable.
-    let again = {
-        let mut reads = Hands::of(&mut new);
-        inspect(id, bytes, &mut |kind| reads.only_read(kind)).map_err(|error| error.to_string())?
-    };
+    let again = inspect(id, bytes, hands(&Direct::to(&mut new), engines, Direct::only_read));
+    let again = again.map_err(|error| error.to_string())?;
     check_again(&found, &again, &state)?;
     Ok((found, state, new))
 }
@@ -206,7 +209,7 @@ fn checks_after(nodes: usize, before: &Checks, found: &Survivor, state: &Metadat
 impl Forgotten {
     /// What is on a machine that is to be set up anew. Whoever finds it later starts it as what is installed by then.
     fn of(lost: &mut SimNode, seed: u64, refused_by: NodeId) -> Option<Forgotten> {
-        let mut config = lost.config(seed)?;
+        let mut config = lost.config(seed, Engines::ONE)?;
         config.me.versions = VersionRange::BINARY;
         let mut disk = std::mem::replace(&mut lost.disk, VirtualDisk::new(seed));
         disk.mood = DiskMood::default();
@@ -288,16 +291,30 @@ fn check_again(found: &Survivor, again: &Survivor, state: &Metadata) -> Result<(
     Ok(())
 }
 
+/// For each engine, what it is to see of the disk.
+fn hands<'a, 'd>(
+    disk: &'a RefCell<Direct<'d>>,
+    engines: Engines,
+    carry_out: fn(&mut Direct<'d>, DiskOpKind) -> Result<DiskDone, DiskError>,
+) -> Vec<Hands<'a>> {
+    let of = |engine| -> Hands<'a> {
+        Box::new(move |kind| {
+            Ok(for_engine(carry_out(&mut disk.borrow_mut(), for_disk(kind, engine))?, engines, engine))
+        })
+    };
+    engines.all().map(of).collect()
+}
+
 /// Carries out one operation after the other, at once.
-struct Hands<'a> {
+struct Direct<'a> {
     disk: &'a mut VirtualDisk,
     next: u64,
 }
 
-impl<'a> Hands<'a> {
-    fn of(disk: &'a mut VirtualDisk) -> Hands<'a> {
+impl<'a> Direct<'a> {
+    fn to(disk: &'a mut VirtualDisk) -> RefCell<Direct<'a>> {
         disk.mood = DiskMood::default();
-        Hands { disk, next: 0 }
+        RefCell::new(Direct { disk, next: 0 })
     }
 
     fn carry_out(&mut self, kind: DiskOpKind) -> Result<DiskDone, DiskError> {

@@ -115,6 +115,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     let SimConfig {
         seed,
         nodes,
+        engines,
         seconds,
         faults,
         only,
@@ -128,6 +129,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         trace: _,
     } = cfg;
     let mut command = format!("muster-sim replay --seed {seed} --nodes {nodes} --seconds {seconds} --faults {faults}");
+    if *engines > 1 {
+        command += &format!(" --engines {engines}");
+    }
     if let Some(only) = only {
         command += &format!(" --only {}", Only(only.clone()));
     }

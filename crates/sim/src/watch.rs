@@ -1,13 +1,14 @@
 //! What the checker of contact must be told of the world: who can hear whom, and whose disk is stuck.
 
 use base::GroupId;
-use engine::{Event, NodeCore};
+use engine::Event;
 use multiraft::Role;
 use wire::{PeerMessage, RaftMessageKind};
 
 use crate::check::{Contact, Unfit};
 use crate::config::Fault;
 use crate::disk::DiskMood;
+use crate::engines::Process;
 use crate::queue::NodeIx;
 use crate::time::{Nanos, ms};
 use crate::world::World;
@@ -24,7 +25,7 @@ impl World {
         }
         let (deaf, well) = (self.is_deaf(node), self.is_well(node));
         self.checks.contact.looks(node, now, deaf, well);
-        let awaited = self.nodes[node].core.iter().flat_map(engine::NodeCore::awaited);
+        let awaited = self.nodes[node].core.iter().flat_map(Process::awaited);
         if let Some(group) = self.checks.contact.waits_in_vain(node, now, awaited) {
             let why = "it follows there, and cannot write";
             self.fail("nobody waits where nothing is learned", format!("n{node}, group {group}: {why}"));
@@ -92,7 +93,7 @@ impl World {
 }
 
 /// A process takes in an event: a tick, or somebody's word, perhaps a leader's. `core` is what it goes to.
-pub fn watch_event(contact: &mut Contact, (node, core): (NodeIx, &NodeCore), now: Nanos, event: &Event) {
+pub fn watch_event(contact: &mut Contact, (node, core): (NodeIx, &Process), now: Nanos, event: &Event) {
     if *event == Event::Tick {
         contact.ticks(node);
     }

@@ -290,7 +290,7 @@ impl World {
         }
         self.move_node(node);
         let it = &mut self.nodes[node];
-        it.start(seed, now);
+        it.start(seed, self.cfg.engines_of(node), now);
         let boot = it.boot;
         it.known = match &it.stage {
             Stage::Admitted(accepted) => {

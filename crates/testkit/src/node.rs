@@ -108,6 +108,11 @@ impl Node {
         command.args(["--kafka-listen", &self.kafka.to_string()]);
         command.args(["--api-listen", &self.api.to_string()]);
         command.args(["--peer-listen", &self.peer.to_string()]);
+        if let (Ok(engines), None) = (std::env::var("TEST_ENGINES"), &self.program)
+            && !self.arguments.iter().any(|argument| argument.starts_with("--engines"))
+        {
+            command.args(["--engines", &engines]);
+        }
         command.args(&self.arguments).envs(self.environment.iter().map(|(name, value)| (name, value)));
         Ok(command)
     }

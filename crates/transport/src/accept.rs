@@ -148,7 +148,7 @@ impl Caller {
         let (reply, answer) = oneshot::channel();
         let join = Incoming::Join { request, endpoint: self.endpoint, reply };
         let decided = async {
-            self.shared.control.send(join, HELLO_FRAME_BYTES_MAX).await.ok()?;
+            self.shared.delivery.control.send(join, HELLO_FRAME_BYTES_MAX).await.ok()?;
             answer.await.ok()
         };
         let refused = |code, reason: &str| HelloAck::Refused(Refusal::new(code, reason));
@@ -283,22 +283,17 @@ async fn read_frames(
 /// Puts a frame's messages into the inbox, once there is room. If this is cancelled, it has not done so.
 pub async fn deliver(shared: &Shared, peer: &Peer, channel: Channel, bytes: Vec<u8>) -> Result<(), FrameError> {
     let metrics = peer.metrics.channel(channel);
-    let inbox = match channel {
-        Channel::Control => &shared.control,
-        Channel::Bulk => &shared.bulk,
-    };
     metrics.frames_in.inc();
     metrics.bytes_in.add(bytes.len() as u64);
-    let PeerFrame { messages, unknown } = PeerFrame::decode(&bytes)?;
+    let size = bytes.len();
+    let PeerFrame { messages, unknown } = PeerFrame::decode_shared(&bytes.into())?;
     if unknown > 0 {
         metrics.not_understood.add(unknown);
         if let Some(held_back) = shared.log.allow(&format!("unknown messages {}", peer.node)) {
             tracing::warn!(peer = %peer.node, unknown, held_back, "ignored messages that only a newer muster knows");
         }
     }
-    let size = bytes.len();
-    drop(bytes);
     // Without an engine the node is stopping, and what still arrives is for nobody.
-    let _ = inbox.send(Incoming::Peer { from: peer.node, channel, messages }, size).await;
+    let _ = shared.delivery.frame((peer.node, channel), messages, size).await;
     Ok(())
 }

@@ -148,16 +148,16 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
                 peer.unreachable(&reason);
                 if matches!(&error, DialError::Refused(refusal) if refusal.code == ErrorCode::Expelled) {
                     // Said again at the next attempt, should there be no room for it now.
-                    shared.control.try_send(Incoming::Expelled { by: peer.node });
+                    shared.delivery.control.try_send(Incoming::Expelled { by: peer.node });
                 }
                 if let DialError::Refused(Refusal { other: Some(other), .. }) = error {
-                    shared.control.try_send(Incoming::DuplicateProcess { by: peer.node, other });
+                    shared.delivery.control.try_send(Incoming::DuplicateProcess { by: peer.node, other });
                 }
                 if let DialError::Refused(Refusal { active: Some(active), .. }) = error {
-                    shared.control.try_send(Incoming::Outdated { by: peer.node, active });
+                    shared.delivery.control.try_send(Incoming::Outdated { by: peer.node, active });
                 }
                 if matches!(&error, DialError::Refused(refusal) if refusal.code == ErrorCode::StaleEpoch) {
-                    shared.control.try_send(Incoming::Superseded { by: peer.node });
+                    shared.delivery.control.try_send(Incoming::Superseded { by: peer.node });
                 }
                 if matches!(error, DialError::Timeout) {
                     peer.hang_up_on_caller();
@@ -248,7 +248,7 @@ async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, conte
     // First, so that what is sent in answer to `Up` is not dropped for want of a connection.
     peer.connected(conn, process);
     let incarnation = process.incarnation;
-    let up = shared.control.send(Incoming::Up { node: peer.node, incarnation }, 0);
+    let up = shared.delivery.to_all(|| Incoming::Up { node: peer.node, incarnation });
     let told = tokio::select! { told = up => told.is_ok(), () = context.cancel.cancelled() => false };
     if !told {
         close::close(conn, close::GOODBYE, "stopping");
@@ -277,9 +277,9 @@ async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, conte
     close::close(conn, close::GOODBYE, &reason);
     writers.shutdown().await;
     peer.disconnected(&reason);
-    let down = shared.control.send(Incoming::Down { node: peer.node }, 0);
+    let down = shared.delivery.to_all(|| Incoming::Down { node: peer.node });
     // Once the engine has stopped reading there is nobody left to tell.
-    tokio::select! { _ = down => {} () = context.cancel.cancelled() => { shared.control.try_send(Incoming::Down { node: peer.node }); } }
+    tokio::select! { _ = down => {} () = context.cancel.cancelled() => { shared.delivery.control.try_send(Incoming::Down { node: peer.node }); } }
     reason
 }
 

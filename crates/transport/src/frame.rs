@@ -5,7 +5,7 @@
 //! Beyond the size of an ordinary frame, a reader's memory grows with the bytes that have arrived, not with the length
 //! that was announced.
 
-use std::io;
+use std::io::{self, IoSlice};
 
 use bytes::{BufMut, Bytes};
 use iroh::endpoint::{SendStream, WriteError};
@@ -100,25 +100,56 @@ async fn read_body(
     Ok(body)
 }
 
-fn length_of(body: &[u8]) -> [u8; 4] {
-    u32::try_from(body.len()).expect("every frame's size is checked against a bound below 4 GiB").to_be_bytes()
+/// The bytes of a frame to be sent, in pieces.
+#[derive(Clone, Debug, Default)]
+pub struct Body(pub Vec<Bytes>);
+
+impl Body {
+    pub fn len(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+
+    /// Writes it behind `header`. Its bytes are shared with the send buffer, not copied.
+    pub async fn write_quic(&self, header: &[u8], stream: &mut SendStream) -> Result<(), WriteError> {
+        let mut chunks: Vec<_> = [Bytes::copy_from_slice(header)].into_iter().chain(self.0.iter().cloned()).collect();
+        stream.write_all_chunks(&mut chunks).await
+    }
+
+    /// Writes it behind `header`, and flushes.
+    pub async fn write_flushed(&self, header: &[u8], stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        let pieces = [header].into_iter().chain(self.0.iter().map(AsRef::as_ref));
+        let mut slices: Vec<_> = pieces.map(IoSlice::new).collect();
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            match stream.write_vectored(rest).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut rest, written),
+            }
+        }
+        stream.flush().await
+    }
+}
+
+/// What precedes a body of that size.
+pub fn header(bytes: usize) -> [u8; 4] {
+    u32::try_from(bytes).expect("every frame's size is checked against a bound below 4 GiB").to_be_bytes()
 }
 
 /// What precedes the body of a numbered frame.
-pub fn numbered_header(number: u64, body: &[u8]) -> [u8; NUMBERED_HEADER_BYTES] {
-    let mut header = [0; NUMBERED_HEADER_BYTES];
-    header[..8].copy_from_slice(&number.to_be_bytes());
-    header[8..].copy_from_slice(&length_of(body));
-    header
+pub fn numbered_header(number: u64, bytes: usize) -> [u8; NUMBERED_HEADER_BYTES] {
+    let mut numbered = [0; NUMBERED_HEADER_BYTES];
+    numbered[..8].copy_from_slice(&number.to_be_bytes());
+    numbered[8..].copy_from_slice(&header(bytes));
+    numbered
 }
 
 /// Writes one frame. Its bytes are shared with the send buffer, not copied.
 pub async fn write(stream: &mut SendStream, body: Bytes) -> Result<(), WriteError> {
-    stream.write_all_chunks(&mut [Bytes::copy_from_slice(&length_of(&body)), body]).await
+    stream.write_all_chunks(&mut [Bytes::copy_from_slice(&header(body.len())), body]).await
 }
 
 /// Writes one small frame to a stream that buffers.
 pub async fn write_flushed(stream: &mut (impl AsyncWrite + Unpin), body: &[u8]) -> io::Result<()> {
-    stream.write_all(&[&length_of(body), body].concat()).await?;
+    stream.write_all(&[&header(body.len()), body].concat()).await?;
     stream.flush().await
 }

@@ -1,11 +1,13 @@
 //! What arrives, on its way to the engine. One inbox per channel, so that bulk that waits never holds up control.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX};
 use base::{EndpointId, Incarnation, NodeId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use wire::{Channel, HelloAck, JoinRequest, PeerMessage};
+
+use crate::Inboxes;
 
 /// Bytes that one unit of the inbox's budget stands for.
 const UNIT_BYTES: usize = 1 << 10;
@@ -105,12 +107,18 @@ pub struct InboxSender {
     budget: Arc<Semaphore>,
 }
 
+/// Room in an inbox.
+struct Reserved<'a> {
+    place: mpsc::Permit<'a, Item>,
+    bytes: Option<OwnedSemaphorePermit>,
+}
+
 /// The engine is gone.
 #[derive(Debug)]
 pub struct InboxGone;
 
 /// A new inbox.
-pub fn inbox() -> (InboxSender, Inbox) {
+fn inbox() -> (InboxSender, Inbox) {
     let (sender, queue) = mpsc::channel(INBOX_FRAMES_MAX);
     (InboxSender { queue: sender, budget: Arc::new(Semaphore::new(INBOX_BYTES_MAX / UNIT_BYTES)) }, Inbox { queue })
 }
@@ -118,13 +126,17 @@ pub fn inbox() -> (InboxSender, Inbox) {
 impl InboxSender {
     /// Hands over what took `bytes` on the wire, once there is room.
     pub async fn send(&self, incoming: Incoming, bytes: usize) -> Result<(), InboxGone> {
+        self.reserve(bytes).await.map(|room| room.place.send((incoming, room.bytes)))
+    }
+
+    async fn reserve(&self, bytes: usize) -> Result<Reserved<'_>, InboxGone> {
         let units = bytes.div_ceil(UNIT_BYTES).min(INBOX_BYTES_MAX / UNIT_BYTES);
         let units = u32::try_from(units).expect("the whole budget is below 2^32 units");
-        let permit = match units {
+        let bytes = match units {
             0 => None,
             units => Some(self.budget.clone().acquire_many_owned(units).await.map_err(|_| InboxGone)?),
         };
-        self.queue.send((incoming, permit)).await.map_err(|_| InboxGone)
+        Ok(Reserved { place: self.queue.reserve().await.map_err(|_| InboxGone)?, bytes })
     }
 
     /// Hands it over if there is room now; false if not.
@@ -133,9 +145,98 @@ impl InboxSender {
     }
 }
 
+/// Gives each engine its share of a frame's messages, in the order of the engines.
+pub type Split = Box<dyn Fn(Vec<PeerMessage>) -> Vec<Vec<PeerMessage>> + Send + Sync>;
+
+/// The inboxes of all engines of a node.
+pub struct Delivery {
+    /// Of the first engine, which alone hears of joins and refusals.
+    pub control: InboxSender,
+    bulk: InboxSender,
+    others: OnceLock<(Vec<[InboxSender; 2]>, Split)>,
+}
+
+impl Delivery {
+    /// For one engine.
+    pub fn new() -> (Delivery, Inboxes) {
+        let ([control, bulk], inboxes) = inboxes();
+        (Delivery { control, bulk, others: OnceLock::new() }, inboxes)
+    }
+
+    /// See [`crate::Transport::add_engines`].
+    pub fn add_engines(&self, count: usize, split: Split) -> Vec<Inboxes> {
+        let (senders, inboxes) = std::iter::repeat_with(inboxes).take(count).unzip();
+        if count > 0 {
+            assert!(self.others.set((senders, split)).is_ok(), "engines are added once");
+        }
+        inboxes
+    }
+
+    fn senders(&self, channel: Channel) -> impl Iterator<Item = &InboxSender> {
+        let others = self.others.get().into_iter().flat_map(|(senders, _)| senders);
+        let all = [(&self.control, &self.bulk)].into_iter().chain(others.map(|[control, bulk]| (control, bulk)));
+        all.map(move |(control, bulk)| if channel == Channel::Control { control } else { bulk })
+    }
+
+    /// Hands over the messages of a frame of so many bytes, once there is room. If this is cancelled, no engine has any.
+    pub async fn frame(
+        &self,
+        (from, channel): (NodeId, Channel),
+        messages: Vec<PeerMessage>,
+        bytes: usize,
+    ) -> Result<(), InboxGone> {
+        let Some((_, split)) = self.others.get() else {
+            let inbox = if channel == Channel::Control { &self.control } else { &self.bulk };
+            return inbox.send(Incoming::Peer { from, channel, messages }, bytes).await;
+        };
+        let shares = self.senders(channel).zip(split(messages)).filter(|(_, messages)| !messages.is_empty());
+        send_all(shares.map(|(inbox, messages)| (inbox, Incoming::Peer { from, channel, messages })).collect(), bytes)
+            .await
+    }
+
+    /// Tells every engine, once there is room. If this is cancelled, it has told none.
+    pub async fn to_all(&self, incoming: impl Fn() -> Incoming) -> Result<(), InboxGone> {
+        send_all(self.senders(Channel::Control).map(|inbox| (inbox, incoming())).collect(), 0).await
+    }
+}
+
+/// Each share counts with the whole frame's size, because it may keep all of it in memory.
+async fn send_all(shares: Vec<(&InboxSender, Incoming)>, bytes: usize) -> Result<(), InboxGone> {
+    let mut reserved = Vec::with_capacity(shares.len());
+    // Always in the order of the engines, so that two senders cannot wait for each other.
+    for (inbox, incoming) in shares {
+        reserved.push((inbox.reserve(bytes).await?, incoming));
+    }
+    reserved.into_iter().for_each(|(room, incoming)| room.place.send((incoming, room.bytes)));
+    Ok(())
+}
+
+fn inboxes() -> ([InboxSender; 2], Inboxes) {
+    let ((to_control, control), (to_bulk, bulk)) = (inbox(), inbox());
+    ([to_control, to_bulk], Inboxes { control, bulk })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_frame_reaches_all_of_its_engines_or_none() {
+        let (delivery, mut first) = Delivery::new();
+        let to_both = |messages: Vec<PeerMessage>| vec![messages.clone(), messages];
+        let mut second = delivery.add_engines(1, Box::new(to_both)).remove(0);
+        let frame = || {
+            let messages = vec![PeerMessage::Gossip(wire::Gossip::default())];
+            delivery.frame((NodeId(2), Channel::Bulk), messages, INBOX_BYTES_MAX)
+        };
+        frame().await.expect("room");
+        assert!(first.bulk.try_recv().is_some());
+        tokio::select! { biased; _ = frame() => panic!("the second inbox is full"), () = async {} => {} }
+        assert!(first.bulk.try_recv().is_none(), "it would come twice when the frame is sent again");
+        assert!(second.bulk.try_recv().is_some());
+        frame().await.expect("the cancelled frame takes no room");
+        assert_eq!([first.bulk.len(), second.bulk.len(), first.control.len()], [1, 1, 0]);
+    }
 
     #[tokio::test]
     async fn bytes_waiting_are_bounded() {

@@ -49,13 +49,14 @@ mod transport;
 
 pub use error::{IdentityError, JoinError, SeedFailure, TransportError};
 pub use identity::Identity;
-pub use inbox::{Inbox, Incoming};
+pub use inbox::{Inbox, Incoming, Split};
 pub use link::PeerLink;
 #[doc(hidden)]
 pub use metrics::register_metrics;
 pub use peer::PeerStatus;
 pub use roster::{Departed, Local, Members};
 pub use streams::PeerStream;
+pub use tcp::is_tcp_blocked;
 pub use transport::{Inboxes, RefusalRecord, Transport, TransportConfig, check_relay};
 
 /// The application protocol in TLS's ALPN. Versions are told apart in the hello, where a refusal can carry a reason.

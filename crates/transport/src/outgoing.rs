@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use base::limits::PEER_FRAME_BYTES_MAX;
-use bytes::Bytes;
 use iroh::endpoint::{Connection, SendStream};
 use wire::{Channel, PeerFrame, PeerMessage};
 
+use crate::frame::Body;
 use crate::lane::Frame;
 use crate::peer::Peer;
 use crate::{close, frame};
@@ -23,7 +23,7 @@ const CONTROL_PRIORITY: i32 = 100;
 
 /// An encoded frame.
 pub struct Outgoing {
-    pub body: Bytes,
+    pub body: Body,
     channel: Channel,
     messages: u64,
     heartbeat: bool,
@@ -45,7 +45,7 @@ pub async fn next_frame(peer: &Peer, channel: Channel, lane: usize) -> Outgoing 
     loop {
         let Frame { messages, oldest } = peer.lanes(channel).lanes()[lane].next().await;
         let heartbeat = messages.iter().any(|message| matches!(message, PeerMessage::Gossip(_)));
-        let (body, messages) = (PeerFrame::encode(&messages), messages.len() as u64);
+        let (body, messages) = (Body(PeerFrame::encode_parts(&messages)), messages.len() as u64);
         let bytes = body.len();
         if bytes <= PEER_FRAME_BYTES_MAX {
             return Outgoing { body, channel, messages, heartbeat, oldest };
@@ -65,7 +65,7 @@ pub async fn write_lane(conn: Connection, peer: Arc<Peer>, channel: Channel, lan
     let mut last_heartbeat: Option<Instant> = None;
     loop {
         let frame = next_frame(&peer, channel, lane).await;
-        if frame::write(&mut stream, frame.body.clone()).await.is_err() {
+        if frame.body.write_quic(&frame::header(frame.body.len()), &mut stream).await.is_err() {
             peer.metrics.channel(channel).dropped.add(frame.messages);
             return why_lost(&conn);
         }

@@ -22,7 +22,7 @@ use url::Url;
 use wire::{Channel, JoinAccepted, JoinRequest, PeerMessage, Refusal, TokenSeed};
 
 use crate::error::{JoinError, TransportError};
-use crate::inbox::{Inbox, InboxSender, inbox};
+use crate::inbox::{Delivery, Inbox, Split};
 use crate::link::PeerLink;
 use crate::log::LogLimiter;
 use crate::metrics::NodeMetrics;
@@ -94,8 +94,7 @@ pub struct Transport {
 pub struct Shared {
     pub endpoint: Endpoint,
     pub gate: Arc<Gate>,
-    pub control: InboxSender,
-    pub bulk: InboxSender,
+    pub delivery: Delivery,
     pub metrics: NodeMetrics,
     pub log: LogLimiter,
     /// Where bulk is encoded, decoded and queued.
@@ -176,13 +175,11 @@ impl Transport {
         let network = PriorityRuntime::start("network").map_err(TransportError::Thread)?;
         let endpoint = bind_endpoint(&config, &gate, network.handle()).await?;
         let listener = listen_tcp(&config, &endpoint).await;
-        let (control_sender, control) = inbox();
-        let (bulk_sender, bulk) = inbox();
+        let (delivery, inboxes) = Delivery::new();
         let shared = Arc::new(Shared {
             endpoint,
             gate,
-            control: control_sender,
-            bulk: bulk_sender,
+            delivery,
             metrics: NodeMetrics::new(registry),
             log: LogLimiter::default(),
             ordinary: Handle::current(),
@@ -200,7 +197,16 @@ impl Transport {
         });
         let transport = Transport { shared };
         transport.start_tasks(listener)?;
-        Ok((transport, Inboxes { control, bulk }))
+        Ok((transport, inboxes))
+    }
+
+    /// Makes inboxes for so many more engines than the first. To be called before any member is let in.
+    ///
+    /// # Panics
+    /// If engines were added before.
+    #[must_use]
+    pub fn add_engines(&self, count: usize, split: Split) -> Vec<Inboxes> {
+        self.shared.delivery.add_engines(count, split)
     }
 
     fn start_tasks(&self, listener: Option<Listener>) -> Result<(), SupervisorError> {

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::limits::{LAGGING_REPLICAS_MAX, REPLICA_LAG_MAX};
 use base::{ClusterVersion, GroupId, Millis, Mono, NodeId};
 
-use crate::Effect;
 use crate::view::{Action, View};
+use crate::{Effect, EngineId};
 
 /// Between two looks at the groups that this node leads.
 const INTERVAL: Millis = Millis(1_000);
@@ -41,6 +41,8 @@ pub(crate) struct Lag {
     behind: BTreeMap<Replica, Behind>,
     /// By leader, this node included. None is empty.
     reports: BTreeMap<NodeId, (Mono, Vec<Replica>)>,
+    /// What the other engines of this node have reported last.
+    of_engines: BTreeMap<EngineId, Vec<Replica>>,
     unsent: Option<Vec<Replica>>,
     shown: BTreeSet<Replica>,
 }
@@ -55,14 +57,15 @@ impl Lag {
         self.looked = Some(now);
         self.look(view);
         let lagging = self.behind.iter().filter(|(_, it)| it.lagging).map(|(replica, _)| *replica);
-        let own: Vec<Replica> = lagging.take(LAGGING_REPLICAS_MAX).collect();
+        let of_engines = self.of_engines.values().flatten().copied();
+        let own: Vec<Replica> = lagging.chain(of_engines).take(LAGGING_REPLICAS_MAX).collect();
         if !own.is_empty() || self.reports.contains_key(&view.me()) {
             self.unsent = Some(own.clone());
             self.on_report(view.me(), own, now);
         }
         self.reports.retain(|_, (at, _)| now.since(*at) < REPORT_LIFE);
         let all: BTreeSet<Replica> = self.reports.values().flat_map(|(_, replicas)| replicas).copied().collect();
-        (all != self.shown).then(|| {
+        (all != self.shown && view.config.engine == EngineId::FIRST).then(|| {
             self.shown.clone_from(&all);
             Action::Effect(Effect::Lagging(all))
         })
@@ -86,6 +89,10 @@ impl Lag {
     /// What the next gossip is to say.
     pub fn take_report(&mut self) -> Option<Vec<Replica>> {
         self.unsent.take()
+    }
+
+    pub fn on_engine_report(&mut self, engine: EngineId, lagging: Vec<Replica>) {
+        self.of_engines.insert(engine, lagging);
     }
 
     pub fn on_report(&mut self, leader: NodeId, mut lagging: Vec<Replica>, now: Mono) {

@@ -8,6 +8,7 @@ mod lanes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, Millis, Mono, NodeId};
+use metadata::{PartitionRecord, ReplicaRecord};
 use stream::topic::ThrottleSide;
 use wire::{PeerMessage, RaftMessageKind, RecordsPull};
 
@@ -48,12 +49,15 @@ impl Throttle {
         let now = view.now.mono;
         if !self.lanes.is_empty() && self.looked.is_none_or(|at| now.since(at) >= INTERVAL) {
             self.looked = Some(now);
-            let others = other_senders(view);
+            let (others, engines) = (other_senders(view), sending_engines(view));
             self.lanes.retain(|(group, to)| view.raft.leads(group) && replica_on(view.metadata, group, to).is_some());
             self.lanes.set_rates(|(group, to)| {
                 let rates = rates(view, group, to).unwrap_or_default();
                 let senders = 1 + others.get(&to).map_or(0, BTreeSet::len) as u64;
-                Rates { follower: rates.follower.map(|rate| rate.div_ceil(senders)), ..rates }
+                Rates {
+                    leader: rates.leader.map(|rate| rate.div_ceil(engines)),
+                    follower: rates.follower.map(|rate| rate.div_ceil(senders * engines)),
+                }
             });
         }
         self.lanes.release(now)
@@ -87,6 +91,17 @@ fn rates(view: &View<'_>, group: GroupId, to: NodeId) -> Option<Rates> {
     let leader = view.metadata.throttled_rate(ThrottleSide::Leader, partition, view.me());
     let follower = view.metadata.throttled_rate(ThrottleSide::Follower, partition, to);
     leader.or(follower).map(|_| Rates { leader, follower })
+}
+
+/// How many engines of this node may be sending to learners: they take equal shares of its rates.
+fn sending_engines(view: &View<'_>) -> u64 {
+    let sends = |partition: &&PartitionRecord| {
+        let has = |wanted: &dyn Fn(&ReplicaRecord) -> bool| partition.replicas.iter().any(wanted);
+        has(&|it| it.voter && it.node == view.me()) && has(&|it| !it.voter && !it.retired)
+    };
+    let groups = view.metadata.partitions.values().filter(sends).map(|partition| partition.group);
+    let engines = groups.map(|group| view.config.engines.of_group(group)).chain([view.config.engine]);
+    engines.collect::<BTreeSet<_>>().len() as u64
 }
 
 /// For each node, the other nodes that lead throttled learners on it.

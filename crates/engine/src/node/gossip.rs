@@ -49,15 +49,29 @@ impl NodeCore {
                 group.stats.claimed();
             }
         }
-        let gossip = Gossip {
+        if self.is_first() {
+            return self.tell_peers(leaders);
+        }
+        let gossip = self.gossip_with(leaders);
+        self.share_gossip(gossip);
+    }
+
+    fn gossip_with(&mut self, leaders: Vec<LeaderClaim>) -> Gossip {
+        // A disk that is stuck, or a node about to stop, is no better place for a leader than a full disk.
+        let unfit = self.replicas.disk_full || !self.replicas.raft.is_electable() || self.siblings.any_is_unfit();
+        Gossip {
             incarnation: self.config.incarnation,
             leaders,
             meta_applied: self.replicas.metadata.applied,
-            // A disk that is stuck, or a node about to stop, is no better place for a leader than a full disk.
-            disk_full: Some(self.replicas.disk_full || !self.replicas.raft.is_electable()),
+            disk_full: Some(unfit),
             timing: Some(self.raft_timing()),
             lagging: self.controllers.lag.take_report(),
-        };
+        }
+    }
+
+    /// Tells every node that this one is there, and leads these groups among others.
+    pub(crate) fn tell_peers(&mut self, leaders: Vec<LeaderClaim>) {
+        let gossip = self.gossip_with(leaders);
         let me = self.me();
         let nodes: Vec<_> = self.peers.nodes().filter(|node| *node != me).collect();
         for node in nodes {
@@ -96,19 +110,26 @@ impl NodeCore {
         mark_if(Mark::MembersHeardFromAnother, || news);
     }
 
-    pub(crate) fn on_gossip(&mut self, from: NodeId, gossip: Gossip) {
+    /// What only one engine has to do about a peer's gossip.
+    fn compare_with(&mut self, from: NodeId, gossip: &mut Gossip) {
         if let Some(members) = self.peers.news_for(gossip.meta_applied, &self.replicas.metadata)
             && !planted(Plant::MembersNotTold)
         {
             self.send(from, Channel::Control, PeerMessage::Members(members));
         }
-        self.peers.disk_told(from, gossip.incarnation, gossip.disk_full, self.now.mono);
-        if let Some(lagging) = gossip.lagging {
+        if let Some(lagging) = gossip.lagging.take() {
             self.controllers.lag.on_report(from, lagging, self.now.mono);
         }
         if let Some(timing) = gossip.timing {
             self.compare_timing(from, timing);
         }
+    }
+
+    pub(crate) fn on_gossip(&mut self, from: NodeId, mut gossip: Gossip) {
+        if self.is_first() {
+            self.compare_with(from, &mut gossip);
+        }
+        self.peers.disk_told(from, gossip.incarnation, gossip.disk_full, self.now.mono);
         for claim in gossip.leaders.iter().take(GOSSIP_LEADERS_MAX) {
             // Of a partition that was deleted, somebody who has not heard of it yet may still speak.
             let deleted = !self.replicas.groups.contains_key(&claim.group)

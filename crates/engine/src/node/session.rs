@@ -8,7 +8,7 @@ use metadata::{Command, CommandOrigin, CommandResult};
 use crate::origin::Internal;
 use crate::producer_ids::{ProducerIdFrom, producer_id};
 use crate::view::{Action, View};
-use crate::{Reply, Request, RequestError, Target};
+use crate::{CoreConfig, Reply, Request, RequestError, Target};
 
 /// Between two tries to open it.
 const RETRY: Millis = Millis(500);
@@ -44,10 +44,21 @@ impl Session {
     }
 
     /// An id for a producer that nobody else in the cluster has or gets; `None` while there is no session.
-    pub fn producer_id(&mut self) -> Option<i64> {
-        let Open::Yes(session) = self.open else { return None };
+    pub fn producer_id(&mut self, config: &CoreConfig) -> Option<i64> {
+        let session = self.id()?;
         self.producer_ids += 1;
-        producer_id(session, ProducerIdFrom::Core, self.producer_ids)
+        // The engines of a process share its session, and take turns with the numbers.
+        let number = self.producer_ids * config.engines.count() as u64 + config.engine.0 as u64;
+        producer_id(session, ProducerIdFrom::Core, number)
+    }
+
+    pub fn id(&self) -> Option<SessionId> {
+        if let Open::Yes(session) = self.open { Some(session) } else { None }
+    }
+
+    /// Takes the session that the first engine has opened.
+    pub fn adopt(&mut self, session: Option<SessionId>) {
+        self.open = session.map_or(Open::No, Open::Yes);
     }
 
     /// A command's outcome is known (or nobody waits for it any more).

@@ -8,7 +8,7 @@ use metadata::Metadata;
 use wire::Entry;
 
 use super::survivor::{each_entry, read_meta, read_partition};
-use super::sync_journal::SyncJournal;
+use super::sync_journal::Journals;
 use super::{Hands, OfflineError};
 
 /// A replica.
@@ -36,11 +36,11 @@ pub struct Contents {
 ///
 /// # Errors
 /// If a node could not start with the journal.
-pub fn contents(segment_bytes: u64, hands: Hands<'_>) -> Result<Contents, OfflineError> {
-    let mut journal = SyncJournal::open(segment_bytes, hands)?;
-    let groups = journal.groups().to_vec();
+pub fn contents(segment_bytes: u64, hands: Vec<Hands<'_>>) -> Result<Contents, OfflineError> {
+    let mut journals = Journals::open(segment_bytes, hands)?;
+    let groups = journals.groups();
     let (state, meta_problem) = match groups.iter().find(|found| found.group == GroupId::META) {
-        Some(found) if found.checkpoint_bytes > 0 => match read_meta(found, &mut journal) {
+        Some(found) if found.checkpoint_bytes > 0 => match read_meta(found, journals.of(GroupId::META)) {
             Ok((state, _)) => (Some(state), None),
             Err(error) => (None, Some(error.to_string())),
         },
@@ -48,12 +48,12 @@ pub fn contents(segment_bytes: u64, hands: Hands<'_>) -> Result<Contents, Offlin
     };
     let mut replicas = Vec::new();
     for found in groups {
-        let mut entry_bytes = 0;
+        let (journal, mut entry_bytes) = (journals.of(found.group), 0);
         let record = state.as_ref().and_then(|state| state.partitions.get(&found.group));
         let read = match record {
-            Some(record) => read_partition(record, &found, &mut journal, |batch| entry_bytes += batch.bytes as u64)
+            Some(record) => read_partition(record, &found, journal, |batch| entry_bytes += batch.bytes as u64)
                 .map(|remains| Some((remains.first_offset, remains.next_offset))),
-            None => each_entry(&found, &mut journal, |entry| {
+            None => each_entry(&found, journal, |entry| {
                 entry_bytes += entry.data.len() as u64;
                 Ok(())
             })
@@ -74,13 +74,14 @@ pub fn contents(segment_bytes: u64, hands: Hands<'_>) -> Result<Contents, Offlin
 /// If a node could not start with the journal, or the archive is damaged.
 pub fn archived_entries(
     segment_bytes: u64,
-    hands: Hands<'_>,
+    hands: Vec<Hands<'_>>,
     of: Option<GroupId>,
     mut take: impl FnMut((GroupId, ReplicaId), &archive::Segment, Entry),
 ) -> Result<(), OfflineError> {
-    let mut journal = SyncJournal::open(segment_bytes, hands)?;
-    let groups: Vec<_> = journal.groups().iter().map(|found| (found.group, found.replica)).collect();
+    let mut journals = Journals::open(segment_bytes, hands)?;
+    let groups: Vec<_> = journals.groups().iter().map(|found| (found.group, found.replica)).collect();
     for (group, replica) in groups.into_iter().filter(|(group, _)| of.is_none_or(|of| of == *group)) {
+        let journal = journals.of(group);
         for segment in journal.segments(group) {
             let mut next = segment.first;
             while next <= segment.last {
@@ -98,12 +99,12 @@ pub fn archived_entries(
 ///
 /// # Errors
 /// If the state cannot be read.
-pub fn partitions(segment_bytes: u64, hands: Hands<'_>) -> Result<BTreeMap<GroupId, (String, u32)>, OfflineError> {
-    let mut journal = SyncJournal::open(segment_bytes, hands)?;
-    let Some(found) = journal.groups().iter().find(|found| found.group == GroupId::META).cloned() else {
+pub fn partitions(segment_bytes: u64, hands: Vec<Hands<'_>>) -> Result<BTreeMap<GroupId, (String, u32)>, OfflineError> {
+    let mut journals = Journals::open(segment_bytes, hands)?;
+    let Some(found) = journals.groups().into_iter().find(|found| found.group == GroupId::META) else {
         return Ok(BTreeMap::new());
     };
-    read_meta(&found, &mut journal).map(|(state, _)| known(&state))
+    read_meta(&found, journals.of(GroupId::META)).map(|(state, _)| known(&state))
 }
 
 fn known(state: &Metadata) -> BTreeMap<GroupId, (String, u32)> {

@@ -1,7 +1,7 @@
 //! The journal of a node that does not run: what is in it, and how a survivor of a lost majority goes on with it.
 //!
 //! The caller carries out each disk operation before the next one is given out. If it carries out nothing but lists and
-//! reads, nothing is changed.
+//! reads, nothing is changed. It has [`Hands`] for the journal of each engine, in their order.
 
 mod contents;
 mod recover;
@@ -15,7 +15,7 @@ pub use contents::{Contents, Replica, archived_entries, contents, partitions};
 pub use recover::recover;
 pub use survivor::{LogEnd, Remains, Survivor};
 pub use sync_journal::Hands;
-use sync_journal::SyncJournal;
+use sync_journal::Journals;
 
 /// Why a journal cannot be read, or nothing was recovered. The journal is as it was.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +48,6 @@ impl OfflineError {
 ///
 /// # Errors
 /// If the journal is damaged, or is not that of a member.
-pub fn inspect(node: NodeId, segment_bytes: u64, old: Hands<'_>) -> Result<Survivor, OfflineError> {
-    survivor::read(node, &mut SyncJournal::open(segment_bytes, old)?)
+pub fn inspect(node: NodeId, segment_bytes: u64, old: Vec<Hands<'_>>) -> Result<Survivor, OfflineError> {
+    survivor::read(node, &mut Journals::open(segment_bytes, old)?)
 }

@@ -12,7 +12,7 @@ use journal::{Checkpoint, GroupAppend};
 use metadata::{Metadata, Survival};
 use wire::{Entry, EntryKind, HardState, Membership, MembershipChange, MembershipOp, MembershipStep, SnapshotMeta};
 
-use super::sync_journal::SyncJournal;
+use super::sync_journal::{Journals, SyncJournal};
 use super::{Hands, OfflineError, Remains, Survivor};
 use crate::replicas::checkpoint_from;
 
@@ -24,23 +24,23 @@ use crate::replicas::checkpoint_from;
 pub fn recover(
     survivor: &Survivor,
     segment_bytes: u64,
-    (old, new): (Hands<'_>, Hands<'_>),
+    (old, new): (Vec<Hands<'_>>, Vec<Hands<'_>>),
     (store, recovery, now): (u64, RecoveryId, Wall),
 ) -> Result<Metadata, OfflineError> {
     let kept = survivor.kept();
     let survival = Survival { node: survivor.node, store, recovery, kept: &kept, published: survivor.published, now };
     let (state, replicas) = survivor.metadata.recovered(survival);
-    let mut old = SyncJournal::open(segment_bytes, old)?;
-    let mut new = SyncJournal::open(segment_bytes, new)?;
+    let mut old = Journals::open(segment_bytes, old)?;
+    let mut new = Journals::open(segment_bytes, new)?;
     if !new.groups().is_empty() {
         return Err(OfflineError::NotEmpty);
     }
     mark(Mark::ClusterRecovered);
     mark_if(Mark::RecoveredBeyondCommit, || survivor.meta.last_index > survivor.meta.commit);
-    write_meta(survivor, &state, &mut new)?;
+    write_meta(survivor, &state, new.of(GroupId::META))?;
     for (group, remains) in &survivor.partitions {
         if let Some(replica) = replicas.get(group) {
-            write_partition(*group, remains, *replica, state.applied, (&mut old, &mut new))?;
+            write_partition(*group, remains, *replica, state.applied, (old.of(*group), new.of(*group)))?;
         }
     }
     new.settle()?;

@@ -10,7 +10,7 @@ use stream::{BatchHeader, Partition};
 use wire::{Entry, EntryKind, Membership, MembershipChange, SnapshotMeta};
 
 use super::OfflineError;
-use super::sync_journal::SyncJournal;
+use super::sync_journal::{Journals, SyncJournal};
 use crate::controllers::outbox::producer_id;
 use crate::replicas::partition_from;
 
@@ -86,11 +86,11 @@ impl Survivor {
     }
 }
 
-pub(super) fn read(node: NodeId, journal: &mut SyncJournal<'_>) -> Result<Survivor, OfflineError> {
+pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor, OfflineError> {
     let groups: BTreeMap<GroupId, RecoveredGroup> =
-        journal.groups().iter().map(|group| (group.group, group.clone())).collect();
+        journals.groups().into_iter().map(|group| (group.group, group)).collect();
     let found = groups.get(&GroupId::META).filter(|meta| meta.checkpoint_bytes > 0).ok_or(OfflineError::NeverFormed)?;
-    let (metadata, membership) = read_meta(found, journal)?;
+    let (metadata, membership) = read_meta(found, journals.of(GroupId::META))?;
     if !metadata.nodes.contains_key(&node) {
         return Err(OfflineError::NoMember(node));
     }
@@ -106,7 +106,7 @@ pub(super) fn read(node: NodeId, journal: &mut SyncJournal<'_>) -> Result<Surviv
         }
         let mut published = 0;
         let outbox = (events == Some(record.group)).then(|| producer_id(&survivor.metadata));
-        let remains = read_partition(record, found, journal, |header| {
+        let remains = read_partition(record, found, journals.of(record.group), |header| {
             if Some(header.producer_id) == outbox {
                 published = published.max(u64::try_from(header.base_sequence).unwrap_or(0) + 1);
             }

@@ -12,10 +12,43 @@ use journal::{
 use wire::Entry;
 
 use super::OfflineError;
+use crate::Engines;
 use crate::replicas::WithArchive;
 
-/// Carries out one disk operation at once.
-pub type Hands<'a> = &'a mut dyn FnMut(DiskOpKind) -> Result<DiskDone, DiskError>;
+/// Carries out one disk operation of one journal at once.
+pub type Hands<'a> = Box<dyn FnMut(DiskOpKind) -> Result<DiskDone, DiskError> + 'a>;
+
+/// The journals of all engines of a node.
+pub(super) struct Journals<'a> {
+    engines: Engines,
+    all: Vec<SyncJournal<'a>>,
+}
+
+impl<'a> Journals<'a> {
+    /// # Panics
+    /// If no node has that many engines.
+    pub fn open(segment_bytes: u64, hands: Vec<Hands<'a>>) -> Result<Journals<'a>, OfflineError> {
+        let engines = Engines::new(hands.len()).expect("there are hands for each engine");
+        let all = hands.into_iter().map(|hands| SyncJournal::open(segment_bytes, hands));
+        Ok(Journals { engines, all: all.collect::<Result<_, _>>()? })
+    }
+
+    /// What was found at the start, in the order of the groups.
+    pub fn groups(&self) -> Vec<RecoveredGroup> {
+        let mut groups: Vec<_> = self.all.iter().flat_map(|journal| journal.groups.iter().cloned()).collect();
+        groups.sort_by_key(|found| found.group);
+        groups
+    }
+
+    pub fn of(&mut self, group: GroupId) -> &mut SyncJournal<'a> {
+        &mut self.all[self.engines.of_group(group).0]
+    }
+
+    /// Everything is durable, and marked as such: damage to it is noticed from now on.
+    pub fn settle(&mut self) -> Result<(), OfflineError> {
+        self.all.iter_mut().try_for_each(SyncJournal::settle)
+    }
+}
 
 pub(super) struct SyncJournal<'a> {
     journal: Journal,
@@ -27,7 +60,7 @@ pub(super) struct SyncJournal<'a> {
 }
 
 impl<'a> SyncJournal<'a> {
-    pub fn open(segment_bytes: u64, hands: Hands<'a>) -> Result<SyncJournal<'a>, OfflineError> {
+    fn open(segment_bytes: u64, hands: Hands<'a>) -> Result<SyncJournal<'a>, OfflineError> {
         let journal = Journal::new(JournalConfig { segment_bytes });
         let (groups, archive, origins) = (Vec::new(), Archive::default(), BTreeMap::new());
         let mut opened = SyncJournal { journal, hands, groups, archive, origins, round: 0 };
@@ -38,11 +71,6 @@ impl<'a> SyncJournal<'a> {
             opened.find_archive(at)?;
         }
         Ok(opened)
-    }
-
-    /// What was found at the start.
-    pub fn groups(&self) -> &[RecoveredGroup] {
-        &self.groups
     }
 
     /// Partitions with a checkpoint have their older entries in the archive: it is shown as a part of the log.
@@ -192,8 +220,7 @@ impl<'a> SyncJournal<'a> {
         self.run().map(drop)
     }
 
-    /// Everything is durable, and marked as such: damage to it is noticed from now on.
-    pub fn settle(&mut self) -> Result<(), OfflineError> {
+    fn settle(&mut self) -> Result<(), OfflineError> {
         for tick in 1..=2 {
             self.journal.tick(Mono(0).plus(base::Millis(tick * DURABLE_MARK_IDLE.0)));
             self.run()?;

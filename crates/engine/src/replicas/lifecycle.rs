@@ -152,6 +152,7 @@ impl Replicas {
             .metadata
             .partitions
             .values()
+            .filter(|p| self.settings.engines.of_group(p.group) == self.settings.engine)
             .filter_map(|p| p.replicas.iter().find(|r| r.node == me).map(|r| (p.group, r.replica)))
             .filter(|(group, replica)| self.groups.get(group).is_none_or(|g| g.replica != *replica))
             .collect();

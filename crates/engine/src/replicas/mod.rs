@@ -53,7 +53,7 @@ pub(crate) use self::stats::Stats;
 pub(crate) use crate::machines::coordinators::Asked;
 use crate::machines::{StateBudget, Tables};
 use crate::origin::Origin;
-use crate::{CoreConfig, Effect, Reply, RequestError};
+use crate::{CoreConfig, Effect, EngineId, Engines, Reply, RequestError};
 
 /// Somebody who waited, and what he is told.
 pub(crate) type Answer = (Origin, Result<Reply, RequestError>);
@@ -138,6 +138,8 @@ pub(crate) struct AppliedCommand {
 #[derive(Clone, Debug)]
 struct Settings {
     cluster: ClusterId,
+    engines: Engines,
+    engine: EngineId,
     versions: VersionRange,
     segment_bytes: u64,
     checkpoint_entries: u64,
@@ -197,6 +199,8 @@ impl Replicas {
         });
         let settings = Settings {
             cluster: config.cluster,
+            engines: config.engines,
+            engine: config.engine,
             versions: config.me.versions,
             segment_bytes: config.segment_bytes,
             checkpoint_entries: config.checkpoint_entries,

@@ -34,7 +34,7 @@ use crate::errors::{busy, error};
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
 use crate::replicas::Asked;
-use crate::{Effect, Event, Reply, Request, RequestError, Target};
+use crate::{Effect, EngineId, Event, Reply, Request, RequestError, Target};
 
 /// Who was silent for this long has no replicas born on it: some rounds of gossip ([`base::limits::GOSSIP_INTERVAL`]).
 const BIRTH_SILENCE: Millis = Millis(500);
@@ -46,6 +46,8 @@ pub(crate) enum Client {
     Request(RequestId),
     /// The core itself.
     Internal(Internal),
+    /// Another engine of this node, which calls the request so.
+    Engine(EngineId, u64),
 }
 
 /// Where a pending request stands.
@@ -139,19 +141,31 @@ impl Requests {
 
 impl NodeCore {
     pub(crate) fn on_request(&mut self, id: RequestId, deadline: Mono, target: Target, request: Request) {
-        if self.requests.pending.len() >= REQUESTS_PENDING_MAX {
-            if let Request::Produce(produce) | Request::ProduceInTransaction { produce, .. } = &request {
-                self.replicas.expect_retry(produce, self.now.wall);
-            }
-            let outcome = Err(busy(REQUESTS_PENDING_MAX, "requests"));
-            return self.effects.push(Effect::Reply { id, outcome });
-        }
         let (target, request) = match (target, request) {
             // A barrier is a read point of the leader that is then waited for here.
             (_, Request::Barrier) => (Target::Leader(GroupId::META), Request::ReadPoint),
             other => other,
         };
-        self.submit(Client::Request(id), deadline, target, request);
+        self.admit(Client::Request(id), deadline, target, request);
+    }
+
+    /// Takes a request from outside of this core, unless there are too many.
+    pub(crate) fn admit(&mut self, client: Client, deadline: Mono, target: Target, request: Request) {
+        if self.requests.pending.len() < REQUESTS_PENDING_MAX {
+            return self.submit(client, deadline, target, request);
+        }
+        if let Request::Produce(produce) | Request::ProduceInTransaction { produce, .. } = &request {
+            self.replicas.expect_retry(produce, self.now.wall);
+        }
+        self.tell_client(client, request, Err(busy(REQUESTS_PENDING_MAX, "requests")));
+    }
+
+    /// When nobody waits for an answer any more.
+    pub(crate) fn deadline_of(&self, origin: Origin) -> Option<Mono> {
+        match origin {
+            Origin::Local(key) => self.requests.pending.get(&key).map(|pending| pending.deadline),
+            Origin::Remote { deadline, .. } => Some(deadline),
+        }
     }
 
     /// Asks something of the cluster on the core's own behalf.
@@ -207,6 +221,14 @@ impl NodeCore {
             }
             return;
         }
+        if let Target::Leader(group) = pending.target
+            && self.config.engine != EngineId::FIRST
+            && !self.replicas.is_active(group)
+        {
+            let (deadline, request) = (pending.deadline, pending.request.clone());
+            self.set_wait(key, Wait::Executing);
+            return self.ask_first(key, deadline, Target::Leader(group), request);
+        }
         if matches!(&pending.request, Request::Command(command) if !matches!(command, Command::OpenSession { .. }))
             && pending.command.is_none()
         {
@@ -220,9 +242,7 @@ impl NodeCore {
             Target::Here => self.execute_pending(key, request, command),
             Target::Node(node) if node == self.me() => self.execute_pending(key, request, command),
             Target::Node(node) => self.forward(key, node, request, command),
-            Target::Leader(group) if self.replicas.groups.get(&group).is_some_and(|g| g.active) => {
-                self.execute_pending(key, request, command);
-            }
+            Target::Leader(group) if self.is_led_here(group) => self.execute_pending(key, request, command),
             Target::Leader(group) => {
                 let leader = self.leaders.leader(group).filter(|node| *node != self.me());
                 if let Some(node) = leader.filter(|node| self.peers.reachable(*node, self.now.mono))
@@ -232,6 +252,11 @@ impl NodeCore {
                 }
             }
         }
+    }
+
+    /// By this engine, or by another one as far as that has told.
+    fn is_led_here(&self, group: GroupId) -> bool {
+        self.replicas.is_active(group) || !self.owns(group) && self.leaders.leader(group) == Some(self.me())
     }
 
     fn execute_pending(&mut self, key: u64, request: Request, command: Option<CommandOrigin>) {
@@ -251,17 +276,17 @@ impl NodeCore {
 
     /// Carries a request out on this node, or refuses it.
     fn execute(&mut self, origin: Origin, request: Request, command: Option<CommandOrigin>) {
+        if let Some(engine) = self.engine_elsewhere(&request) {
+            return self.delegate(origin, engine, &request);
+        }
         match request {
             Request::Command(body) => self.propose_command(Some(origin), command, body),
             Request::Produce(produce) => self.produce(origin, &produce),
             Request::ReadLog(read) => self.with_replicas(|replicas, _| replicas.read_log(origin, &read)),
-            Request::Status => {
-                let status = self.status();
-                self.answer(origin, Ok(Reply::Status(Box::new(status))));
-            }
+            Request::Status => self.answer_for_all(origin, &request, Reply::Status(Box::new(self.status()))),
             Request::ConsensusStats { listed_max } => {
                 let stats = self.consensus_stats(listed_max as usize);
-                self.answer(origin, Ok(Reply::ConsensusStats(Box::new(stats))));
+                self.answer_for_all(origin, &request, Reply::ConsensusStats(Box::new(stats)));
             }
             Request::ReadPoint => self.ask_read_point(origin, OnceConfirmed::TellIndex),
             Request::KeepLease { lease } => self.ask_read_point(origin, OnceConfirmed::KeepLease(lease)),
@@ -295,7 +320,8 @@ impl NodeCore {
                 self.ask_coordinator(origin, group, Asked::Groups(request));
             }
             Request::Transactions { group, request } => {
-                let producer_id = if request.may_need_producer_id() { self.own.session.producer_id() } else { None };
+                let producer_id = request.may_need_producer_id().then(|| self.own.session.producer_id(&self.config));
+                let producer_id = producer_id.flatten();
                 self.ask_coordinator(origin, group, Asked::Transactions { request, producer_id });
             }
             Request::ProduceInTransaction { produce, transaction } => {
@@ -303,7 +329,7 @@ impl NodeCore {
             }
             Request::EndTransaction { group, marker } => self.end_transaction(origin, group, marker),
             Request::Producers { group } => self.list_producers(origin, group),
-            Request::ReplicaSizes => self.answer(origin, Ok(Reply::ReplicaSizes(self.replicas.sizes()))),
+            Request::ReplicaSizes => self.answer_for_all(origin, &request, Reply::ReplicaSizes(self.replicas.sizes())),
             Request::Quorum => self.answer(origin, self.quorum().map(Reply::Quorum)),
             Request::TransferLeader { group, to } => self.transfer(origin, group, to),
             Request::StepDown => {
@@ -311,7 +337,7 @@ impl NodeCore {
                 self.abstains_until = Some(self.now.mono.plus(STEP_DOWN_HOLD));
                 self.replicas.raft.set_electable(false);
                 self.hand_over_leaderships();
-                self.answer(origin, Ok(Reply::Done));
+                self.answer_for_all(origin, &request, Reply::Done);
             }
         }
     }
@@ -518,7 +544,7 @@ impl NodeCore {
         }
     }
 
-    fn finish(&mut self, key: u64, outcome: Result<Reply, RequestError>) {
+    pub(crate) fn finish(&mut self, key: u64, outcome: Result<Reply, RequestError>) {
         let Some(pending) = self.requests.pending.remove(&key) else { return };
         let outcome = if pending.tried { no_certain_refusal(&pending.request, outcome) } else { outcome };
         for send in &pending.sends {
@@ -540,14 +566,19 @@ impl NodeCore {
         {
             self.own.session.lost();
         }
-        match pending.client {
-            Client::Request(id) => self.effects.push(Effect::Reply { id, outcome: refusal_as_error(outcome) }),
-            Client::Internal(what) => self.internal_done(what, pending.request, outcome),
-        }
+        self.tell_client(pending.client, pending.request, outcome);
         for held in self.requests.held.remove(&key).unwrap_or_default() {
             self.begin(held);
         }
         self.read_point_lost(key);
+    }
+
+    fn tell_client(&mut self, client: Client, request: Request, outcome: Result<Reply, RequestError>) {
+        match client {
+            Client::Request(id) => self.effects.push(Effect::Reply { id, outcome: refusal_as_error(outcome) }),
+            Client::Internal(what) => self.internal_done(what, request, outcome),
+            Client::Engine(engine, id) => self.answer_engine(engine, id, outcome),
+        }
     }
 
     fn internal_done(&mut self, what: Internal, request: Request, outcome: Result<Reply, RequestError>) {
@@ -686,6 +717,8 @@ pub(super) mod tests {
             me: Member { node: NodeId(1), ..Member::default() },
             cluster: ClusterId([1; 16]),
             formation: Formation::Restart,
+            engines: crate::Engines::ONE,
+            engine: EngineId::FIRST,
             incarnation: Incarnation(1),
             seed: 1,
             segment_bytes: 1 << 20,

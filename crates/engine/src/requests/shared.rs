@@ -130,7 +130,7 @@ mod tests {
     fn sent(core: &NodeCore) -> Vec<(u64, usize)> {
         let id = |client| match client {
             Client::Request(id) => id.0,
-            Client::Internal(_) => 0,
+            Client::Internal(_) | Client::Engine(..) => 0,
         };
         let all = core.requests.pending.values().map(|it| (id(it.client), it.sends.len()));
         all.filter(|(_, sends)| *sends > 0).collect()

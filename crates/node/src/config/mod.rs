@@ -31,6 +31,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// A DNS label, and no number. If another member is called so, the cluster calls this one otherwise ([`crate::Node::name`]).
     pub name: String,
+    /// How many engines a new data directory gets; one if not given.
+    pub engines: Option<engine::Engines>,
     /// TCP, for Kafka clients.
     pub kafka_listen: SocketAddr,
     /// TCP, for the API.
@@ -107,6 +109,7 @@ impl Config {
         Config {
             data_dir: data_dir.into(),
             name: host_label(rustix::system::uname().nodename().to_str().unwrap_or("")),
+            engines: None,
             kafka_listen: loopback(KAFKA_PORT),
             api_listen: loopback(API_PORT),
             schema_registry_listen: None,

@@ -239,6 +239,18 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| config.secrets_key_file.as_deref().and_then(path),
     },
     Setting {
+        key: "engines",
+        flag: Some("engines"),
+        value_name: "N",
+        group: Group::Node,
+        help: "Threads that share the partitions, each with its own log; fixed at a node's first start",
+        range: || format!("1 to {}; about one for every 8 cores", engine::Engines::MAX),
+        example: "2",
+        default: "",
+        kind: Kind::Number(|config, told, text| keep(&mut config.engines, values::parse_engines(told, text).map(Some))),
+        get: |config| i64::try_from(config.engines.map_or(1, engine::Engines::count)).ok().map(Value::Integer),
+    },
+    Setting {
         key: "kernel",
         flag: Some("kernel"),
         value_name: "FILE",

@@ -153,6 +153,12 @@ pub(super) fn parse_partitions(told: &str, text: &str) -> Result<u32, String> {
     count.ok_or_else(|| format!("{told} must be a number from 1 to {most}; it is {text:?}"))
 }
 
+/// How many engines a node has.
+pub(super) fn parse_engines(told: &str, text: &str) -> Result<engine::Engines, String> {
+    let engines = text.parse().ok().and_then(engine::Engines::new);
+    engines.ok_or_else(|| format!("{told} must be a number from 1 to {}; it is {text:?}", engine::Engines::MAX))
+}
+
 /// `true` or `false`.
 pub(super) fn parse_boolean(told: &str, text: &str) -> Result<bool, String> {
     text.parse().map_err(|_| format!("{told} must be true or false; it is {text:?}"))

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use base::GroupId;
 use base::limits::WAL_SEGMENT_BYTES;
+use engine::Engines;
 use engine::offline::{archived_entries, contents, partitions};
 use journal::{DiskDone, DiskError, DiskOpKind, FileId, Found, SegmentSummary, read_segment};
 
@@ -16,14 +17,22 @@ pub use report::{FileReport, LogReport, RecordKind, RecordReport, ReplicaReport,
 use crate::data_dir::DataDir;
 use crate::disk::Files;
 use crate::error::NodeError;
+use crate::journals::Journals;
 
 /// A journal to look into.
 pub struct LogInspection {
     path: PathBuf,
-    files: Files,
-    found: Vec<(FileId, u64)>,
+    journals: Journals,
+    found: Vec<Listed>,
     /// Of the data directory, so that no node starts meanwhile; a copy of a journal needs none.
     _lock: Option<DataDir>,
+}
+
+/// A file of one engine.
+struct Listed {
+    dir: PathBuf,
+    file: FileId,
+    bytes: u64,
 }
 
 impl LogInspection {
@@ -41,20 +50,21 @@ impl LogInspection {
             let lock = member.map(DataDir::open).transpose()?;
             (dir, lock)
         };
-        let files = Files::of(&path);
-        let mut found = match files.carry_out(&DiskOpKind::List) {
-            Ok(DiskDone::Listed(found)) => found,
-            Ok(_) => Vec::new(),
-            Err(error) => return Err(unreadable(&path, &error)),
-        };
+        let (journals, mut found) = (Journals::find(&path, Engines::ONE)?, Vec::new());
+        for dir in journals.engines.all().map(|engine| journals.dir(engine)) {
+            let listed = Files::of(&dir).carry_out(&DiskOpKind::List).map_err(|error| unreadable(&dir, &error))?;
+            if let DiskDone::Listed(mut files) = listed {
+                files.sort();
+                found.extend(files.into_iter().map(|(file, bytes)| Listed { dir: dir.clone(), file, bytes }));
+            }
+        }
         if found.is_empty() {
             return Err(NodeError::Config(format!(
                 "{} holds no log. Name the data directory of a node, or a copy of the directory `journal` in it",
                 path.display()
             )));
         }
-        found.sort();
-        Ok(LogInspection { path, files, found, _lock: lock })
+        Ok(LogInspection { path, journals, found, _lock: lock })
     }
 
     /// Reads and checks everything. `progress` is told what is being read.
@@ -63,10 +73,11 @@ impl LogInspection {
     /// If a file cannot be read. Damage is no error, but part of the report.
     pub fn report(&self, mut progress: impl FnMut(&str)) -> Result<LogReport, NodeError> {
         let mut files = Vec::new();
-        for (file, bytes) in &self.found {
-            progress(&file.name());
+        for listed in &self.found {
+            let file = self.name(&listed.dir, listed.file);
+            progress(&file);
             let mut unreadable_at = Vec::new();
-            let found = self.read(*file, *bytes, |found| {
+            let found = listed.read(|found| {
                 if let Found::Gap { offset, .. } = found {
                     unreadable_at.push(offset);
                 }
@@ -77,10 +88,10 @@ impl LogInspection {
                 used_bytes: found.end,
                 unreadable_at,
             });
-            files.push(FileReport { file: file.name(), bytes: *bytes, segment });
+            files.push(FileReport { file, bytes: listed.bytes, segment });
         }
         progress("the entries of all replicas");
-        let (replicas, problem) = match contents(WAL_SEGMENT_BYTES, &mut |kind| self.files.only_read(&kind)) {
+        let (replicas, problem) = match contents(WAL_SEGMENT_BYTES, self.journals.readers()) {
             Ok(contents) => (report::replicas(&contents), None),
             Err(error) => (Vec::new(), Some(error.to_string())),
         };
@@ -91,7 +102,7 @@ impl LogInspection {
     /// The names of the groups, as far as the cluster's state can be read.
     #[must_use]
     pub fn names(&self) -> BTreeMap<GroupId, String> {
-        let known = partitions(WAL_SEGMENT_BYTES, &mut |kind| self.files.only_read(&kind));
+        let known = partitions(WAL_SEGMENT_BYTES, self.journals.readers());
         report::names(&known.unwrap_or_default())
     }
 
@@ -105,23 +116,21 @@ impl LogInspection {
         of: Option<GroupId>,
         mut take: impl FnMut(RecordReport),
     ) -> Result<(), NodeError> {
-        let archive = archived_entries(
-            WAL_SEGMENT_BYTES,
-            &mut |kind| self.files.only_read(&kind),
-            of,
-            |(group, replica), segment, entry| {
-                let file = segment.file(group, replica).name();
+        let archive =
+            archived_entries(WAL_SEGMENT_BYTES, self.journals.readers(), of, |(group, replica), segment, entry| {
+                let dir = self.journals.dir(self.journals.engines.of_group(group));
+                let file = self.name(&dir, segment.file(group, replica));
                 take(report::archived(file, group, &entry, names));
-            },
-        );
-        for (file, bytes) in &self.found {
-            self.read(*file, *bytes, |found| match found {
+            });
+        for listed in &self.found {
+            let file = self.name(&listed.dir, listed.file);
+            listed.read(|found| match found {
                 Found::Record(record) if of.is_none_or(|group| record.group == group) => {
-                    take(report::record(file.name(), record, names));
+                    take(report::record(file.clone(), record, names));
                 }
                 Found::Record(_) => {}
                 Found::Gap { offset, from, to } => take(RecordReport {
-                    file: file.name(),
+                    file: file.clone(),
                     offset: Some(offset),
                     lsn: Some(from),
                     group: None,
@@ -133,14 +142,23 @@ impl LogInspection {
         archive.map_err(|error| NodeError::Config(format!("the archive was not read: {error}")))
     }
 
-    /// Reads a file if it is a segment of the log.
-    fn read(&self, file: FileId, bytes: u64, take: impl FnMut(Found)) -> Result<Option<SegmentSummary>, NodeError> {
+    /// With its engine's directory, if there are several.
+    fn name(&self, dir: &Path, file: FileId) -> String {
+        dir.strip_prefix(&self.path).unwrap_or(dir).join(file.name()).display().to_string()
+    }
+}
+
+impl Listed {
+    /// Reads it if it is a segment of the log.
+    fn read(&self, take: impl FnMut(Found)) -> Result<Option<SegmentSummary>, NodeError> {
+        let (files, file) = (Files::of(&self.dir), self.file);
         let FileId::Wal(sequence) = file else { return Ok(None) };
-        let read = |offset, len| match self.files.carry_out(&DiskOpKind::Read { file, offset, len })? {
+        let read = |offset, len| match files.carry_out(&DiskOpKind::Read { file, offset, len })? {
             DiskDone::Data(data) => Ok(data),
             _ => Err(DiskError::Io("nothing was read".into())),
         };
-        read_segment((sequence, bytes), read, take).map_err(|error| unreadable(&self.path.join(file.name()), &error))
+        read_segment((sequence, self.bytes), read, take)
+            .map_err(|error| unreadable(&self.dir.join(file.name()), &error))
     }
 }
 

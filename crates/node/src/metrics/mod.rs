@@ -79,7 +79,7 @@ impl Scraper {
         let mut out = Exposition::new();
         build_info(&mut out);
         process::write(&mut out, &self.data_dir, &process::threads());
-        let waiting = REQUEST_QUEUE - self.handle.queue.capacity().min(REQUEST_QUEUE);
+        let waiting = self.handle.queues.iter().map(|queue| REQUEST_QUEUE.saturating_sub(queue.capacity())).sum();
         core(&mut out, stats.as_deref(), waiting, &metadata);
         tables(&mut out, &metadata);
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);

@@ -10,20 +10,22 @@ use std::path::{Path, PathBuf};
 
 use base::limits::WAL_SEGMENT_BYTES;
 use base::{RecoveryId, VersionRange};
+use engine::Engines;
 use engine::offline::Survivor;
 use runtime::Clock;
 
 pub use report::{Comparison, LogReport, MemberReport, PartitionReport, Report, compare};
 
 use crate::data_dir::{ClusterRecord, DataDir, Recovery};
-use crate::disk::Files;
 use crate::error::NodeError;
 use crate::formation;
+use crate::journals::Journals;
 
 /// A data directory that was looked into, locked until this is dropped.
 pub struct Inspection {
     data: DataDir,
     record: ClusterRecord,
+    journals: Journals,
     survivor: Survivor,
 }
 
@@ -51,10 +53,10 @@ pub fn inspect(data_dir: &Path) -> Result<Inspection, NodeError> {
         return Err(NodeError::Config(format!("{} holds no member of a cluster", data_dir.display())));
     };
     data.check_version(&record, VersionRange::BINARY)?;
-    let files = Files::of(data.journal());
-    let survivor = engine::offline::inspect(record.node, WAL_SEGMENT_BYTES, &mut |kind| files.only_read(&kind))
+    let journals = Journals::find(data.journal(), Engines::ONE)?;
+    let survivor = engine::offline::inspect(record.node, WAL_SEGMENT_BYTES, journals.readers())
         .map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
-    Ok(Inspection { data, record, survivor })
+    Ok(Inspection { data, record, journals, survivor })
 }
 
 impl Inspection {
@@ -86,13 +88,14 @@ impl Inspection {
             }
             _ => {}
         }
+        let journals = Journals::find(&new, self.journals.engines)?;
+        journals.create()?;
         let store = self.data.store_in(&new)?;
         let recovery = RecoveryId(formation::random()?);
-        let (from, to) = (Files::of(&old), Files::of(&new));
         let state = engine::offline::recover(
             &self.survivor,
             WAL_SEGMENT_BYTES,
-            (&mut |kind| from.only_read(&kind), &mut |kind| to.carry_out(&kind)),
+            (self.journals.readers(), journals.writers()),
             (store, recovery, Clock.now().wall),
         );
         let state = state.map_err(|source| NodeError::Recover { path: new.clone(), source })?;
@@ -119,6 +122,7 @@ mod tests {
     use wire::{Member, NodeAddress};
 
     use super::*;
+    use crate::disk::Files;
 
     const CLUSTER: ClusterId = ClusterId([7; 16]);
 
@@ -130,6 +134,8 @@ mod tests {
             me: Member { node: NodeId(1), name, address, store: data.store().expect("a name"), ..Member::default() },
             cluster: CLUSTER,
             formation,
+            engines: Engines::ONE,
+            engine: engine::EngineId::FIRST,
             incarnation: Incarnation(1 + data.load().expect("readable").map_or(0, |record| record.recoveries())),
             seed: 1,
             segment_bytes: WAL_SEGMENT_BYTES,

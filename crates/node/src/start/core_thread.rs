@@ -1,40 +1,116 @@
-//! The thread that owns the core: its start, and what its end means.
+//! The threads that own the cores: their start, and what their end means.
 
-use engine::{CoreConfig, NodeCore};
-use runtime::{CancellationToken, Clock, spawn_punctual_thread};
-use tokio::sync::oneshot;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::driver::{Departed, Driver, End, Sinks, Sources};
+use engine::{CoreConfig, EngineId, Event, NodeCore};
+use runtime::{CancellationToken, Clock, Registry, Supervisor, spawn_punctual_thread};
+use tokio::sync::{mpsc, oneshot};
+use transport::{Inboxes, Transport};
+
+use super::QUEUE;
+use crate::disk::Disk;
+use crate::driver::{Departed, Driver, End, NodeSinks, Post, Sinks, Sources};
 use crate::error::NodeError;
-use crate::handle::NodeHandle;
+use crate::handle::{CoreRequest, NodeHandle};
+use crate::journals::Journals;
+use crate::metrics::Turns;
 use crate::offload::Offload;
 
-/// Starts the thread that owns the core. The receiver gets the reason when the thread ends.
-pub(super) fn start_core(
-    config: CoreConfig,
-    handle: NodeHandle,
-    sources: Sources,
-    sinks: Sinks,
-    stop: CancellationToken,
+/// Mail that waits for one engine: more than the requests that all others can have under way.
+const MAIL_MAX: usize = 1 << 20;
+
+/// One engine before its start.
+pub(crate) struct Engine {
+    pub config: CoreConfig,
+    pub sources: Sources,
+    pub sinks: Sinks,
+}
+
+/// What the engines of a node are connected with.
+pub(super) struct Wiring<'a> {
+    pub journals: &'a Journals,
+    pub transport: &'a Transport,
+    pub handle: &'a NodeHandle,
+    pub supervisor: &'a Supervisor,
+    pub registry: &'a Registry,
+}
+
+impl Wiring<'_> {
+    /// Connects all engines. `queues` has those of each; `first` is what only the first one has.
+    pub fn connect(
+        &self,
+        config: &CoreConfig,
+        queues: impl Iterator<Item = (Inboxes, mpsc::Receiver<CoreRequest>)>,
+        first: (NodeSinks, mpsc::Receiver<Event>),
+    ) -> Result<Vec<Engine>, NodeError> {
+        let engines = self.journals.engines;
+        let (mailboxes, mail): (Vec<_>, Vec<_>) = engines.all().map(|_| mpsc::channel(MAIL_MAX)).unzip();
+        let mut first = Some(first);
+        let connect = |((engine, (Inboxes { control, bulk }, requests)), mail): ((EngineId, _), _)| {
+            let (node, vms) = first.take().unzip();
+            let (disk_done, disk) = mpsc::channel(QUEUE);
+            let sinks = Sinks {
+                transport: self.transport.clone(),
+                disk: Disk::start(&self.journals.dir(engine), disk_done, self.registry)?,
+                views: self.handle.views.clone(),
+                supervisor: self.supervisor.clone(),
+                turns: Turns::new(self.registry),
+                post: Post { from: engine, mailboxes: mailboxes.clone() },
+                node,
+            };
+            let vms = vms.unwrap_or_else(|| mpsc::channel(1).1);
+            let config =
+                CoreConfig { engines, engine, seed: config.seed.wrapping_add(engine.0 as u64), ..config.clone() };
+            Ok(Engine { config, sources: Sources { control, bulk, disk, requests, vms, mail }, sinks })
+        };
+        engines.all().zip(queues).zip(mail).map(connect).collect()
+    }
+}
+
+/// Starts a thread for each engine. When one ends, all do, and the receiver gets the reason.
+pub(super) fn start_cores(
+    engines: Vec<Engine>,
+    handle: &NodeHandle,
+    stop: &CancellationToken,
 ) -> Result<oneshot::Receiver<End>, NodeError> {
-    let failed = |error: std::io::Error| NodeError::Start { what: "the core's thread", reason: error.to_string() };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
-    let offload = Offload::start().map_err(failed)?;
     let (ended, end) = oneshot::channel();
-    spawn_punctual_thread("core", move |pulse| {
-        // Why it ends is said before the driver goes, and with it the queues of tasks: their end is not the reason. The node
-        // may be stopping already.
+    let ended = Arc::new(Mutex::new(Some(ended)));
+    for engine in engines {
+        let (ended, others) = (ended.clone(), stop.clone());
+        let report = move |end| {
+            // The node may be stopping already.
+            let _ = ended.lock().unwrap_or_else(PoisonError::into_inner).take().map(|ended| ended.send(end));
+            others.cancel();
+        };
+        start_core(engine, handle.clone(), stop.clone(), report).map_err(|error| {
+            stop.cancel();
+            NodeError::Start { what: "the core's thread", reason: error.to_string() }
+        })?;
+    }
+    Ok(end)
+}
+
+fn start_core(
+    Engine { config, sources, sinks }: Engine,
+    handle: NodeHandle,
+    stop: CancellationToken,
+    report: impl FnOnce(End) + Send + 'static,
+) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let offload = Offload::start()?;
+    let name = if config.engine == EngineId::FIRST { "core".to_owned() } else { format!("core-{}", config.engine) };
+    spawn_punctual_thread(&name, move |pulse| {
+        // Why it ends is said before the driver goes, and with it the queues of tasks: their end is not the reason.
         let core = match unless_it_panics(|| NodeCore::new(config, Clock.now())) {
             Ok(core) => core,
-            Err(end) => return drop(ended.send(end)),
+            Err(end) => return report(end),
         };
         let mut driver = Driver::new(core, handle, sources, sinks, offload);
         let (Ok(end) | Err(end)) = unless_it_panics(|| runtime.block_on(driver.run(stop, pulse)));
-        let _ = ended.send(end);
+        report(end);
         drop(driver);
     })
-    .map_err(failed)?;
-    Ok(end)
+    .map(drop)
 }
 
 /// A panic is a broken invariant: the node stops rather than going on with half a decision.

@@ -15,7 +15,7 @@ use base::limits::{
     WAL_SEGMENT_BYTES,
 };
 use base::{ClusterId, Millis, NodeId, VersionRange};
-use engine::{CoreConfig, Reply, Request, Target};
+use engine::{CoreConfig, EngineId, Engines, Reply, Request, Target};
 use metadata::Metadata;
 use runtime::{CancellationToken, Registry, Supervisor};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -23,22 +23,22 @@ use transport::{Identity, Local, Transport, TransportConfig, TransportError};
 use vmm::{Vmm, VmmConfig};
 use wire::{Member, NodeAddress};
 
-use self::core_thread::{ended_by_core, start_core, wait_recovered};
+use self::core_thread::{Wiring, ended_by_core, start_cores, wait_recovered};
 pub use self::enroll::enroll;
 pub(crate) use self::stop::async_runtime;
 pub use self::stop::run;
 use crate::config::Config;
 use crate::console;
 use crate::data_dir::{ClusterRecord, DataDir, Keeper};
-use crate::disk::Disk;
-use crate::driver::{Departed, End, Sinks, Sources};
+use crate::driver::{Departed, End, NodeSinks};
 use crate::error::NodeError;
 use crate::formation;
 use crate::handle::{NodeHandle, REQUEST_QUEUE, Views};
 use crate::host;
 use crate::join;
+use crate::journals::Journals;
 use crate::listeners::{self, Listeners};
-use crate::metrics::{Scraper, Turns};
+use crate::metrics::Scraper;
 use crate::services::Services;
 use crate::tasks;
 use crate::vault::Vault;
@@ -90,7 +90,9 @@ struct Ground {
     supervisor: Supervisor,
     registry: Registry,
     handle: NodeHandle,
-    requests: mpsc::Receiver<crate::handle::CoreRequest>,
+    journals: Journals,
+    /// For each engine.
+    requests: Vec<mpsc::Receiver<crate::handle::CoreRequest>>,
     metadata: watch::Sender<Arc<Metadata>>,
 }
 
@@ -98,11 +100,25 @@ impl Ground {
     fn lay(config: &Config) -> Result<Ground, NodeError> {
         let data = Arc::new(DataDir::open(&config.data_dir)?);
         let supervisor = Supervisor::new(tokio::runtime::Handle::current());
-        let (queue, requests) = mpsc::channel(REQUEST_QUEUE);
+        let journals = find_journals(&data, config)?;
+        let engines = journals.engines;
+        if config.engines.is_some_and(|wanted| wanted != engines) {
+            tracing::warn!(
+                "{} is ignored: this data directory was created with {} engine(s). To change that, replace the node with a new \
+                 one",
+                config.named("engines"),
+                engines.count()
+            );
+        }
+        let (queues, requests): (Vec<_>, _) = engines.all().map(|_| mpsc::channel(REQUEST_QUEUE)).unzip();
         let (metadata, view) = watch::channel(Arc::new(Metadata::default()));
-        let handle = NodeHandle { queue, views: Arc::new(Views::default()), metadata: view };
-        Ok(Ground { data, supervisor, registry: Registry::new(), handle, requests, metadata })
+        let handle = NodeHandle { engines, queues: queues.into(), views: Arc::new(Views::default()), metadata: view };
+        Ok(Ground { data, supervisor, registry: Registry::new(), handle, journals, requests, metadata })
     }
+}
+
+fn find_journals(data: &DataDir, config: &Config) -> Result<Journals, NodeError> {
+    Journals::find(data.journal(), config.engines.unwrap_or(Engines::ONE))
 }
 
 impl Node {
@@ -126,7 +142,10 @@ impl Node {
         vmm.set_secret_source(vms::secret_source(vault.clone()));
         let bound = Transport::bind(transport_config(&config, &identity), &ground.supervisor, &ground.registry);
         let (bound, hypervisor) = tokio::join!(bound, vmm.detect());
-        let (transport, inboxes) = bound.map_err(|error| peers_refused(error, &config))?;
+        let (transport, first) = bound.map_err(|error| peers_refused(error, &config))?;
+        let engines = ground.journals.engines;
+        let mut inboxes = transport.add_engines(engines.count() - 1, Box::new(move |messages| engines.split(messages)));
+        inboxes.insert(0, first);
 
         let addresses = (listeners.kafka_address, listeners.api_address);
         let mut me = member(&config, &ground.data, &transport, addresses, &hypervisor)?;
@@ -195,6 +214,7 @@ fn member(
     (kafka, api): (SocketAddr, SocketAddr),
     hypervisor: &Result<vmm::Hypervisor, String>,
 ) -> Result<Member, NodeError> {
+    find_journals(data, config)?.create()?;
     Ok(Member {
         node: NodeId(0),
         name: config.name.clone(),
@@ -261,7 +281,7 @@ struct Parts {
     ground: Ground,
     listeners: Listeners,
     transport: Transport,
-    inboxes: transport::Inboxes,
+    inboxes: Vec<transport::Inboxes>,
     vmm: Arc<Vmm>,
     vm_event_queue: mpsc::Receiver<vmm::VmEvent>,
     adopted: Vec<vmm::AdoptedVm>,
@@ -278,7 +298,6 @@ impl Parts {
         let (vm_actions, vm_action_queue) = mpsc::channel(QUEUE);
         let (console_lines, console_queue) = mpsc::channel(QUEUE);
         let (joins, join_queue) = mpsc::channel(QUEUE);
-        let (disk_done, disk_events) = mpsc::channel(QUEUE);
         let ((recovered, recovery), (departed_told, mut departed)) = (oneshot::channel(), oneshot::channel());
 
         let (tree, services) = (ground.supervisor.clone(), Services::new(ground.handle.clone(), transport.clone()));
@@ -292,22 +311,18 @@ impl Parts {
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(ground.handle.clone(), join_queue)))?;
 
         let core_config = core_config(config, me, &record);
-        let sinks = Sinks {
-            transport: transport.clone(),
-            disk: Disk::start(ground.data.journal(), disk_done, &ground.registry)?,
+        let sinks = NodeSinks {
             vm_actions,
             joins,
-            views: ground.handle.views.clone(),
             metadata: ground.metadata,
-            supervisor: ground.supervisor.clone(),
             record: Keeper::new(ground.data.clone(), record),
             recovered: Some(recovered),
             departed: Some(departed_told),
-            turns: Turns::new(&ground.registry),
         };
-        let sources =
-            Sources { control: inboxes.control, bulk: inboxes.bulk, disk: disk_events, requests: ground.requests, vms };
-        let mut core_ended = start_core(core_config, ground.handle.clone(), sources, sinks, stop_core.clone())?;
+        let (journals, registry) = (&ground.journals, &ground.registry);
+        let wiring = Wiring { journals, transport: &transport, handle, supervisor: &tree, registry };
+        let engines = wiring.connect(&core_config, inboxes.into_iter().zip(ground.requests), (sinks, vms))?;
+        let mut core_ended = start_cores(engines, handle, &stop_core)?;
         wait_recovered(recovery, &mut core_ended, &mut departed, &stop_core).await?;
         let (kafka, api) = (listeners.kafka_address, listeners.api_address);
         let (handle, supervisor) = (ground.handle.clone(), ground.supervisor.clone());
@@ -389,6 +404,8 @@ fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfi
         me,
         cluster: record.cluster,
         formation: formation::formation(record),
+        engines: Engines::ONE,
+        engine: EngineId::FIRST,
         incarnation: record.incarnation,
         seed: record.seed,
         segment_bytes: WAL_SEGMENT_BYTES,

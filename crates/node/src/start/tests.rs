@@ -6,8 +6,11 @@ use base::ErrorCode;
 use engine::Event;
 use journal::{DiskDone, OpId};
 
+use super::core_thread::Engine;
 use super::stop::TASKS_END;
 use super::*;
+use crate::disk::Disk;
+use crate::driver::{Sinks, Sources};
 
 /// Longer than anything here takes.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -45,14 +48,14 @@ async fn begun(dir: &Path, change: impl FnOnce(&mut CoreConfig)) -> Result<(Alon
     let Founder { mut config, handle, sources, sinks, disk_done, recovery, .. } = founder(dir).await?;
     change(&mut config);
     let supervisor = sinks.supervisor.clone();
-    let ended = start_core(config, handle.clone(), sources, sinks, CancellationToken::new())?;
+    let ended = start_cores(vec![Engine { config, sources, sinks }], &handle, &CancellationToken::new())?;
     Ok((Alone { handle, supervisor, disk_done, ended }, recovery))
 }
 
 /// Lays out everything as a node does.
 pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
     let config = Config { peer_listen: SocketAddr::from(([127, 0, 0, 1], 0)), ..Config::embedded(dir) };
-    let Ground { data, supervisor, registry, handle, requests, metadata } = Ground::lay(&config)?;
+    let Ground { data, supervisor, registry, handle, journals, requests, metadata } = Ground::lay(&config)?;
     formation::found_cluster(&data, &config)?;
     let identity = Identity::load_or_create(&data.identity())?;
     let address = NodeAddress { endpoint: identity.endpoint(), ..NodeAddress::default() };
@@ -73,23 +76,21 @@ pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
         versions,
     };
     let core_config = core_config(&config, me, &record);
-    let (disk_done, disk) = mpsc::channel(QUEUE);
     let ((vm_actions, _), (joins, _), (_, vms)) = (mpsc::channel(1), mpsc::channel(1), mpsc::channel(1));
     let (recovered, recovery) = oneshot::channel();
-    let sinks = Sinks {
-        transport,
-        disk: Disk::start(data.journal(), disk_done.clone(), &registry)?,
-        vm_actions,
-        joins,
-        views: handle.views.clone(),
-        metadata,
-        supervisor,
-        record: Keeper::new(data, record),
-        recovered: Some(recovered),
-        departed: None,
-        turns: Turns::new(&registry),
+    let record = Keeper::new(data.clone(), record);
+    let node = NodeSinks { vm_actions, joins, metadata, record, recovered: Some(recovered), departed: None };
+    let wiring = Wiring {
+        journals: &journals,
+        transport: &transport,
+        handle: &handle,
+        supervisor: &supervisor,
+        registry: &registry,
     };
-    let sources = Sources { control: inboxes.control, bulk: inboxes.bulk, disk, requests, vms };
+    let mut engines = wiring.connect(&core_config, [inboxes].into_iter().zip(requests), (node, vms))?;
+    let Engine { mut sources, mut sinks, .. } = engines.remove(0);
+    let (disk_done, disk) = mpsc::channel(QUEUE);
+    (sources.disk, sinks.disk) = (disk, Disk::start(data.journal(), disk_done.clone(), &registry)?);
     Ok(Founder { config: core_config, local, handle, sources, sinks, disk_done, recovery })
 }
 

@@ -25,7 +25,7 @@ pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
     let mut all = Vec::new();
     for node in nodes {
         let mut findings = state(node);
-        findings.extend(peers(node, nodes).into_iter().chain(kafka(node, nodes)));
+        findings.extend(peers(node, nodes).into_iter().chain(tcp(node, nodes)).chain(kafka(node, nodes)));
         if let Ok(Examined { clock_lead_ms, examination }) = &node.answer {
             let other = reference.filter(|(_, other)| *other != name(node));
             findings.extend(other.map(|(lead, other)| Finding::of_clock_skew(clock_lead_ms - lead, other)));
@@ -115,6 +115,20 @@ fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
     }
 }
 
+fn tcp(to: &Node, nodes: &[Node]) -> Option<Finding> {
+    to.status.as_ref()?;
+    let (cut, reasons): (Vec<&str>, Vec<&String>) =
+        nodes.iter().filter_map(|from| Some((name(from), link(from, to)?.tcp_error.as_ref()?))).unzip();
+    let address = to.record.member.address.direct.join(", ");
+    reasons.first().map(|reason| {
+        Finding::warning(
+            "peers",
+            format!("replication from {} goes over UDP, which takes more CPU time: {reason}", named(&cut)),
+            format!("let TCP to {address} through the firewalls, or set peer_tcp = false"),
+        )
+    })
+}
+
 /// Whether `HOST:PORT` can be reached from its own host only.
 #[must_use]
 pub fn is_loopback(address: &str) -> bool {
@@ -158,7 +172,8 @@ mod tests {
             let member = wire::Member { node: NodeId(id), name: format!("node{id}"), ..wire::Member::default() };
             let (meta_replica, lifecycle) = (ReplicaId(id), NodeLifecycle::Active);
             let peers = others().map(|other| (other, 10)).collect();
-            let links = others().map(|to| Link { to, round_trip_us: Ok(300), kafka_error: None }).collect();
+            let links =
+                others().map(|to| Link { to, round_trip_us: Ok(300), kafka_error: None, tcp_error: None }).collect();
             Surveyed {
                 record: NodeRecord { member, meta_replica, joined: Wall(0), lifecycle, successor: None },
                 status: Some(NodeStatus { node: NodeId(id), ready: true, peers, ..NodeStatus::default() }),

@@ -56,6 +56,9 @@ pub struct Link {
     /// Why the address that the other gives to Kafka clients does not accept a connection.
     #[n(2)]
     pub kafka_error: Option<String>,
+    /// Why the TCP port that the other offers for replication does not accept a connection.
+    #[n(3)]
+    pub tcp_error: Option<String>,
 }
 
 struct Examined {

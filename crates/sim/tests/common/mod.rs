@@ -17,6 +17,8 @@ pub fn config(me: Member, formation: Formation, incarnation: u64) -> CoreConfig 
         me,
         cluster: CLUSTER,
         formation,
+        engines: engine::Engines::ONE,
+        engine: engine::EngineId::FIRST,
         incarnation: Incarnation(incarnation),
         seed: 1,
         segment_bytes: 1 << 20,

@@ -10,8 +10,8 @@ pub trait Brokers {
     /// Where clients connect first.
     fn address(&self) -> SocketAddr;
     fn processes(&self) -> Vec<u32>;
-    /// Makes a topic with one partition, which all nodes have. `synced`: each write is on disk before it is acknowledged.
-    fn create(&self, topic: &str, synced: bool) -> anyhow::Result<()>;
+    /// Makes a topic whose partitions all nodes have. `synced`: each write is on disk before it is acknowledged.
+    fn create(&self, topic: &str, partitions: usize, synced: bool) -> anyhow::Result<()>;
     fn delete(&self, topic: &str) -> anyhow::Result<()>;
 }
 
@@ -24,9 +24,12 @@ impl Brokers for Cluster {
         self.nodes.iter().filter_map(Node::pid).collect()
     }
 
-    fn create(&self, topic: &str, _synced: bool) -> anyhow::Result<()> {
+    fn create(&self, topic: &str, partitions: usize, _synced: bool) -> anyhow::Result<()> {
         let nodes = self.nodes.len();
-        self.nodes[0].api().post("/v1/topics", &json!({ "name": topic, "replication_factor": nodes }))?.ok()?;
+        self.nodes[0]
+            .api()
+            .post("/v1/topics", &json!({ "name": topic, "partitions": partitions, "replication_factor": nodes }))?
+            .ok()?;
         Ok(())
     }
 
@@ -44,8 +47,8 @@ impl Brokers for Kafka {
         self.processes.iter().map(Process::pid).collect()
     }
 
-    fn create(&self, topic: &str, synced: bool) -> anyhow::Result<()> {
-        self.create_topic(topic, 1, if synced { &["--config", "flush.messages=1"] } else { &[] })
+    fn create(&self, topic: &str, partitions: usize, synced: bool) -> anyhow::Result<()> {
+        self.create_topic(topic, partitions, if synced { &["--config", "flush.messages=1"] } else { &[] })
     }
 
     fn delete(&self, topic: &str) -> anyhow::Result<()> {

@@ -2,7 +2,8 @@
 //! is measured as it is by default, where an acknowledged record may be in memory only, and with each write synced, as muster
 //! does it. Prints a table for `docs/performance.md`.
 //!
-//! With `MUSTER_BASELINE=PATH`, muster is compared with that binary instead, without idempotence, which 0.1.0 lacks.
+//! With `MUSTER_BASELINE=PATH`, muster is compared with that binary instead, without idempotence, which 0.1.0 lacks. With
+//! `versus=FLAG`, it is compared with itself under that flag.
 
 mod brokers;
 mod measure;
@@ -17,16 +18,15 @@ use testkit::{Cluster, Folder, Java, Kafka};
 use measure::{Cell, System, Trial};
 use rows::{Kind, MAXIMUM_LOAD, Row, Selection};
 
-/// The system that ratios refer to: Kafka with its defaults, or the baseline.
-const REFERENCE: usize = 1;
-
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let jars =
         arguments.next().context("kafka JARS [WORD...]: the folder with the jars that `make bench-kafka` fetches")?;
     let (java, selection) = (Java { jars: jars.into() }, Selection::parse(arguments)?);
-    println!("| nodes | records | system | result | ratio | CPU s per GB | written per byte | largest node MiB |");
-    println!("|---|---|---|---|---|---|---|---|");
+    println!(
+        "| nodes | records | system | result | ratio | CPU s per GB | busiest engine | written per byte | largest node MiB |"
+    );
+    println!("|---|---|---|---|---|---|---|---|---|");
     for &nodes in &selection.sizes {
         let bench = Bench { java: &java, selection: &selection, nodes };
         Folder::scenario("bench-muster", |ours| {
@@ -51,31 +51,52 @@ impl Bench<'_> {
         let baseline = std::env::var_os("MUSTER_BASELINE").map(PathBuf::from);
         let idempotent = baseline.is_none();
         let ours = System { name: "muster", brokers: muster, folder: ours.path(), synced: true, idempotent };
+        if !self.selection.versus.is_empty() {
+            return self.compare_flags(ours, theirs);
+        }
         if baseline.is_some() {
             let mut other = Cluster::prepare(theirs, self.nodes)?;
             other.nodes.iter_mut().for_each(|node| node.program.clone_from(&baseline));
             other.form()?;
             other.wait_ready(Duration::from_secs(60))?;
             return self
-                .measure_all(&[ours, System { name: "baseline", brokers: &other, folder: theirs.path(), ..ours }]);
+                .measure_all(&[ours, System { name: "baseline", brokers: &other, folder: theirs.path(), ..ours }], 1);
         }
         let kafka = Kafka::start(self.java, theirs, self.nodes)?;
         let synced = System { name: "Kafka, synced", brokers: &kafka, folder: theirs.path(), ..ours };
-        self.measure_all(&[ours, System { name: "Kafka", synced: false, ..synced }, synced])
+        self.measure_all(&[ours, System { name: "Kafka", synced: false, ..synced }, synced], 1)
     }
 
-    fn measure_all(&self, systems: &[System<'_>]) -> anyhow::Result<()> {
+    fn compare_flags(&self, ours: System<'_>, theirs: &Folder) -> anyhow::Result<()> {
+        let mut clusters = Vec::new();
+        for (at, flag) in self.selection.versus.iter().enumerate() {
+            let mut cluster = Cluster::prepare(theirs, self.nodes)?;
+            for node in &mut cluster.nodes {
+                node.data_dir.add_extension(at.to_string());
+                node.arguments.push(flag.clone());
+            }
+            cluster.form()?;
+            cluster.wait_ready(Duration::from_secs(60))?;
+            clusters.push(cluster);
+        }
+        let others = clusters.iter().zip(&self.selection.versus);
+        let others = others.map(|(brokers, name)| System { name, brokers, folder: theirs.path(), ..ours });
+        self.measure_all(&[ours].into_iter().chain(others).collect::<Vec<_>>(), 0)
+    }
+
+    /// Ratios refer to the system at `reference`.
+    fn measure_all(&self, systems: &[System<'_>], reference: usize) -> anyhow::Result<()> {
         for (at, row) in self.selection.rows.iter().enumerate() {
             // All systems get the same load.
             let rate = if row.kind == Kind::Latency {
                 let cells =
-                    self.measure_row(&format!("load{at}"), &MAXIMUM_LOAD, &systems[REFERENCE..=REFERENCE], 0)?;
+                    self.measure_row(&format!("load{at}"), &MAXIMUM_LOAD, &systems[reference..=reference], 0)?;
                 (median(&cells[0], |cell| cell.result) * 1e6 / MAXIMUM_LOAD.record_bytes as f64 / 10.0).ceil() as usize
             } else {
                 0
             };
             let cells = self.measure_row(&format!("row{at}"), row, systems, rate)?;
-            let reference = median(&cells[REFERENCE], |cell| cell.result);
+            let reference = median(&cells[reference], |cell| cell.result);
             for (system, cells) in systems.iter().zip(&cells) {
                 self.print(row, system, cells, reference, rate);
             }
@@ -97,7 +118,9 @@ impl Bench<'_> {
             // In turn, so that what the machine does meanwhile hits all of them.
             for (at, system) in systems.iter().enumerate() {
                 let topic = format!("{name}-{round}-{at}");
-                let cell = Trial { java, system, row, records, topic: &topic, rate }.measure()?;
+                let cell =
+                    Trial { java, system, row, records, topic: &topic, partitions: self.selection.partitions, rate }
+                        .measure()?;
                 eprintln!("round {round}, {nodes} nodes, {}, {}: {cell:?}", row.title, system.name);
                 cells[at].push(cell);
                 topics.push((system, topic));
@@ -119,7 +142,9 @@ impl Bench<'_> {
         };
         let (nodes, title, name, ratio) = (self.nodes, row.title, system.name, value / reference);
         let memory = median(cells, |cell| cell.resident_mib as f64);
-        println!("| {nodes} | {title} | {name} | {result} | {ratio:.2} | {cpu} | {written} | {memory:.0} |");
+        let engine = Some(median(cells, |cell| cell.engine_seconds_per_gb)).filter(|it| *it > 0.0 && !cpu.is_empty());
+        let engine = engine.map(|seconds| format!("{seconds:.2}")).unwrap_or_default();
+        println!("| {nodes} | {title} | {name} | {result} | {ratio:.2} | {cpu} | {engine} | {written} | {memory:.0} |");
     }
 }
 

@@ -14,7 +14,7 @@ const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/kafka/Probe.j
 /// Who is measured, and how.
 #[derive(Clone, Copy)]
 pub struct System<'a> {
-    pub name: &'static str,
+    pub name: &'a str,
     pub brokers: &'a dyn Brokers,
     /// Holds the data of all its nodes.
     pub folder: &'a Path,
@@ -30,6 +30,8 @@ pub struct Cell {
     pub result: f64,
     /// Of all nodes together.
     pub cpu_seconds_per_gb: f64,
+    /// Of the busiest thread of an engine; 0 for Kafka.
+    pub engine_seconds_per_gb: f64,
     /// Bytes that a node wrote to its disk for each byte of the records' values.
     pub write_amplification: f64,
     pub resident_mib: u64,
@@ -42,6 +44,7 @@ pub struct Trial<'a> {
     pub row: &'a Row,
     pub records: usize,
     pub topic: &'a str,
+    pub partitions: usize,
     /// Records per second, for [`Kind::Latency`].
     pub rate: usize,
 }
@@ -49,7 +52,7 @@ pub struct Trial<'a> {
 impl Trial<'_> {
     pub fn measure(&self) -> anyhow::Result<Cell> {
         let Trial { system: System { brokers, synced, folder, .. }, row, records, .. } = *self;
-        brokers.create(self.topic, *synced)?;
+        brokers.create(self.topic, self.partitions, *synced)?;
         if matches!(row.kind, Kind::ReadNew | Kind::ReadCold) {
             self.write(LARGE_BATCHES)?;
         }
@@ -58,7 +61,7 @@ impl Trial<'_> {
         if row.kind == Kind::ReadCold {
             evict(folder)?;
         }
-        let before = cpu_time(brokers.processes())?;
+        let (before, engines_before) = (cpu_time(brokers.processes())?, engine_seconds(&brokers.processes())?);
         let result = match row.kind {
             Kind::Write(settings) => self.write(settings),
             Kind::Single => self.probe("single", &[records, row.record_bytes]),
@@ -66,10 +69,13 @@ impl Trial<'_> {
             Kind::ReadNew | Kind::ReadCold => self.probe("read", &[records]),
         }?;
         let used = cpu_time(brokers.processes())? - before;
+        let engines = engine_seconds(&brokers.processes())?;
+        let busiest = engines.iter().zip(engines_before).map(|(after, before)| after - before).fold(0.0, f64::max);
         let (written, bytes) = (written_bytes()? - written_before, (records * row.record_bytes) as f64);
         Ok(Cell {
             result,
             cpu_seconds_per_gb: used.as_secs_f64() / (bytes / 1e9),
+            engine_seconds_per_gb: busiest / (bytes / 1e9),
             write_amplification: written as f64 / bytes / brokers.processes().len() as f64,
             resident_mib: brokers.processes().into_iter().map(resident_mib).max().unwrap_or_default(),
         })
@@ -98,6 +104,21 @@ impl Trial<'_> {
         let said = String::from_utf8(self.java.run(PROBE, &arguments)?.stdout)?;
         said.lines().last().and_then(|line| line.parse().ok()).with_context(|| format!("no number in {said:?}"))
     }
+}
+
+/// The CPU time of each engine's thread so far, always in the same order.
+fn engine_seconds(processes: &[u32]) -> anyhow::Result<Vec<f64>> {
+    let mut seconds = Vec::new();
+    for pid in processes {
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
+            // Other threads may end meanwhile.
+            let read = |file| std::fs::read_to_string(thread.path().join(file)).unwrap_or_default();
+            if read("comm").trim_end_matches(|it: char| !it.is_alphabetic()) == "core" {
+                seconds.push(read("schedstat").split(' ').next().unwrap_or_default().parse::<f64>()? / 1e9);
+            }
+        }
+    }
+    Ok(seconds)
 }
 
 /// Drops the files below `folder` from the page cache. They must be synced.

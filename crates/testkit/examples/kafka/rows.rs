@@ -52,13 +52,24 @@ pub struct Selection {
     pub rows: Vec<Row>,
     /// How often each cell is measured; the median counts.
     pub rounds: usize,
+    /// Of each topic.
+    pub partitions: usize,
+    /// Flags, each for a further cluster of muster. If there are any, these are measured instead of Kafka.
+    pub versus: Vec<String>,
     /// Of the usual number of records.
     percent: usize,
 }
 
 impl Selection {
     pub fn parse(words: impl Iterator<Item = String>) -> anyhow::Result<Selection> {
-        let mut selection = Selection { sizes: Vec::new(), rows: Vec::new(), rounds: 3, percent: 100 };
+        let mut selection = Selection {
+            sizes: Vec::new(),
+            rows: Vec::new(),
+            rounds: 3,
+            partitions: 1,
+            versus: Vec::new(),
+            percent: 100,
+        };
         for word in words {
             let number = |text: &str| {
                 let number: usize = text.parse().with_context(|| format!("`{word}` needs a number"))?;
@@ -68,11 +79,16 @@ impl Selection {
             match (word.split_once('='), ROWS.iter().find(|row| row.word == word)) {
                 (Some(("rounds", text)), _) => selection.rounds = number(text)?,
                 (Some(("percent", text)), _) => selection.percent = number(text)?,
+                (Some(("partitions", text)), _) => selection.partitions = number(text)?,
+                (Some(("versus", flag)), _) => selection.versus.push(flag.to_owned()),
                 (_, Some(row)) => selection.rows.push(*row),
                 _ if word == "1" || word == "3" => selection.sizes.push(number(&word)?),
                 _ => {
                     let rows: Vec<&str> = ROWS.iter().map(|row| row.word).collect();
-                    bail!("`{word}` is unknown: give nodes (1, 3), rows ({}), rounds=N or percent=N", rows.join(", "));
+                    bail!(
+                        "`{word}` is unknown: give nodes (1, 3), rows ({}), rounds=N, percent=N, partitions=N or versus=FLAG",
+                        rows.join(", ")
+                    );
                 }
             }
         }
@@ -82,6 +98,8 @@ impl Selection {
         if selection.rows.is_empty() {
             selection.rows = ROWS.to_vec();
         }
+        let writes = selection.rows.iter().all(|row| matches!(row.kind, Kind::Write(_)));
+        ensure!(selection.partitions == 1 || writes, "partitions=N is only for rows that write as fast as possible");
         Ok(selection)
     }
 

@@ -12,6 +12,7 @@ mod crowded;
 mod damaged_disk;
 mod departures;
 mod dev;
+mod engines;
 mod failover;
 mod formation;
 mod full_disk;

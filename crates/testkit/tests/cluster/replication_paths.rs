@@ -59,6 +59,11 @@ fn quic_takes_over_while_tcp_is_dropped() -> anyhow::Result<()> {
         // Its receipts are dropped too.
         wait_paths(two, &[(one, "quic")])?;
         wait_sent(one, false)?;
+        wait_until(3 * PATIENCE, "the doctor names the blocked port", || {
+            let told = one.cli(&["doctor"])?.text();
+            ensure!(told.contains("goes over UDP") && told.contains(&format!("let TCP to {}", two.peer)), "{told}");
+            Ok(())
+        })?;
 
         cuts.heal()?;
         wait_paths(one, &[(two, "tcp"), (three, "tcp")])?;

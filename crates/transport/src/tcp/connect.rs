@@ -21,6 +21,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// So much is encrypted before it is written, with one system call.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
+const REFUSED: &str = "cannot connect to TCP";
+const SILENT: &str = "no answer from TCP";
+
 pub type Connected = tokio_rustls::client::TlsStream<TcpStream>;
 
 /// Connects to the host at which `conn` reaches the peer; otherwise says why not.
@@ -36,9 +39,15 @@ pub async fn connect(
     let attach = (ticket, u8::try_from(lane).expect("there are few lanes"));
     match timeout(CONNECT_TIMEOUT, call(shared, peer, address, attach)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(format!("cannot connect to TCP {address}: {error}")),
-        Err(_) => Err(format!("no answer from TCP {address} within {CONNECT_TIMEOUT:?}; check the firewall")),
+        Ok(Err(error)) => Err(format!("{REFUSED} {address}: {error}")),
+        Err(_) => Err(format!("{SILENT} {address} within {CONNECT_TIMEOUT:?}; check the firewall")),
     }
+}
+
+/// Whether a reason for QUIC says that the peer's TCP port cannot be reached, although it is offered.
+#[must_use]
+pub fn is_tcp_blocked(reason: &str) -> bool {
+    reason.starts_with(REFUSED) || reason.starts_with(SILENT)
 }
 
 fn direct_address(conn: &Connection) -> Option<SocketAddr> {

@@ -29,6 +29,7 @@ mod tls;
 
 use std::time::Duration;
 
+pub use connect::is_tcp_blocked;
 pub use listen::{Listener, accept_connections};
 pub use receive::Session;
 pub use send::write_lane;

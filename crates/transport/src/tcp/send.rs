@@ -6,9 +6,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
 use iroh::endpoint::{Connection, SendStream, WriteError};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -16,12 +15,13 @@ use wire::Channel;
 
 use super::connect::{Connected, connect};
 use super::{Offer, PROBE_INTERVAL, SILENCE_MAX, WINDOW_BYTES};
-use crate::frame;
+use crate::frame::{self, Body};
 use crate::outgoing::{self, NUMBERED_STREAM, Outgoing};
 use crate::peer::{Peer, rtt};
 use crate::transport::Shared;
 
-/// Between attempts: doubles from the first to the second, and starts over after a connection that lasted that long.
+/// Between attempts: doubles from the first to the second, and starts over after a connection that lasted that long or
+/// carried a whole window. That one was probably only late on a busy host, where QUIC would cost the most.
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
@@ -57,7 +57,7 @@ impl Route {
                     Some(Ok(connected)) = connecting.join_next() => break connected,
                     frame = self.next_frame() => frame,
                 };
-                write_quic(&mut quic, number, frame.body.clone()).await?;
+                write_quic(&mut quic, number, &frame.body).await?;
                 frame.count_as_sent(&self.peer);
                 number += 1;
             };
@@ -66,11 +66,12 @@ impl Route {
             let Err(error) = self.write_tcp(tcp, &window).await;
             self.peer.metrics.tcp_fallbacks.inc();
             self.without_tcp(format!("the TCP connection failed: {error}"));
-            pause = if began.elapsed() < RETRY_MAX { longer(paused) } else { RETRY_MIN };
-            let Unconfirmed { first, frames, .. } = window.into_inner();
+            let Unconfirmed { first, frames, confirmed_bytes, .. } = window.into_inner();
+            pause =
+                if began.elapsed() < RETRY_MAX && confirmed_bytes < WINDOW_BYTES { longer(paused) } else { RETRY_MIN };
             number = first;
             for body in frames {
-                write_quic(&mut quic, number, body).await?;
+                write_quic(&mut quic, number, &body).await?;
                 number += 1;
             }
         }
@@ -125,11 +126,10 @@ impl Route {
                     frame.count_as_sent(&self.peer);
                     frame.body
                 }
-                _ = probes.tick() => Bytes::new(),
+                _ = probes.tick() => Body::default(),
             };
-            let header = frame::numbered_header(window.push(body.clone()), &body);
-            stream.write_all_buf(&mut Buf::chain(header.as_slice(), body.as_ref())).await?;
-            stream.flush().await?;
+            let header = frame::numbered_header(window.push(body.clone()), body.len());
+            body.write_flushed(&header, &mut stream).await?;
             self.peer.metrics.tcp_bytes_out.add(body.len() as u64);
         }
     }
@@ -139,8 +139,8 @@ fn longer(pause: Duration) -> Duration {
     (pause * 2).clamp(RETRY_MIN, RETRY_MAX)
 }
 
-async fn write_quic(stream: &mut SendStream, number: u64, body: Bytes) -> Result<(), WriteError> {
-    stream.write_all_chunks(&mut [Bytes::copy_from_slice(&frame::numbered_header(number, &body)), body]).await
+async fn write_quic(stream: &mut SendStream, number: u64, body: &Body) -> Result<(), WriteError> {
+    body.write_quic(&frame::numbered_header(number, body.len()), stream).await
 }
 
 /// What was written to a TCP connection and may not have arrived.
@@ -155,15 +155,18 @@ struct Window {
 struct Unconfirmed {
     /// The number of the first of `frames`.
     first: u64,
-    frames: VecDeque<Bytes>,
+    frames: VecDeque<Body>,
     bytes: usize,
+    /// Of all earlier frames of the connection.
+    confirmed_bytes: usize,
     /// Since when a receipt is expected, if there are frames.
     since: Instant,
 }
 
 impl Window {
     fn new(first: u64) -> Window {
-        let unconfirmed = Unconfirmed { first, frames: VecDeque::new(), bytes: 0, since: Instant::now() };
+        let unconfirmed =
+            Unconfirmed { first, frames: VecDeque::new(), bytes: 0, confirmed_bytes: 0, since: Instant::now() };
         Window { unconfirmed: Mutex::new(unconfirmed), opened: Notify::new(), confirmed: Notify::new() }
     }
 
@@ -182,7 +185,7 @@ impl Window {
     }
 
     /// Returns the frame's number.
-    fn push(&self, body: Bytes) -> u64 {
+    fn push(&self, body: Body) -> u64 {
         let mut unconfirmed = self.lock();
         if unconfirmed.frames.is_empty() {
             unconfirmed.since = Instant::now();
@@ -205,6 +208,7 @@ impl Window {
             while unconfirmed.first < due {
                 let body = unconfirmed.frames.pop_front().ok_or_else(|| io::Error::other("a receipt is invalid"))?;
                 unconfirmed.bytes -= frame::NUMBERED_HEADER_BYTES + body.len();
+                unconfirmed.confirmed_bytes = unconfirmed.confirmed_bytes.saturating_add(body.len());
                 unconfirmed.first += 1;
             }
             self.confirmed.notify_one();

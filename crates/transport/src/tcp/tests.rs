@@ -311,7 +311,7 @@ async fn a_removed_member_is_not_heard_any_more() {
     let (mut node, _raw, _conn, ticket) = with_a_raw_member().await;
     let (mut stream, _) = call(&node, &member_hello(3), (ticket, 0)).await.unwrap();
     let body = wire::PeerFrame::encode(&[ping(1)]);
-    let numbered = |number| [frame::numbered_header(number, &body).as_slice(), &body].concat();
+    let numbered = |number| [frame::numbered_header(number, body.len()).as_slice(), &body].concat();
     stream.write_all(&numbered(0)).await.unwrap();
     assert_eq!(pinged(&node.bulk().await), Some(1));
 
