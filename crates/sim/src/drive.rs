@@ -154,7 +154,6 @@ impl World {
             Effect::Outdone { .. } | Effect::Unreachable(_) | Effect::Lagging(_) => {}
             Effect::Members { members, departed } => self.members_told(node, members, departed),
             Effect::Vm(action) => self.vm_action(node, &action),
-            Effect::Mail { .. } => unreachable!("mail stays within its process"),
             Effect::Work(work) => self.work(node, work),
             Effect::Formed => {
                 let (boot, delay) = (self.nodes[node].boot, us(self.random.between(200, 5_000)));
@@ -173,8 +172,8 @@ impl World {
                 self.role(node, group, replica, role, term);
             }
             Effect::ReadPartition { ticket, read } => self.read_for_another(node, ticket, read),
-            // Asked for by an operation that no simulated client uses.
-            Effect::ListTasks { .. } => {}
+            // No simulated client lists tasks, and mail stays within its process.
+            Effect::ListTasks { .. } | Effect::Mail { .. } => {}
             Effect::Departed { asked, reason } => self.departs(node, asked, &reason),
             Effect::Fatal(why) => self.stopped(node, &why),
         }
