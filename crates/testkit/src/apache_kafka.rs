@@ -127,14 +127,6 @@ impl Kafka {
         self.java.tool("TopicCommand", self.addresses[0], &[&arguments, more].concat()).map(drop)
     }
 
-    /// Deletes a topic.
-    ///
-    /// # Errors
-    /// If Kafka refuses.
-    pub fn delete_topic(&self, topic: &str) -> anyhow::Result<()> {
-        self.java.tool("TopicCommand", self.addresses[0], &["--delete", "--topic", topic]).map(drop)
-    }
-
     fn name(&self, at: usize) -> String {
         format!("kafka{}-{}", self.addresses.len(), at + 1)
     }

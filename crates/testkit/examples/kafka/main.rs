@@ -5,7 +5,7 @@
 //! With `MUSTER_BASELINE=PATH`, muster is compared with that binary instead, without idempotence, which 0.1.0 lacks. With
 //! `versus=FLAG`, it is compared with itself under that flag.
 
-mod brokers;
+mod client;
 mod measure;
 mod rows;
 
@@ -13,8 +13,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use testkit::{Cluster, Folder, Java, Kafka};
+use testkit::{Cluster, Folder, Java, Kafka, Process};
 
+use client::Client;
 use measure::{Cell, System, Trial};
 use rows::{Kind, MAXIMUM_LOAD, Row, Selection};
 
@@ -23,12 +24,13 @@ fn main() -> anyhow::Result<()> {
     let jars =
         arguments.next().context("kafka JARS [WORD...]: the folder with the jars that `make bench-kafka` fetches")?;
     let (java, selection) = (Java { jars: jars.into() }, Selection::parse(arguments)?);
+    let client = Client::start(&java)?;
     println!(
         "| nodes | records | system | result | ratio | CPU s per GB | busiest engine | written per byte | largest node MiB |"
     );
     println!("|---|---|---|---|---|---|---|---|---|");
     for &nodes in &selection.sizes {
-        let bench = Bench { java: &java, selection: &selection, nodes };
+        let bench = Bench { java: &java, client: &client, selection: &selection, nodes };
         Folder::scenario("bench-muster", |ours| {
             let muster = Cluster::start(ours, nodes)?;
             Folder::scenario("bench-other", |theirs| bench.compare(&muster, ours, theirs));
@@ -41,6 +43,7 @@ fn main() -> anyhow::Result<()> {
 /// The selected rows on clusters of one size.
 struct Bench<'a> {
     java: &'a Java,
+    client: &'a Client,
     selection: &'a Selection,
     nodes: usize,
 }
@@ -50,7 +53,7 @@ impl Bench<'_> {
     fn compare(&self, muster: &Cluster, ours: &Folder, theirs: &Folder) -> anyhow::Result<()> {
         let baseline = std::env::var_os("MUSTER_BASELINE").map(PathBuf::from);
         let idempotent = baseline.is_none();
-        let ours = System { name: "muster", brokers: muster, folder: ours.path(), synced: true, idempotent };
+        let ours = System::muster("muster", muster, ours.path(), idempotent);
         if !self.selection.versus.is_empty() {
             return self.compare_flags(ours, theirs);
         }
@@ -59,12 +62,13 @@ impl Bench<'_> {
             other.nodes.iter_mut().for_each(|node| node.program.clone_from(&baseline));
             other.form()?;
             other.wait_ready(Duration::from_secs(60))?;
-            return self
-                .measure_all(&[ours, System { name: "baseline", brokers: &other, folder: theirs.path(), ..ours }], 1);
+            return self.measure_all(&[ours, System::muster("baseline", &other, theirs.path(), idempotent)], 1);
         }
         let kafka = Kafka::start(self.java, theirs, self.nodes)?;
-        let synced = System { name: "Kafka, synced", brokers: &kafka, folder: theirs.path(), ..ours };
-        self.measure_all(&[ours, System { name: "Kafka", synced: false, ..synced }, synced], 1)
+        let (address, processes) = (kafka.addresses[0], kafka.processes.iter().map(Process::pid).collect());
+        let unsynced = System { name: "Kafka", address, processes, folder: theirs.path(), ..ours };
+        let synced = System { name: "Kafka, synced", topic_settings: &["flush.messages=1"], ..unsynced.clone() };
+        self.measure_all(&[ours, unsynced, synced], 1)
     }
 
     fn compare_flags(&self, ours: System<'_>, theirs: &Folder) -> anyhow::Result<()> {
@@ -80,13 +84,17 @@ impl Bench<'_> {
             clusters.push(cluster);
         }
         let others = clusters.iter().zip(&self.selection.versus);
-        let others = others.map(|(brokers, name)| System { name, brokers, folder: theirs.path(), ..ours });
+        let others = others.map(|(cluster, name)| System::muster(name, cluster, theirs.path(), true));
         self.measure_all(&[ours].into_iter().chain(others).collect::<Vec<_>>(), 0)
     }
 
     /// Ratios refer to the system at `reference`.
     fn measure_all(&self, systems: &[System<'_>], reference: usize) -> anyhow::Result<()> {
+        systems.iter().filter(|it| it.topic_settings.is_empty()).try_for_each(|system| self.warm_up(system))?;
         for (at, row) in self.selection.rows.iter().enumerate() {
+            // Syncing makes no difference to reading.
+            let reads = matches!(row.kind, Kind::ReadNew | Kind::ReadCold);
+            let systems: Vec<_> = systems.iter().filter(|it| !reads || it.topic_settings.is_empty()).cloned().collect();
             // All systems get the same load.
             let rate = if row.kind == Kind::Latency {
                 let cells =
@@ -95,7 +103,7 @@ impl Bench<'_> {
             } else {
                 0
             };
-            let cells = self.measure_row(&format!("row{at}"), row, systems, rate)?;
+            let cells = self.measure_row(&format!("row{at}"), row, &systems, rate)?;
             let reference = median(&cells[reference], |cell| cell.result);
             for (system, cells) in systems.iter().zip(&cells) {
                 self.print(row, system, cells, reference, rate);
@@ -112,22 +120,41 @@ impl Bench<'_> {
         systems: &[System<'_>],
         rate: usize,
     ) -> anyhow::Result<Vec<Vec<Cell>>> {
-        let (java, nodes, records) = (self.java, self.nodes, self.selection.records(row, self.nodes));
         let (mut cells, mut topics) = (vec![Vec::new(); systems.len()], Vec::new());
-        for round in 1..=self.selection.rounds {
+        // Round 0 does not count: in it, Java compiles what is particular to the row.
+        for round in 0..=self.selection.rounds {
             // In turn, so that what the machine does meanwhile hits all of them.
             for (at, system) in systems.iter().enumerate() {
                 let topic = format!("{name}-{round}-{at}");
-                let cell =
-                    Trial { java, system, row, records, topic: &topic, partitions: self.selection.partitions, rate }
-                        .measure()?;
-                eprintln!("round {round}, {nodes} nodes, {}, {}: {cell:?}", row.title, system.name);
-                cells[at].push(cell);
+                let cell = self.measure(system, row, &topic, rate)?;
+                cells[at].extend((round > 0).then_some(cell));
                 topics.push((system, topic));
             }
         }
-        topics.iter().try_for_each(|(system, topic)| system.brokers.delete(topic))?;
+        topics.iter().try_for_each(|(system, topic)| self.delete(system, topic))?;
         Ok(cells)
+    }
+
+    /// Loads a system until it no longer gets cheaper.
+    fn warm_up(&self, system: &System<'_>) -> anyhow::Result<()> {
+        let mut costs = Vec::new();
+        while !matches!(costs[..], [.., before, _, last] if last > 0.9 * before) {
+            let topic = format!("warm-up-{}", costs.len());
+            costs.push(self.measure(system, &MAXIMUM_LOAD, &topic, 0)?.cpu_seconds_per_gb);
+            self.delete(system, &topic)?;
+        }
+        Ok(())
+    }
+
+    fn measure(&self, system: &System<'_>, row: &Row, topic: &str, rate: usize) -> anyhow::Result<Cell> {
+        let Selection { seconds, partitions, .. } = *self.selection;
+        let cell = Trial { client: self.client, system, row, seconds, topic, partitions, rate }.measure()?;
+        eprintln!("{topic}, {} nodes, {}, {}: {cell:.2?}", self.nodes, row.title, system.name);
+        Ok(cell)
+    }
+
+    fn delete(&self, system: &System<'_>, topic: &str) -> anyhow::Result<()> {
+        self.client.ask(system.address, topic, "delete", &[], &[]).map(drop)
     }
 
     fn print(&self, row: &Row, system: &System<'_>, cells: &[Cell], reference: f64, rate: usize) {

@@ -1,26 +1,38 @@
 //! One cell of the table.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
-use anyhow::Context;
 use rustix::fs::{Advice, fadvise};
-use testkit::{Java, cpu_time, resident_mib, written_bytes};
+use testkit::{Cluster, Node, cpu_time, resident_mib, written_bytes};
 
-use crate::brokers::Brokers;
+use crate::client::{Answer, Client};
 use crate::rows::{Kind, LARGE_BATCHES, Row};
 
-const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/kafka/Probe.java");
+const AT_ONCE: &[&str] = &["linger.ms=0"];
+/// What is written before it is read: twice what the log of a muster node keeps.
+const READ_BYTES: usize = 512 << 20;
+/// A limit of seconds or records that is not reached.
+const UNLIMITED: usize = i32::MAX as usize;
 
 /// Who is measured, and how.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct System<'a> {
     pub name: &'a str,
-    pub brokers: &'a dyn Brokers,
+    /// Where clients connect first.
+    pub address: SocketAddr,
+    pub processes: Vec<u32>,
     /// Holds the data of all its nodes.
     pub folder: &'a Path,
-    /// Each write is to be synced.
-    pub synced: bool,
+    pub topic_settings: &'a [&'a str],
     pub idempotent: bool,
+}
+
+impl<'a> System<'a> {
+    pub fn muster(name: &'a str, cluster: &Cluster, folder: &'a Path, idempotent: bool) -> System<'a> {
+        let processes = cluster.nodes.iter().filter_map(Node::pid).collect();
+        System { name, address: cluster.nodes[0].kafka, processes, folder, topic_settings: &[], idempotent }
+    }
 }
 
 /// One measurement.
@@ -39,10 +51,10 @@ pub struct Cell {
 
 /// One row on one system, in a topic of its own.
 pub struct Trial<'a> {
-    pub java: &'a Java,
+    pub client: &'a Client,
     pub system: &'a System<'a>,
     pub row: &'a Row,
-    pub records: usize,
+    pub seconds: usize,
     pub topic: &'a str,
     pub partitions: usize,
     /// Records per second, for [`Kind::Latency`].
@@ -51,58 +63,46 @@ pub struct Trial<'a> {
 
 impl Trial<'_> {
     pub fn measure(&self) -> anyhow::Result<Cell> {
-        let Trial { system: System { brokers, synced, folder, .. }, row, records, .. } = *self;
-        brokers.create(self.topic, self.partitions, *synced)?;
+        let Trial { system: System { processes, topic_settings, folder, .. }, row, seconds, .. } = *self;
+        let to_read = READ_BYTES / row.record_bytes;
+        self.ask("create", &[self.partitions, processes.len()], topic_settings)?;
         if matches!(row.kind, Kind::ReadNew | Kind::ReadCold) {
-            self.write(LARGE_BATCHES)?;
+            self.produce("write", UNLIMITED, &[to_read], LARGE_BATCHES)?;
         }
         // This syncs: what another system has left in memory is not to be written to the disk meanwhile.
         let written_before = written_bytes()?;
         if row.kind == Kind::ReadCold {
             evict(folder)?;
         }
-        let (before, engines_before) = (cpu_time(brokers.processes())?, engine_seconds(&brokers.processes())?);
-        let result = match row.kind {
-            Kind::Write(settings) => self.write(settings),
-            Kind::Single => self.probe("single", &[records, row.record_bytes]),
-            Kind::Latency => self.probe("latency", &[records, row.record_bytes, self.rate]),
-            Kind::ReadNew | Kind::ReadCold => self.probe("read", &[records]),
+        let (before, engines_before) = (cpu_time(processes.iter().copied())?, engine_seconds(processes)?);
+        let Answer { result, records } = match row.kind {
+            Kind::Write(settings) => self.produce("write", seconds, &[UNLIMITED], settings),
+            Kind::Single => self.produce("single", seconds, &[], AT_ONCE),
+            Kind::Latency => self.produce("latency", seconds, &[self.rate], AT_ONCE),
+            Kind::ReadNew | Kind::ReadCold => self.ask("read", &[to_read], &[]),
         }?;
-        let used = cpu_time(brokers.processes())? - before;
-        let engines = engine_seconds(&brokers.processes())?;
+        let used = cpu_time(processes.iter().copied())? - before;
+        let engines = engine_seconds(processes)?;
         let busiest = engines.iter().zip(engines_before).map(|(after, before)| after - before).fold(0.0, f64::max);
         let (written, bytes) = (written_bytes()? - written_before, (records * row.record_bytes) as f64);
         Ok(Cell {
             result,
             cpu_seconds_per_gb: used.as_secs_f64() / (bytes / 1e9),
             engine_seconds_per_gb: busiest / (bytes / 1e9),
-            write_amplification: written as f64 / bytes / brokers.processes().len() as f64,
-            resident_mib: brokers.processes().into_iter().map(resident_mib).max().unwrap_or_default(),
+            write_amplification: written as f64 / bytes / processes.len() as f64,
+            resident_mib: processes.iter().copied().map(resident_mib).max().unwrap_or_default(),
         })
     }
 
-    /// MB/s of Kafka's `ProducerPerformance`.
-    fn write(&self, settings: &[&str]) -> anyhow::Result<f64> {
-        let address = self.system.brokers.address().to_string();
-        let (records, bytes) = (self.records.to_string(), self.row.record_bytes.to_string());
-        let mut arguments = vec!["--bootstrap-server", &address, "--topic", self.topic, "--throughput", "-1"];
-        arguments.extend(["--num-records", &records, "--record-size", &bytes, "--command-property", "acks=all"]);
-        arguments.extend(settings);
-        arguments.extend((!self.system.idempotent).then_some("enable.idempotence=false"));
-        let said = self.java.run("org.apache.kafka.tools.ProducerPerformance", &arguments)?.text();
-        let rate = said.lines().rev().find_map(|line| line.split_once(" records/sec (")?.1.split_once(" MB/sec"));
-        let rate = rate.with_context(|| format!("no rate in what it said:\n{said}"))?.0;
-        // It calls 2^20 bytes a megabyte.
-        Ok(rate.trim().parse::<f64>().context("a rate is a number")? * 1.048_576)
+    /// Has the client produce: `how` is a verb of `Client.java`.
+    fn produce(&self, how: &str, seconds: usize, more: &[usize], settings: &[&str]) -> anyhow::Result<Answer> {
+        let idempotence = format!("enable.idempotence={}", self.system.idempotent);
+        let numbers = [&[seconds, self.row.record_bytes], more].concat();
+        self.ask(how, &numbers, &[settings, &[&idempotence]].concat())
     }
 
-    fn probe(&self, what: &str, numbers: &[usize]) -> anyhow::Result<f64> {
-        let (address, idempotent) = (self.system.brokers.address().to_string(), self.system.idempotent.to_string());
-        let numbers: Vec<String> = numbers.iter().map(usize::to_string).collect();
-        let mut arguments = vec![address.as_str(), self.topic, &idempotent, what];
-        arguments.extend(numbers.iter().map(String::as_str));
-        let said = String::from_utf8(self.java.run(PROBE, &arguments)?.stdout)?;
-        said.lines().last().and_then(|line| line.parse().ok()).with_context(|| format!("no number in {said:?}"))
+    fn ask(&self, verb: &str, numbers: &[usize], settings: &[&str]) -> anyhow::Result<Answer> {
+        self.client.ask(self.system.address, self.topic, verb, numbers, settings)
     }
 }
 

@@ -24,26 +24,24 @@ pub struct Row {
     pub title: &'static str,
     pub kind: Kind,
     pub record_bytes: usize,
-    /// With one node, and with three.
-    records: [usize; 2],
 }
 
 pub const LARGE_BATCHES: &[&str] = &["batch.size=131072", "linger.ms=5"];
-pub const MAXIMUM_LOAD: Row = row("1k", "1 KiB", Kind::Write(&[]), 1_024, [200_000, 100_000]);
+pub const MAXIMUM_LOAD: Row = row("1k", "1 KiB", Kind::Write(&[]), 1_024);
 
 const ROWS: &[Row] = &[
-    row("100b", "100 B", Kind::Write(&[]), 100, [1_500_000, 600_000]),
+    row("100b", "100 B", Kind::Write(&[]), 100),
     MAXIMUM_LOAD,
-    row("1k-batched", "1 KiB, batches of 128 KiB", Kind::Write(LARGE_BATCHES), 1_024, [500_000, 250_000]),
-    row("16k", "16 KiB, batches of 128 KiB", Kind::Write(LARGE_BATCHES), 16_384, [30_000, 15_000]),
-    row("single", "1 KiB, one at a time", Kind::Single, 1_024, [10_000, 5_000]),
-    row("latency", "1 KiB, end to end", Kind::Latency, 1_024, [40_000, 15_000]),
-    row("read-new", "1 KiB, reading new data", Kind::ReadNew, 1_024, [500_000, 250_000]),
-    row("read-cold", "1 KiB, reading cold data", Kind::ReadCold, 1_024, [500_000, 250_000]),
+    row("1k-batched", "1 KiB, batches of 128 KiB", Kind::Write(LARGE_BATCHES), 1_024),
+    row("16k", "16 KiB, batches of 128 KiB", Kind::Write(LARGE_BATCHES), 16_384),
+    row("single", "1 KiB, one at a time", Kind::Single, 1_024),
+    row("latency", "1 KiB, end to end", Kind::Latency, 1_024),
+    row("read-new", "1 KiB, reading new data", Kind::ReadNew, 1_024),
+    row("read-cold", "1 KiB, reading cold data", Kind::ReadCold, 1_024),
 ];
 
-const fn row(word: &'static str, title: &'static str, kind: Kind, record_bytes: usize, records: [usize; 2]) -> Row {
-    Row { word, title, kind, record_bytes, records }
+const fn row(word: &'static str, title: &'static str, kind: Kind, record_bytes: usize) -> Row {
+    Row { word, title, kind, record_bytes }
 }
 
 /// What one run measures.
@@ -56,20 +54,14 @@ pub struct Selection {
     pub partitions: usize,
     /// Flags, each for a further cluster of muster. If there are any, these are measured instead of Kafka.
     pub versus: Vec<String>,
-    /// Of the usual number of records.
-    percent: usize,
+    /// Of each measurement that writes.
+    pub seconds: usize,
 }
 
 impl Selection {
     pub fn parse(words: impl Iterator<Item = String>) -> anyhow::Result<Selection> {
-        let mut selection = Selection {
-            sizes: Vec::new(),
-            rows: Vec::new(),
-            rounds: 3,
-            partitions: 1,
-            versus: Vec::new(),
-            percent: 100,
-        };
+        let mut selection =
+            Selection { sizes: Vec::new(), rows: Vec::new(), rounds: 3, partitions: 1, versus: Vec::new(), seconds: 4 };
         for word in words {
             let number = |text: &str| {
                 let number: usize = text.parse().with_context(|| format!("`{word}` needs a number"))?;
@@ -78,7 +70,7 @@ impl Selection {
             };
             match (word.split_once('='), ROWS.iter().find(|row| row.word == word)) {
                 (Some(("rounds", text)), _) => selection.rounds = number(text)?,
-                (Some(("percent", text)), _) => selection.percent = number(text)?,
+                (Some(("seconds", text)), _) => selection.seconds = number(text)?,
                 (Some(("partitions", text)), _) => selection.partitions = number(text)?,
                 (Some(("versus", flag)), _) => selection.versus.push(flag.to_owned()),
                 (_, Some(row)) => selection.rows.push(*row),
@@ -86,7 +78,7 @@ impl Selection {
                 _ => {
                     let rows: Vec<&str> = ROWS.iter().map(|row| row.word).collect();
                     bail!(
-                        "`{word}` is unknown: give nodes (1, 3), rows ({}), rounds=N, percent=N, partitions=N or versus=FLAG",
+                        "`{word}` is unknown: give nodes (1, 3), rows ({}), rounds=N, seconds=N, partitions=N or versus=FLAG",
                         rows.join(", ")
                     );
                 }
@@ -101,9 +93,5 @@ impl Selection {
         let writes = selection.rows.iter().all(|row| matches!(row.kind, Kind::Write(_)));
         ensure!(selection.partitions == 1 || writes, "partitions=N is only for rows that write as fast as possible");
         Ok(selection)
-    }
-
-    pub fn records(&self, row: &Row, nodes: usize) -> usize {
-        row.records[usize::from(nodes > 1)] * self.percent / 100
     }
 }
