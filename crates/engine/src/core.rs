@@ -452,6 +452,7 @@ impl NodeCore {
         if group == GroupId::META {
             self.controllers.leave_meta();
         }
+        self.controllers.throttle.forget(group);
         let me = self.me();
         if self.leaders.leader(group) == Some(me) {
             let term = self.leaders.term(group);

@@ -63,6 +63,11 @@ impl Throttle {
         self.lanes.release(now)
     }
 
+    /// This node no longer leads the group. If it soon does again, messages of the old term would only use up the rate.
+    pub fn forget(&mut self, group: GroupId) {
+        self.lanes.retain(|(other, _)| other != group);
+    }
+
     /// Whether messages for a node's replica are held back.
     pub fn holds(&self, group: GroupId, to: NodeId) -> bool {
         self.lanes.next((group, to)).is_some()
