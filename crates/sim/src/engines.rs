@@ -139,6 +139,10 @@ impl Process {
                 }
                 effects.push(effect);
             }
+            // The process ends with this engine: the others get no further turn.
+            if effects.iter().any(|effect| matches!(effect, Effect::Fatal(_) | Effect::Departed { .. })) {
+                break;
+            }
         }
         effects
     }

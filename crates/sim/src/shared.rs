@@ -17,7 +17,7 @@ use crate::world::World;
 pub const TOPIC_PREFIX: &str = "shared-";
 const TOPICS: [&str; 2] = ["shared-a", "shared-b"];
 /// The contended VMs.
-pub const MACHINES: [&str; 2] = ["common-a", "common-b"];
+const MACHINES: [&str; 2] = ["common-a", "common-b"];
 /// The contended keys.
 const KEYS: [&str; 2] = ["shared/a", "shared/b"];
 /// Topics that the clients of one run make under contended names: each one is a Raft group on every node.

@@ -9,7 +9,6 @@ use linear::{History, Key, KeyOp, KeyTold, Model, OperationId, Verdict, judge};
 use metadata::Metadata;
 
 use super::keys::key_in;
-use crate::shared::MACHINES as CONTENDED;
 use crate::time::Nanos;
 
 /// Steps that the search may take per name. Runs of seconds need some hundred.
@@ -129,7 +128,8 @@ impl Names {
     /// A start of a machine of that name powers itself off: whether, and when, the cluster takes that for a stop is open
     /// until [`Names::power_off_told`].
     pub fn powered_off(&mut self, name: &str, start: Start, now: Nanos) {
-        if CONTENDED.contains(&name) {
+        // Nobody asks about a machine that is left from before a recovery.
+        if self.machines.by_key().contains_key(name) {
             let asked = self.machines.begin(name.to_owned(), GUEST, MachineOp::Stop, now);
             self.power_offs.insert(start, asked);
         }
