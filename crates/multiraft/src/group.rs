@@ -81,6 +81,8 @@ pub(crate) struct Group {
     pub(crate) surfaced: RoleChange,
     /// Last index handed out as committed.
     surfaced_index: u64,
+    /// As leader: the commit index of the last notice (see [`crate::commit_notice`]).
+    pub(crate) announced: u64,
     /// Reads under way, and those that will never be answered.
     pub(crate) reads: BTreeSet<Bytes>,
     dropped_reads: Vec<Bytes>,
@@ -93,7 +95,7 @@ pub(crate) struct Group {
     pub(crate) campaign_wanted: bool,
     /// Heartbeats have come due since the last ones left.
     beat_due: bool,
-    /// As leader: ticks since there was anything to do (see [`crate::rest`]).
+    /// As leader: ticks since there was anything to do (see [`crate::quiescence`]).
     pub(crate) calm_ticks: u32,
     /// As leader: replicas that answered since their nodes came back last.
     pub(crate) answered: BTreeSet<u64>,
@@ -101,7 +103,7 @@ pub(crate) struct Group {
     led_ticks: usize,
     waiting_for_snapshot: BTreeMap<u64, (u64, u32)>,
     /// As leader: (last acknowledged, answers to heartbeats since) of each learner that acknowledges nothing (see
-    /// [`crate::pace`]).
+    /// [`crate::learner_flow`]).
     pub(crate) unacknowledged: BTreeMap<u64, (u64, u32)>,
 }
 
@@ -132,6 +134,7 @@ impl Group {
             held: VecDeque::new(),
             surfaced,
             surfaced_index: applied,
+            announced: 0,
             reads: BTreeSet::new(),
             dropped_reads: Vec::new(),
             membership: normalized(membership),
@@ -146,6 +149,7 @@ impl Group {
             waiting_for_snapshot: BTreeMap::new(),
             unacknowledged: BTreeMap::new(),
         };
+        group.raw.skip_bcast_commit(id != GroupId::META);
         group.limit_learners();
         group.settle();
         group
@@ -398,8 +402,13 @@ impl Group {
         if planted(Plant::VoteTwice) && message.kind == RaftMessageKind::Vote && message.term == self.raw.raft.term {
             self.raw.raft.vote = raft::INVALID_ID;
         }
+        let empty = message.kind == RaftMessageKind::Append && message.entries.is_empty();
+        let committed = self.raw.raft.raft_log.committed;
         // Errors mean that the crate ignored it.
         let _ = self.raw.step(convert::message_to_raft(message));
+        if empty {
+            self.ignore_commit_notice(committed);
+        }
         if self.raw.snap().map(|snapshot| snapshot.get_metadata().index) != pending {
             self.self_added = added;
         }

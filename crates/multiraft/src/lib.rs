@@ -26,6 +26,7 @@
 mod admit;
 mod api;
 mod clock;
+mod commit_notice;
 mod convert;
 mod group;
 mod init;
@@ -59,6 +60,8 @@ pub struct MultiRaft {
     dirty: BTreeSet<GroupId>,
     /// More is committed there than was handed out.
     behind: BTreeSet<GroupId>,
+    /// Their followers are told at the next tick what is committed.
+    unannounced: BTreeSet<GroupId>,
     /// Bytes of committed entries that may still be handed out.
     room: u64,
     /// Rounds under way, with the groups that they write for.
@@ -82,6 +85,7 @@ impl MultiRaft {
             groups: BTreeMap::new(),
             dirty: BTreeSet::new(),
             behind: BTreeSet::new(),
+            unannounced: BTreeSet::new(),
             room: u64::MAX,
             rounds: VecDeque::new(),
             clock: TickClock::default(),
@@ -120,6 +124,11 @@ impl MultiRaft {
     /// was paused) leaders step down and the missed ticks are skipped, never replayed. To be called at least once per
     /// [`base::limits::TICK`]; at most one tick passes per call.
     pub fn tick(&mut self, now: Now) {
+        for id in std::mem::take(&mut self.unannounced) {
+            if self.groups.get_mut(&id).is_some_and(|group| group.announce_commit()) {
+                self.dirty.insert(id);
+            }
+        }
         let ticks = match self.clock.beat(now, self.config.election_ticks) {
             Beat::None => return,
             Beat::Paused => {
@@ -446,6 +455,9 @@ impl MultiRaft {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             if group.drain(round, self.electable, &mut self.room, &mut out) {
                 groups.push(id);
+            }
+            if group.owes_commit_notice() {
+                self.unannounced.insert(id);
             }
             if group.has_more() {
                 self.behind.insert(id);

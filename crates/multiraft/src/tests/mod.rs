@@ -2,6 +2,7 @@
 
 mod checker;
 mod cluster;
+mod commit_notice;
 mod cost;
 mod disk;
 mod fuzz;

@@ -1,6 +1,6 @@
 //! What is handed out to be applied and to be sent, step by step, and what a replica waits for before it takes part.
 
-use base::ReplicaId;
+use base::{Mono, Now, ReplicaId, Wall};
 use bytes::Bytes;
 use wire::{Entry, EntryKind, MembershipOp, RaftMessage, RaftMessageKind};
 
@@ -76,7 +76,10 @@ fn all_that_a_leader_has_to_say_leaves_what_follows_from_its_own_write_too() {
     raft.persisted(4);
     let output = raft.flush(6);
     let committed: Vec<u64> = output.committed.iter().flat_map(|it| &it.entries).map(|entry| entry.index).collect();
-    assert_eq!((sent(&output), commits(&output), committed), (vec![(Append, 2, 2)], vec![2], vec![2]));
+    assert_eq!((sent(&output), committed), (vec![], vec![2]));
+    raft.tick(Now { mono: Mono(0), wall: Wall(0) });
+    let output = raft.flush(7);
+    assert_eq!((sent(&output), commits(&output)), (vec![(Append, 2, 2)], vec![2]));
 }
 
 #[test]
