@@ -146,11 +146,12 @@ impl Driver {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let mut ticked = Instant::now();
         let mut flushed = Duration::ZERO;
+        let mut stopped = std::pin::pin!(stop.cancelled());
         loop {
             let (mut taken, mut requests_left, mut due) = (1, REQUESTS_PER_FLUSH_MAX, false);
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return End::Stopped,
+                () = &mut stopped => return End::Stopped,
                 _ = tick.tick() => due = true,
                 // Before the peers, who may always have something to say: a disk that is not heard seems to be stuck.
                 Some(event) = self.sources.disk.recv() => self.core.handle(Clock.now(), event),

@@ -96,7 +96,8 @@ fn start_core(
     stop: CancellationToken,
     report: impl FnOnce(End) + Send + 'static,
 ) -> std::io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // It has no sockets. Without the driver for them, waking it costs less.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let offload = Offload::start()?;
     let name = if config.engine == EngineId::FIRST { "core".to_owned() } else { format!("core-{}", config.engine) };
     spawn_punctual_thread(&name, move |pulse| {
