@@ -14,7 +14,7 @@ use engine::Event;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId};
 use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use tokio::sync::mpsc;
 
 use crate::direct_io;
@@ -29,6 +29,8 @@ const OPEN_FILES_MAX: usize = 256;
 /// A new file of the log is filled in writes of this size. The page cache keeps it in folios as large as these writes, and each later
 /// write and sync walks its whole folio.
 const ZEROS: usize = 64 << 10;
+/// They are synced after so many bytes, because a sync of the log waits behind all that the disk was given before.
+const ZEROS_PER_SYNC: u64 = 1 << 20;
 
 /// The hands of journal and archive.
 pub(crate) struct Disk {
@@ -232,6 +234,10 @@ impl Files {
             files.remove(&other);
         }
         let open = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.path(file))?;
+        if matches!(file, FileId::Archive { .. } | FileId::Compacted { .. }) {
+            // Doubles the kernel's read-ahead, so that a consumer's next fetch is read while it works on this one.
+            let _ = fadvise(&open, 0, None, Advice::Sequential);
+        }
         let open = Arc::new(open);
         files.insert(file, open.clone());
         Ok(open)
@@ -304,6 +310,9 @@ impl Files {
                 let part = zeros.len().min(usize::try_from(len - offset).unwrap_or(usize::MAX));
                 new.write_all_at(&zeros[..part], offset)?;
                 offset += part as u64;
+                if offset < len && offset.is_multiple_of(ZEROS_PER_SYNC) {
+                    new.sync_data()?;
+                }
             }
             new.sync_all()?;
             self.sync_dir()
