@@ -9,6 +9,7 @@ use runtime::Counter;
 use tokio::time::Instant;
 
 use crate::access::Login;
+use crate::api::fetch::read_ahead::ReadAhead;
 use crate::api::fetch::sessions::Sessions;
 use crate::connection_table::Traffic;
 use crate::quotas::Meter;
@@ -18,6 +19,7 @@ pub(crate) struct ConnectionState {
     pub(crate) host: IpAddr,
     pub(crate) login: Login,
     pub(crate) traffic: Traffic,
+    pub(crate) read_ahead: ReadAhead,
     /// The group whose offsets it has last set without being a member.
     committed_to: Mutex<String>,
     sessions: Mutex<Sessions>,
@@ -31,6 +33,7 @@ impl ConnectionState {
             host,
             login,
             traffic: Traffic::default(),
+            read_ahead: ReadAhead::default(),
             committed_to: Mutex::default(),
             sessions: Mutex::default(),
             muted_until: Mutex::default(),

@@ -95,7 +95,11 @@ impl Context {
             correlation_id: self.correlation_id,
             header_version: R::header_version(version),
             lease: None,
-            body: Box::new(move |out| body.encode(out, version).map_err(|error| error.to_string())),
+            body: Box::new(move |out| {
+                // Growing would copy the records again.
+                out.reserve(body.compute_size(version).unwrap_or_default());
+                body.encode(out, version).map_err(|error| error.to_string())
+            }),
         })
     }
 }

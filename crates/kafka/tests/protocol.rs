@@ -414,6 +414,13 @@ async fn fetches_keep_to_bytes_and_epochs() {
         fetches += 1;
     }
     assert_eq!(fetches, 10);
+    // The answer to one fetch begins the read for the next.
+    let _: FetchResponse = client.ask(ApiKey::Fetch, 11, &fetch("t", &[(1, 0)], 0, 1)).await;
+    node.refuse(Some(ErrorCode::Busy));
+    let response: FetchResponse = client.ask(ApiKey::Fetch, 11, &fetch("t", &[(1, 10)], 0, 1)).await;
+    let records = response.responses[0].partitions[0].records.as_ref().unwrap();
+    assert_eq!((stream::BatchHeader::read(records).unwrap().base_offset, values(records).len()), (10, 10));
+    node.refuse(None);
     // One batch comes however small the bounds, for the first partition that has any.
     let mut request = fetch("t", &[(0, 30), (0, 3), (1, 3)], 0, 1).with_max_bytes(10);
     request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 10);

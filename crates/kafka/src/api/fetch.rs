@@ -1,6 +1,7 @@
 //! Fetch (key 1): records from an offset on, waiting for them if there are too few.
 
 mod racks;
+pub(crate) mod read_ahead;
 pub(crate) mod sessions;
 
 use std::collections::BTreeSet;
@@ -29,7 +30,7 @@ use tracing::error;
 
 use self::racks::Served;
 use crate::call::Call;
-use crate::client::Client;
+use crate::client::{Client, ConnectionState};
 use crate::dispatch::{Context, Outcome};
 use crate::memory::Lease;
 use crate::topics::{TopicRef, View, partition_of};
@@ -116,7 +117,7 @@ pub(crate) async fn answer<B: Broker>(
             Err(reason) => return Outcome::Close(reason.to_string()),
         }
     }
-    let got = read(&call, &asked, budget).await;
+    let got = read(&call, connection, &asked, budget).await;
     if let Some(meter) = meter {
         meter.charge(got.iter().flat_map(|got| &got.result).map(|records| records.len() as u64).sum());
     }
@@ -148,7 +149,7 @@ async fn reserve(lease: &mut Lease, asked: &[RequestedPartition], bytes_max: usi
         if let Some(first @ 1..) = one.available(1) {
             wanted = wanted.saturating_add(usize::try_from(one.partition.partition_max_bytes).unwrap_or(0));
             // The size of an archived batch is not known before it is read.
-            one_batch = one_batch.max(Some(first.max(one.batch_bytes_max).max(RECORD_BATCH_BYTES_MAX)));
+            one_batch = one_batch.max(Some(first.max(one.batch_bytes_max)));
         }
     }
     let budget = wanted.min(bytes_max).min(lease.room() / MEMORY_SHARE);
@@ -194,6 +195,7 @@ fn asked<B: Broker>(call: &Call<B>, view: &View, request: &FetchRequest, version
         let reference = TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE);
         let found = view.topic(&reference);
         let batch_bytes_max = found.map_or(0, |topic| WriteRules::of(&topic.config).batch_bytes_max);
+        let batch_bytes_max = batch_bytes_max.max(RECORD_BATCH_BYTES_MAX);
         for partition in &topic.partitions {
             let source = match found.and_then(|found| partition_of(found, partition.partition)) {
                 Err(error) => Err((None, error)),
@@ -217,9 +219,13 @@ fn asked<B: Broker>(call: &Call<B>, view: &View, request: &FetchRequest, version
 
 impl RequestedPartition {
     fn plan(&self, reader: &PartitionReader, bytes_max: usize, min_one: bool) -> FetchPlan {
+        self.plan_from(self.partition.fetch_offset, reader, bytes_max, min_one)
+    }
+
+    fn plan_from(&self, offset: i64, reader: &PartitionReader, bytes_max: usize, min_one: bool) -> FetchPlan {
         let client_epoch = Some(self.partition.current_leader_epoch).filter(|epoch| *epoch >= 0);
         let own_max = usize::try_from(self.partition.partition_max_bytes).unwrap_or(0);
-        let (reader, offset, bytes_max) = (reader.read(), self.partition.fetch_offset, bytes_max.min(own_max));
+        let (reader, bytes_max) = (reader.read(), bytes_max.min(own_max));
         match self.served {
             Served::AsLeader => reader.plan_fetch(self.isolation, offset, bytes_max, client_epoch, min_one),
             Served::AsFollower => reader.plan_read(self.isolation, offset, bytes_max, min_one),
@@ -273,7 +279,12 @@ async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
 /// Reads all partitions, in the order asked, within `budget` bytes. The first that has records gives one batch at
 /// least, so that a batch larger than what the client allows does not stop it for good (KIP-74). Without a budget, no
 /// records are read.
-async fn read<B: Broker>(call: &Call<B>, asked: &[RequestedPartition], budget: Option<usize>) -> Vec<Got> {
+async fn read<B: Broker>(
+    call: &Call<B>,
+    connection: &ConnectionState,
+    asked: &[RequestedPartition],
+    budget: Option<usize>,
+) -> Vec<Got> {
     let (mut min_one, mut budget) = (budget.is_some(), budget.unwrap_or(0));
     let mut left = budget;
     let mut reads = Vec::with_capacity(asked.len());
@@ -295,7 +306,7 @@ async fn read<B: Broker>(call: &Call<B>, asked: &[RequestedPartition], budget: O
         budget = budget.saturating_sub(bytes);
         reads.push(async move {
             let result = match (plan, &one.source) {
-                (Ok(plan), Ok((group, reader))) => carry_out(call, *group, reader, plan).await,
+                (Ok(plan), Ok((group, reader))) => read_on(call, connection, one, *group, reader, plan).await,
                 (Err(error), _) => Err(error),
                 (Ok(_), Err((_, error))) => Err(*error),
             };
@@ -325,6 +336,38 @@ async fn read<B: Broker>(call: &Call<B>, asked: &[RequestedPartition], budget: O
         all.push(got);
     }
     all
+}
+
+/// As [`carry_out`], with [`read_ahead`].
+async fn read_on<B: Broker>(
+    call: &Call<B>,
+    connection: &ConnectionState,
+    one: &RequestedPartition,
+    group: GroupId,
+    reader: &PartitionReader,
+    plan: FetchPlan,
+) -> Result<Vec<Bytes>, ResponseError> {
+    // Compaction rewrites batches, and forgets which of the old ones were aborted.
+    let lasting = |plan: &FetchPlan| match *plan {
+        FetchPlan::ReadLog { low, high, bytes_max, from_offset, seek, .. } => {
+            (from_offset >= reader.read().compacted_below()).then_some(ReadLog { group, low, high, bytes_max, seek })
+        }
+        _ => None,
+    };
+    let Some(read) = lasting(&plan) else { return carry_out(call, group, reader, plan).await };
+    let batches = match connection.read_ahead.take(&read).await {
+        Some(reply) => from_log(group, Ok(reply), one.partition.fetch_offset, reader.read().compacted_below()),
+        None => carry_out(call, group, reader, plan).await,
+    }?;
+    let bytes_max = read.bytes_max as usize;
+    if let Some(Ok(last)) = batches.last().map(|batch| BatchHeader::read(batch))
+        && let Some(next) = lasting(&one.plan_from(last.last_offset() + 1, reader, bytes_max, false))
+    {
+        let ask = |read| call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReadLog(read));
+        let lease = call.responses.lease(connection.host);
+        connection.read_ahead.start(next, lease, bytes_max.max(one.batch_bytes_max), ask);
+    }
+    Ok(batches)
 }
 
 pub(super) async fn carry_out<B: Broker>(
