@@ -12,12 +12,18 @@ mod rows;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use testkit::{Cluster, Folder, Java, Kafka, Process};
 
 use client::Client;
 use measure::{Cell, System, Trial};
 use rows::{Kind, MAXIMUM_LOAD, Row, Selection};
+
+/// Of each step.
+const WARM_UP_SECONDS: usize = 15;
+const WARM_UP_STEPS_MAX: usize = 40;
+/// Brokers are warm when their compilers take at most this share of their CPU time.
+const COMPILING_MAX: f64 = 0.1;
 
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
@@ -126,7 +132,7 @@ impl Bench<'_> {
             // In turn, so that what the machine does meanwhile hits all of them.
             for (at, system) in systems.iter().enumerate() {
                 let topic = format!("{name}-{round}-{at}");
-                let cell = self.measure(system, row, &topic, rate)?;
+                let cell = self.measure(system, row, &topic, self.selection.seconds, rate)?;
                 cells[at].extend((round > 0).then_some(cell));
                 topics.push((system, topic));
             }
@@ -135,19 +141,28 @@ impl Bench<'_> {
         Ok(cells)
     }
 
-    /// Loads a system until it no longer gets cheaper.
+    /// Loads a system until Java has compiled most of what it runs. Three brokers on two cores take minutes for that.
     fn warm_up(&self, system: &System<'_>) -> anyhow::Result<()> {
-        let mut costs = Vec::new();
-        while !matches!(costs[..], [.., before, _, last] if last > 0.9 * before) {
-            let topic = format!("warm-up-{}", costs.len());
-            costs.push(self.measure(system, &MAXIMUM_LOAD, &topic, 0)?.cpu_seconds_per_gb);
+        for step in 0..WARM_UP_STEPS_MAX {
+            let topic = format!("warm-up-{step}");
+            let cell = self.measure(system, &MAXIMUM_LOAD, &topic, WARM_UP_SECONDS, 0)?;
             self.delete(system, &topic)?;
+            if cell.compiling <= COMPILING_MAX {
+                return Ok(());
+            }
         }
-        Ok(())
+        bail!("{} is still compiling itself after {WARM_UP_STEPS_MAX} steps of {WARM_UP_SECONDS} s", system.name)
     }
 
-    fn measure(&self, system: &System<'_>, row: &Row, topic: &str, rate: usize) -> anyhow::Result<Cell> {
-        let Selection { seconds, partitions, .. } = *self.selection;
+    fn measure(
+        &self,
+        system: &System<'_>,
+        row: &Row,
+        topic: &str,
+        seconds: usize,
+        rate: usize,
+    ) -> anyhow::Result<Cell> {
+        let partitions = self.selection.partitions;
         let cell = Trial { client: self.client, system, row, seconds, topic, partitions, rate }.measure()?;
         eprintln!("{topic}, {} nodes, {}, {}: {cell:.2?}", self.nodes, row.title, system.name);
         Ok(cell)

@@ -44,6 +44,8 @@ pub struct Cell {
     pub cpu_seconds_per_gb: f64,
     /// Of the busiest thread of an engine; 0 for Kafka.
     pub engine_seconds_per_gb: f64,
+    /// The share of Java's compilers in the CPU time; 0 for muster.
+    pub compiling: f64,
     /// Bytes that a node wrote to its disk for each byte of the records' values.
     pub write_amplification: f64,
     pub resident_mib: u64,
@@ -74,7 +76,9 @@ impl Trial<'_> {
         if row.kind == Kind::ReadCold {
             evict(folder)?;
         }
-        let (before, engines_before) = (cpu_time(processes.iter().copied())?, engine_seconds(processes)?);
+        let compiled = || thread_seconds(processes, is_compiler).map(|each| each.iter().sum::<f64>());
+        let (before, compiled_before) = (cpu_time(processes.iter().copied())?, compiled()?);
+        let engines_before = thread_seconds(processes, is_engine)?;
         let Answer { result, records } = match row.kind {
             Kind::Write(settings) => self.produce("write", seconds, &[UNLIMITED], settings),
             Kind::Single => self.produce("single", seconds, &[], AT_ONCE),
@@ -82,13 +86,15 @@ impl Trial<'_> {
             Kind::ReadNew | Kind::ReadCold => self.ask("read", &[to_read], &[]),
         }?;
         let used = cpu_time(processes.iter().copied())? - before;
-        let engines = engine_seconds(processes)?;
+        let compiling = (compiled()? - compiled_before) / used.as_secs_f64();
+        let engines = thread_seconds(processes, is_engine)?;
         let busiest = engines.iter().zip(engines_before).map(|(after, before)| after - before).fold(0.0, f64::max);
         let (written, bytes) = (written_bytes()? - written_before, (records * row.record_bytes) as f64);
         Ok(Cell {
             result,
             cpu_seconds_per_gb: used.as_secs_f64() / (bytes / 1e9),
             engine_seconds_per_gb: busiest / (bytes / 1e9),
+            compiling,
             write_amplification: written as f64 / bytes / processes.len() as f64,
             resident_mib: processes.iter().copied().map(resident_mib).max().unwrap_or_default(),
         })
@@ -106,14 +112,22 @@ impl Trial<'_> {
     }
 }
 
-/// The CPU time of each engine's thread so far, always in the same order.
-fn engine_seconds(processes: &[u32]) -> anyhow::Result<Vec<f64>> {
+fn is_engine(thread: &str) -> bool {
+    thread.trim_end_matches(|it: char| !it.is_alphabetic()) == "core"
+}
+
+fn is_compiler(thread: &str) -> bool {
+    thread.contains(" CompilerThre")
+}
+
+/// The CPU time so far of each thread with such a name, always in the same order.
+fn thread_seconds(processes: &[u32], wanted: fn(&str) -> bool) -> anyhow::Result<Vec<f64>> {
     let mut seconds = Vec::new();
     for pid in processes {
         for thread in std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
             // Other threads may end meanwhile.
             let read = |file| std::fs::read_to_string(thread.path().join(file)).unwrap_or_default();
-            if read("comm").trim_end_matches(|it: char| !it.is_alphabetic()) == "core" {
+            if wanted(&read("comm")) {
                 seconds.push(read("schedstat").split(' ').next().unwrap_or_default().parse::<f64>()? / 1e9);
             }
         }
