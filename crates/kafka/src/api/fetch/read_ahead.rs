@@ -108,8 +108,11 @@ mod tests {
         let room = pool.lease(HOST).room();
         (1..=20).for_each(|group| start(&ahead, &pool, read(group, 10)));
         assert_eq!(pool.lease(HOST).room(), room - PARTITIONS_MAX * BYTES);
-        tokio::time::sleep(2 * KEPT).await;
-        assert_eq!(pool.lease(HOST).room(), room);
+        let began = tokio::time::Instant::now();
+        while pool.lease(HOST).room() < room {
+            assert!(began.elapsed() < 2 * KEPT, "the memory is still held");
+            tokio::time::advance(KEPT / 10).await;
+        }
         assert!(ahead.take(&read(1, 10)).await.is_none());
         start(&ahead, &pool, read(20, 10));
         assert!(ahead.take(&read(20, 10)).await.is_some());
