@@ -244,7 +244,7 @@ pub static SETTINGS: &[Setting] = &[
         value_name: "N",
         group: Group::Node,
         help: "Threads that share the partitions, each with its own log; fixed at a node's first start",
-        range: || format!("1 to {}; about one for every 8 cores", engine::Engines::MAX),
+        range: || format!("1 to {}; about one for every 4 cores", engine::Engines::MAX),
         example: "2",
         default: "",
         kind: Kind::Number(|config, told, text| keep(&mut config.engines, values::parse_engines(told, text).map(Some))),
