@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::limits::{KAFKA_CONNECTION_BYTES_MAX, KAFKA_PIPELINE_MAX};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use kafka_protocol::messages::ApiKey;
@@ -21,6 +21,7 @@ use crate::dispatch::{self, Outcome, Refused, Started};
 use crate::frame::{FrameError, FrameReader, Reserved};
 use crate::listener::Shared;
 use crate::memory::{Lease, Transfer};
+use crate::parts::Parts;
 use crate::{Broker, order};
 
 /// Small responses that are ready are written together, up to this many bytes.
@@ -133,7 +134,7 @@ pub(crate) async fn serve<B: Broker>(
                 waiting = Some(frame);
             }
             Some(outcome) = under_way.next(), if !under_way.is_empty() => {
-                let mut out = Output { bytes: BytesMut::new(), lease: shared.responses.lease(host) };
+                let mut out = Output { bytes: Parts::default(), lease: shared.responses.lease(host) };
                 let (mut next, mut result) = (Some(outcome), Ok(()));
                 while let Some(outcome) = next {
                     if let Some(Account { api, began, .. }) = accounts.pop_front() {
@@ -160,7 +161,7 @@ pub(crate) async fn serve<B: Broker>(
 
 /// Responses that are written together.
 struct Output {
-    bytes: BytesMut,
+    bytes: Parts,
     lease: Lease,
 }
 
@@ -174,8 +175,8 @@ impl Output {
                 answer.encode(&mut self.bytes).map_err(Closed::Encode)
             }
             Outcome::Bare(message) => {
-                self.bytes.put_u32(message.len() as u32);
-                self.bytes.put_slice(message.as_bytes());
+                self.bytes.own.put_u32(message.len() as u32);
+                self.bytes.own.put_slice(message.as_bytes());
                 Ok(())
             }
             Outcome::LoginFailed(last) => self.put(*last).and(Err(Closed::LoginFailed)),
@@ -186,9 +187,10 @@ impl Output {
 
     async fn write(mut self, to: &mut WriteHalf<'_>) -> std::io::Result<()> {
         self.lease.force(self.bytes.len());
+        let mut rest = self.bytes.write_ready(to)?;
         let mut transfer = Transfer::new(&self.lease);
-        while self.bytes.has_remaining() {
-            if transfer.step(to.write_buf(&mut self.bytes)).await? == 0 {
+        while rest.has_remaining() {
+            if transfer.step(to.write_buf(&mut rest)).await? == 0 {
                 return Err(std::io::ErrorKind::WriteZero.into());
             }
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::ClusterVersion;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
@@ -16,6 +16,7 @@ use crate::call::Call;
 use crate::client::{Client, ConnectionState};
 use crate::listener::Shared;
 use crate::memory::Lease;
+use crate::parts::Parts;
 use crate::quotas::timed;
 use crate::shape::{self, ShapeError};
 use crate::versions::{Support, support};
@@ -41,7 +42,7 @@ pub(crate) enum Outcome {
 }
 
 /// Appends a body to a frame.
-type Encode = Box<dyn FnOnce(&mut BytesMut) -> Result<(), String> + Send>;
+type Encode = Box<dyn FnOnce(&mut Parts) -> Result<(), String> + Send>;
 
 /// A response, which is encoded when it is written.
 pub(crate) struct Answer {
@@ -54,18 +55,18 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// Appends the frame; after an error `out` is as it was.
-    pub(crate) fn encode(self, out: &mut BytesMut) -> Result<(), String> {
-        let start = out.len();
-        out.put_i32(0);
+    pub(crate) fn encode(self, out: &mut Parts) -> Result<(), String> {
+        let (start, before) = (out.own.len(), out.len());
+        out.own.put_i32(0);
         let header = ResponseHeader::default().with_correlation_id(self.correlation_id);
         let encoded = header
-            .encode(out, self.header_version)
+            .encode(&mut out.own, self.header_version)
             .map_err(|error| error.to_string())
             .and_then(|()| (self.body)(out))
-            .and_then(|()| i32::try_from(out.len() - start - 4).map_err(|_| "it exceeds 2 GiB".to_owned()));
+            .and_then(|()| i32::try_from(out.len() - before - 4).map_err(|_| "it exceeds 2 GiB".to_owned()));
         match encoded {
             Ok(length) => {
-                out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+                out.own[start..start + 4].copy_from_slice(&length.to_be_bytes());
                 Ok(())
             }
             Err(error) => {
@@ -91,16 +92,20 @@ impl Context {
 
     /// An answer in another version than the request's.
     pub(crate) fn answer_in<R: Encodable + HeaderVersion + Send + 'static>(self, version: i16, body: R) -> Outcome {
-        Outcome::Answer(Answer {
-            correlation_id: self.correlation_id,
-            header_version: R::header_version(version),
-            lease: None,
-            body: Box::new(move |out| {
-                // Growing would copy the records again.
-                out.reserve(body.compute_size(version).unwrap_or_default());
-                body.encode(out, version).map_err(|error| error.to_string())
-            }),
-        })
+        Outcome::Answer(self.answer_by::<R>(version, move |out| {
+            out.own.reserve(body.compute_size(version).unwrap_or_default());
+            body.encode(&mut out.own, version).map_err(|error| error.to_string())
+        }))
+    }
+
+    /// An answer whose body, an `R`, is written by `encode`.
+    pub(crate) fn answer_by<R: HeaderVersion>(
+        self,
+        version: i16,
+        encode: impl FnOnce(&mut Parts) -> Result<(), String> + Send + 'static,
+    ) -> Answer {
+        let header_version = R::header_version(version);
+        Answer { correlation_id: self.correlation_id, header_version, lease: None, body: Box::new(encode) }
     }
 }
 

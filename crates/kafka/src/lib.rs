@@ -35,6 +35,7 @@ mod offset_lookup;
 mod order;
 mod overcommit;
 mod partition_reader;
+mod parts;
 mod producer_ids;
 mod quotas;
 mod shape;

@@ -3,6 +3,7 @@
 mod racks;
 pub(crate) mod read_ahead;
 pub(crate) mod sessions;
+mod splice;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use base::limits::{
     FETCH_BYTES_MAX, FETCH_READS_MAX, FETCH_WAIT_MAX, RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT,
 };
 use base::{ErrorCode, GroupId, NodeId};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use engine::{ReadLog, Reply, Request, RequestError, Target};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -59,7 +60,7 @@ struct RequestedPartition {
 
 /// What comes back for it.
 struct Got {
-    result: Result<Bytes, ResponseError>,
+    result: Result<Vec<Bytes>, ResponseError>,
     aborted: Vec<AbortedTransaction>,
     last_stable_offset: i64,
     high_watermark: i64,
@@ -119,15 +120,17 @@ pub(crate) async fn answer<B: Broker>(
     }
     let got = read(&call, connection, &asked, budget).await;
     if let Some(meter) = meter {
-        meter.charge(got.iter().flat_map(|got| &got.result).map(|records| records.len() as u64).sum());
+        meter.charge(got.iter().flat_map(|got| &got.result).map(|batches| size(batches) as u64).sum());
     }
-    let mut response = respond(&call, context, &request, &asked, got).with_session_id(session);
+    let mut response = respond(&call, context, &request, &asked, &got).with_session_id(session);
     connection.sessions().trim(&mut response);
-    let mut outcome = context.answer(response.with_throttle_time_ms(client.throttle(delay)));
-    if let Outcome::Answer(answer) = &mut outcome {
-        answer.lease = Some(lease);
-    }
-    outcome
+    response.throttle_time_ms = client.throttle(delay);
+    let batches = got.into_iter().flat_map(|got| got.result).filter(|batches| !batches.is_empty()).collect();
+    let version = context.version;
+    let mut answer =
+        context.answer_by::<FetchResponse>(version, move |out| splice::encode(response, batches, version, out));
+    answer.lease = Some(lease);
+    Outcome::Answer(answer)
 }
 
 /// Fails the partitions that the caller may no longer read.
@@ -156,12 +159,13 @@ async fn reserve(lease: &mut Lease, asked: &[RequestedPartition], bytes_max: usi
     timeout(MEMORY_WAIT, lease.resize(budget.max(one_batch?))).await.ok().map(|()| budget)
 }
 
+/// Of each partition's records, the response has only the first batch: [`splice`] puts all in.
 fn respond<B: Broker>(
     call: &Call<B>,
     context: Context,
     request: &FetchRequest,
     asked: &[RequestedPartition],
-    got: Vec<Got>,
+    got: &[Got],
 ) -> FetchResponse {
     let view = call.view(false);
     let mut leaders = BTreeSet::new();
@@ -298,7 +302,7 @@ async fn read<B: Broker>(
             }
         };
         let bytes = match &plan {
-            Ok(FetchPlan::Tail(batches)) => batches.iter().map(Bytes::len).sum(),
+            Ok(FetchPlan::Tail(batches)) => size(batches),
             Ok(FetchPlan::ReadLog { bytes, .. }) => *bytes,
             _ => 0,
         };
@@ -313,9 +317,9 @@ async fn read<B: Broker>(
             let (result, aborted) = match (result, &one.source) {
                 (Ok(batches), Ok((_, reader))) if one.isolation == Isolation::ReadCommitted => {
                     let (batches, aborted) = reader.read().decided(one.partition.fetch_offset, batches);
-                    (Ok(join(&batches)), aborted)
+                    (Ok(batches), aborted)
                 }
-                (result, _) => (result.map(|batches| join(&batches)), Vec::new()),
+                (result, _) => (result, Vec::new()),
             };
             let last_stable_offset = one.source.as_ref().map_or(-1, |(_, reader)| reader.read().last_stable_offset());
             Got { result, aborted, last_stable_offset, high_watermark, log_start_offset }
@@ -325,13 +329,13 @@ async fn read<B: Broker>(
     let (mut all, mut first) = (Vec::with_capacity(asked.len()), true);
     while let Some(mut got) = reads.next().await {
         // The archive returns a whole batch, however little was planned.
-        if let Ok(records) = &mut got.result
-            && !records.is_empty()
+        if let Ok(batches) = &mut got.result
+            && !batches.is_empty()
         {
-            if !std::mem::take(&mut first) && records.len() > left {
-                (*records, got.aborted) = (Bytes::new(), Vec::new());
+            if !std::mem::take(&mut first) && size(batches) > left {
+                (*batches, got.aborted) = (Vec::new(), Vec::new());
             }
-            left = left.saturating_sub(records.len());
+            left = left.saturating_sub(size(batches));
         }
         all.push(got);
     }
@@ -420,14 +424,8 @@ fn from_log(
     if batches.is_empty() { Err(errors::read(ErrorCode::Internal)) } else { Ok(batches) }
 }
 
-/// One byte string; a single batch is not copied.
-fn join(batches: &[Bytes]) -> Bytes {
-    if let [one] = batches {
-        return one.clone();
-    }
-    let mut out = BytesMut::with_capacity(batches.iter().map(Bytes::len).sum());
-    batches.iter().for_each(|batch| out.extend_from_slice(batch));
-    out.freeze()
+fn size(batches: &[Bytes]) -> usize {
+    batches.iter().map(Bytes::len).sum()
 }
 
 fn describe<B: Broker>(
@@ -435,27 +433,27 @@ fn describe<B: Broker>(
     view: &View,
     version: i16,
     asked: &RequestedPartition,
-    got: Got,
+    got: &Got,
     leaders: &mut BTreeSet<NodeId>,
 ) -> PartitionData {
     let data = PartitionData::default()
         .with_partition_index(asked.partition.partition)
         .with_preferred_read_replica(BrokerId(if let Served::By(broker) = asked.served { broker } else { -1 }))
         .with_aborted_transactions((asked.isolation == Isolation::ReadCommitted).then(|| aborted(&got.aborted)));
-    let error = match got.result {
-        Ok(records) => {
+    let error = match &got.result {
+        Ok(batches) => {
             return data
                 .with_high_watermark(got.high_watermark)
                 .with_last_stable_offset(got.last_stable_offset)
                 .with_log_start_offset(got.log_start_offset)
-                .with_records(Some(records));
+                .with_records(Some(batches.first().cloned().unwrap_or_default()));
         }
         // Only the leader may make a consumer reset its position.
         Err(ResponseError::OffsetOutOfRange) if asked.served == Served::AsFollower => {
             let ahead = asked.partition.fetch_offset > got.high_watermark;
             if ahead { ResponseError::OffsetNotAvailable } else { ResponseError::NotLeaderOrFollower }
         }
-        Err(error) => error,
+        Err(error) => *error,
     };
     let data = data
         .with_error_code(error.code())
