@@ -97,6 +97,8 @@ pub(crate) struct Group {
     beat_due: bool,
     /// As leader: ticks since there was anything to do (see [`crate::quiescence`]).
     pub(crate) calm_ticks: u32,
+    /// Something may have changed since the last tick.
+    pub(crate) touched: bool,
     /// As leader: replicas that answered since their nodes came back last.
     pub(crate) answered: BTreeSet<u64>,
     /// As leader: ticks, and (snapshot, election timeouts since) of each replica that waits for one.
@@ -144,6 +146,7 @@ impl Group {
             campaign_wanted,
             beat_due: false,
             calm_ticks: 0,
+            touched: true,
             answered: BTreeSet::new(),
             led_ticks: 0,
             waiting_for_snapshot: BTreeMap::new(),
@@ -423,6 +426,7 @@ impl Group {
     /// Everything to be done since the last time, as part of round `round`, but of what is committed no more than there is
     /// `room` for. Returns whether something is written.
     pub(crate) fn drain(&mut self, round: u64, electable: bool, room: &mut u64, out: &mut Output) -> bool {
+        self.touched = true;
         self.try_campaign(electable);
         self.release(out);
         let mut write = if self.install.is_none() { self.deferred.take() } else { None };

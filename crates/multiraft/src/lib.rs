@@ -167,6 +167,7 @@ impl MultiRaft {
     fn touch(&mut self, group: GroupId) -> Option<&mut Group> {
         let replica = self.groups.get_mut(&group)?;
         self.dirty.insert(group);
+        replica.touched = true;
         Some(replica)
     }
 

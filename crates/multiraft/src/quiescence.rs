@@ -60,7 +60,7 @@ impl Group {
     /// for a quorum.
     pub(crate) fn tick_at_rest(&mut self, may_rest: bool) -> bool {
         let rested = self.rests();
-        self.calm_ticks = if may_rest && self.is_calm() { self.calm_ticks.saturating_add(1) } else { 0 };
+        self.calm_ticks = if may_rest && self.stays_calm() { self.calm_ticks.saturating_add(1) } else { 0 };
         mark_if(Mark::GroupWoke, || rested && !self.rests());
         let raft = &mut self.raw.raft;
         let looks = raft.election_elapsed + 1 >= raft.election_timeout() && !planted(Plant::RestWithoutQuorum);
@@ -69,6 +69,12 @@ impl Group {
         }
         raft.election_elapsed += 1;
         true
+    }
+
+    /// As [`Group::is_calm`], whose look at the log and the followers is most of what a tick at rest would cost.
+    fn stays_calm(&mut self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+            && (!std::mem::take(&mut self.touched) && self.calm_ticks > SILENT_TICKS || self.is_calm())
     }
 
     /// Leads, and nobody lacks anything or waits for anything.
