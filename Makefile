@@ -173,7 +173,7 @@ bench: setup
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example figures
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example vms
 
-## make soak-consensus   real clusters under load and failures, about an hour and a half (SOAK="kills --kills 5" for a part)
+## make soak-consensus   real clusters under load and failures, about 65 minutes (SOAK="kills --kills 5" for a part)
 SOAK ?=
 .PHONY: soak-consensus
 soak-consensus: setup
