@@ -496,6 +496,7 @@ impl World {
         self.nemesis.weather.clear();
         self.nemesis.disks.clear();
         self.nemesis.busy.clear();
+        self.finish_upgrade_after_damage();
         for node in 0..self.nodes.len() {
             self.set_mood(node);
             self.set_busy(node);

@@ -45,6 +45,15 @@ impl World {
         }
     }
 
+    /// Older nodes cannot rebuild a damaged replica: the operator upgrades them, as the warning asks.
+    pub fn finish_upgrade_after_damage(&mut self) {
+        if self.nodes.iter().any(|it| it.disk.has_rotted) {
+            for node in 0..self.nodes.len() {
+                self.upgrade(node, ms(20));
+            }
+        }
+    }
+
     /// A node is stopped, and started as a newer one. Whether it was an older one.
     fn upgrade(&mut self, node: NodeIx, lasts: Nanos) -> bool {
         let older = self.nodes[node].member.versions == OLDER;

@@ -26,3 +26,9 @@ fn a_rolling_upgrade_ends_with_the_new_version_whatever_else_happens() {
     assert!(reached(&rough, Mark::VersionRaised) > 40, "{rough}");
     check(&[Fault::Upgrade, Fault::Join, Fault::Leave], 30, 10);
 }
+
+#[test]
+fn a_replica_that_is_damaged_during_an_upgrade_is_rebuilt_after_it() {
+    let stats = check(&[Fault::Upgrade, Fault::BitRot], 30, 5);
+    assert!(stats.marks.contains_key(&Mark::ReplicaDamaged), "no replica was damaged:\n{stats}");
+}

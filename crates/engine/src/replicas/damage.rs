@@ -8,6 +8,7 @@ use archive::LostRecords;
 use base::simulation::{Mark, mark};
 use base::{ErrorCode, GroupId};
 use journal::ReadError;
+use metadata::Command;
 use stream::BatchHeader;
 use wire::{Entry, EntryKind};
 
@@ -48,7 +49,9 @@ impl Replicas {
         let replica = entry.replica;
         let warning = if shared && !std::mem::replace(&mut entry.damaged, true) {
             mark(Mark::ReplicaDamaged);
-            Some(format!("the replica of group {group} is built anew from the others: {reason}"))
+            let waits = self.metadata.cluster_version < Command::ReplaceReplica { group, replica }.since();
+            let when = if waits { " once the cluster version has risen (see `muster cluster version`)" } else { "" };
+            Some(format!("the replica of group {group} is built anew from the others{when}: {reason}"))
         } else if !shared && lost.is_some_and(|lost| entry.lost.insert(lost.first, lost).is_none()) {
             Some(format!("some records of group {group} are lost, and there is no other replica: {reason}"))
         } else {
