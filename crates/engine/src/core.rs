@@ -15,6 +15,8 @@ use crate::errors::error;
 use crate::node::OwnParts;
 use crate::node::directory::{Leaders, Peers, node_of};
 use crate::node::disk_watch::{DiskWatch, FullDisks};
+use crate::node::followers::Followers;
+use crate::node::gossip::GossipSchedule;
 use crate::node::state_publisher::StatePublisher;
 use crate::origin::Internal;
 use crate::replicas::{Answer, Applied, News, Replicas, RoleNews};
@@ -62,6 +64,8 @@ pub struct NodeCore {
     pub(crate) partitions_due: bool,
     pub(crate) leaders: Leaders,
     pub(crate) peers: Peers,
+    pub(crate) followers: Followers,
+    pub(crate) gossip: GossipSchedule,
     pub(crate) requests: Requests,
     pub(crate) controllers: Controllers,
     pub(crate) own: OwnParts,
@@ -92,6 +96,8 @@ impl NodeCore {
             partitions_due: false,
             leaders: Leaders::default(),
             peers,
+            followers: Followers::default(),
+            gossip: GossipSchedule::default(),
             requests: Requests::new(config.incarnation),
             controllers: Controllers::default(),
             own: OwnParts::default(),
@@ -155,7 +161,7 @@ impl NodeCore {
             self.after_changes();
             self.release_throttled();
         }
-        if std::mem::take(&mut self.leaders.gossip_due) {
+        if std::mem::take(&mut self.gossip.at_once) {
             self.gossip_now();
         }
         self.publish();
@@ -167,6 +173,12 @@ impl NodeCore {
     #[must_use]
     pub fn has_more(&self) -> bool {
         self.stage != Stage::Stopped && self.replicas.raft.is_behind()
+    }
+
+    /// Whether nothing is under way, and the next [`Event::Tick`] may come a whole [`base::limits::TICK`] after the last one.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.stage == Stage::Running && self.requests.is_empty() && self.replicas.raft.is_idle()
     }
 
     fn take_effects(&mut self) -> Vec<Effect> {
@@ -385,6 +397,7 @@ impl NodeCore {
             News::Damaged(group, replica) => self.own.damage.found(group, replica),
             News::Removed(group) => {
                 self.leaders.forget(group);
+                self.followers.forget();
                 self.drop_unconfirmed(group);
                 self.effects.push(Effect::Unpublish { group });
                 if !self.is_first() {
@@ -405,6 +418,9 @@ impl NodeCore {
 
     fn send_raft(&mut self, outgoing: Outgoing) {
         let Outgoing { group, message, beat } = outgoing;
+        if beat && group == GroupId::META {
+            self.gossip_with_heartbeat();
+        }
         let to = node_of(&self.replicas.metadata, &self.peers, group, message.to);
         mark_if(Mark::MessageToUnknownNode, || to.is_none());
         if let Some(node) = to {
@@ -430,6 +446,7 @@ impl NodeCore {
 
     fn role_changed(&mut self, news: &RoleNews) {
         let RoleNews { change, replica, stepped_down } = news;
+        self.followers.forget();
         if *stepped_down {
             self.stepped_down(change.group);
         }
@@ -469,7 +486,7 @@ impl NodeCore {
         }
         self.leaders.learn(group, term, Some(self.me()));
         // With this flush, however many groups get their leader in it.
-        self.leaders.gossip_due = true;
+        self.gossip.at_once = true;
     }
 
     fn applied(&mut self, applied: Applied) {

@@ -68,6 +68,11 @@ impl TickClock {
         Beat::Ticks(1)
     }
 
+    /// Counted from the last call.
+    pub(crate) fn is_due_in_half_a_tick(&self) -> bool {
+        self.owed_ns + TICK_NS / 2 + EARLY_NS >= TICK_NS
+    }
+
     pub(crate) fn counts(&self) -> TickCounts {
         TickCounts { passed: self.passed, skipped: self.skipped_ns / TICK_NS.unsigned_abs(), pauses: self.pauses }
     }
@@ -110,6 +115,21 @@ mod tests {
         let gaps: Vec<u64> = ticked.windows(2).map(|two| two[1] - two[0]).collect();
         assert!(gaps.iter().all(|gap| (45..=55).contains(gap)), "{gaps:?}");
         assert!((199..=200).contains(&ticked.len()), "{} ticks in 10 s", ticked.len());
+    }
+
+    #[test]
+    fn a_caller_that_leaves_out_the_calls_that_are_not_due_misses_no_tick_and_delays_none() {
+        // A stall moves the ticks to the other half of the calls.
+        let times = (0..40).chain(44..90).map(|n| n * 25 + [1, 0, 2][n as usize % 3]);
+        let (mut all, mut some, mut calls, mut left_out) = (TickClock::default(), TickClock::default(), 0, false);
+        for ms in times {
+            let now = Now { mono: Mono(ms * 1_000_000), ..Now::default() };
+            let expected = all.beat(now, 20);
+            left_out = calls > 0 && !left_out && !some.is_due_in_half_a_tick() && ms / 25 != 44;
+            calls += u32::from(!left_out);
+            assert_eq!(if left_out { Beat::None } else { some.beat(now, 20) }, expected, "at {ms} ms");
+        }
+        assert!(calls <= 46, "{calls} calls");
     }
 
     #[test]

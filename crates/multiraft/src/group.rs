@@ -102,7 +102,7 @@ pub(crate) struct Group {
     /// As leader: replicas that answered since their nodes came back last.
     pub(crate) answered: BTreeSet<u64>,
     /// As leader: ticks, and (snapshot, election timeouts since) of each replica that waits for one.
-    led_ticks: usize,
+    pub(crate) led_ticks: usize,
     waiting_for_snapshot: BTreeMap<u64, (u64, u32)>,
     /// As leader: (last acknowledged, answers to heartbeats since) of each learner that acknowledges nothing (see
     /// [`crate::learner_flow`]).

@@ -29,6 +29,7 @@ mod clock;
 mod commit_notice;
 mod convert;
 mod group;
+mod groups;
 mod init;
 mod learner_flow;
 mod log;
@@ -38,7 +39,7 @@ mod quiescence;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 pub use api::*;
 use base::limits::REQUESTS_PENDING_MAX;
@@ -47,6 +48,7 @@ use base::{GroupId, Now, ReplicaId};
 use bytes::Bytes;
 use clock::{Beat, TickClock};
 use group::Group;
+use groups::Groups;
 pub use membership::changed;
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole};
@@ -55,7 +57,7 @@ use wire::{Entry, EntryKind, MembershipChange, RaftMessage};
 /// All groups of which one node holds a replica.
 pub struct MultiRaft {
     config: MultiRaftConfig,
-    groups: BTreeMap<GroupId, Box<Group>>,
+    groups: Groups,
     /// Touched since the last flush.
     dirty: BTreeSet<GroupId>,
     /// More is committed there than was handed out.
@@ -82,7 +84,7 @@ impl MultiRaft {
         assert!(config.election_ticks > config.heartbeat_ticks, "elections must take longer than heartbeats");
         MultiRaft {
             config,
-            groups: BTreeMap::new(),
+            groups: Groups::default(),
             dirty: BTreeSet::new(),
             behind: BTreeSet::new(),
             unannounced: BTreeSet::new(),
@@ -105,17 +107,17 @@ impl MultiRaft {
         if let Err(error) = init.check() {
             panic!("{error}");
         }
-        assert!(!self.groups.contains_key(&group), "group {group} runs already");
+        assert!(self.groups.get(group).is_none(), "group {group} runs already");
         self.created += 1;
         // Answers to reads of a replica that is gone never match those of its successor.
         let token = self.created << 32;
-        self.groups.insert(group, Box::new(Group::new(&self.config, init, token, &self.logger)));
+        self.groups.insert(Group::new(&self.config, init, token, &self.logger));
         self.dirty.insert(group);
     }
 
     /// Forgets a replica; messages to it are refused from now on.
     pub fn remove(&mut self, group: GroupId) {
-        self.groups.remove(&group);
+        self.groups.remove(group);
         self.dirty.remove(&group);
         self.behind.remove(&group);
     }
@@ -125,26 +127,30 @@ impl MultiRaft {
     /// [`base::limits::TICK`]; at most one tick passes per call.
     pub fn tick(&mut self, now: Now) {
         for id in std::mem::take(&mut self.unannounced) {
-            if self.groups.get_mut(&id).is_some_and(|group| group.announce_commit()) {
+            if self.groups.get_mut(id).is_some_and(|group| group.announce_commit()) {
                 self.dirty.insert(id);
             }
         }
         let ticks = match self.clock.beat(now, self.config.election_ticks) {
             Beat::None => return,
             Beat::Paused => {
-                let stepped_down = self.groups.iter_mut().filter_map(|(id, group)| group.step_down().then_some(*id));
+                let stepped_down = self.groups.iter_mut().filter_map(|group| group.step_down().then_some(group.id));
                 self.dirty.extend(stepped_down.inspect(|_| mark(Mark::SteppedDownAfterPause)));
                 return;
             }
             Beat::Ticks(ticks) => ticks,
         };
         for _ in 0..ticks {
-            for (id, group) in &mut self.groups {
-                if group.tick(self.electable, self.may_rest) {
-                    self.dirty.insert(*id);
-                }
-            }
+            self.groups.tick(self.electable, self.may_rest, |id| {
+                self.dirty.insert(id);
+            });
         }
+    }
+
+    /// Whether a call of [`MultiRaft::tick`] half a tick after the last one would have nothing to do.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.unannounced.is_empty() && self.rounds.is_empty() && !self.clock.is_due_in_half_a_tick()
     }
 
     /// Takes a message from another node. A `Snapshot` message is to be stepped only after its checkpoint was pulled.
@@ -165,7 +171,7 @@ impl MultiRaft {
 
     /// The group, and a note that the next flush must look at it.
     fn touch(&mut self, group: GroupId) -> Option<&mut Group> {
-        let replica = self.groups.get_mut(&group)?;
+        let replica = self.groups.get_mut(group)?;
         self.dirty.insert(group);
         replica.touched = true;
         Some(replica)
@@ -186,17 +192,17 @@ impl MultiRaft {
     /// Whether the group's leader is here and at rest: it sends no heartbeats.
     #[must_use]
     pub fn rests(&self, group: GroupId) -> bool {
-        self.groups.get(&group).is_some_and(|replica| replica.rests())
+        self.groups.rests(group)
     }
 
     /// The node with the replica `leader` says that it leads the group in `term`: for its followers as good as a heartbeat,
     /// and where the replica here did not know it, taken as one. Whether the replica here follows it.
     pub fn hear_leader(&mut self, group: GroupId, term: u64, leader: ReplicaId) -> bool {
-        let Some(replica) = self.groups.get_mut(&group) else { return false };
-        if replica.hear_leader(term, leader.0) {
+        if self.groups.hear_leader(group, term, leader) {
             return true;
         }
-        let Some(heartbeat) = replica.missed_heartbeat(term, leader) else { return false };
+        let missed = self.groups.get(group).and_then(|replica| replica.missed_heartbeat(term, leader));
+        let Some(heartbeat) = missed else { return false };
         mark(Mark::LeaderFoundByClaim);
         // Refused if it is of a replica that was removed, say.
         self.step(group, heartbeat).is_ok()
@@ -205,15 +211,13 @@ impl MultiRaft {
     /// The node with that replica was heard, from its present process: for a leader at rest as good as an answer to a
     /// heartbeat, if the replica has answered since that process is there.
     pub fn hear_follower(&mut self, group: GroupId, replica: ReplicaId) {
-        if let Some(leader) = self.groups.get_mut(&group) {
-            leader.hear_follower(replica.0);
-        }
+        self.groups.hear_follower(group, replica);
     }
 
     /// In place of a learner's answer to a heartbeat, while messages to it are held back on purpose: it is alive, and nothing
     /// is sent again.
     pub fn hear_throttled(&mut self, group: GroupId, learner: ReplicaId) {
-        let Some(leader) = self.groups.get_mut(&group) else { return };
+        let Some(leader) = self.groups.get_mut(group) else { return };
         leader.unacknowledged.remove(&learner.0);
         if let Some(progress) = leader.raw.raft.mut_prs().get_mut(learner.0) {
             progress.recent_active = true;
@@ -223,7 +227,7 @@ impl MultiRaft {
     /// The group's leader, if it is here, beats for it: the node with that replica came back, and does not know who leads.
     /// Whether the replica runs there is not known before it answers.
     pub fn wake(&mut self, group: GroupId, back: ReplicaId) {
-        if let Some(replica) = self.groups.get_mut(&group) {
+        if let Some(replica) = self.groups.get_mut(group) {
             replica.wake();
             replica.forget_answer(back.0);
         }
@@ -300,14 +304,14 @@ impl MultiRaft {
     /// Whether this node's replica leads the group, as far as it knows.
     #[must_use]
     pub fn leads(&self, group: GroupId) -> bool {
-        self.groups.get(&group).is_some_and(|replica| replica.leads(replica.raw.raft.term))
+        self.groups.get(group).is_some_and(|replica| replica.leads(replica.raw.raft.term))
     }
 
     /// Hands leadership to another voter, if this replica leads. Until it is done, or an election timeout has passed,
     /// proposals answer `Busy`.
     pub fn transfer_leader(&mut self, group: GroupId, to: ReplicaId) {
         let under_way = |replica: &Group| replica.raw.raft.lead_transferee == Some(to.0);
-        if self.groups.get(&group).is_some_and(|replica| under_way(replica)) {
+        if self.groups.get(group).is_some_and(under_way) {
             return; // The crate would ignore it, and the group would be looked at for nothing.
         }
         let Some(replica) = self.touch(group) else { return };
@@ -331,7 +335,7 @@ impl MultiRaft {
     /// nobody can hand leadership to it. What it leads it keeps until it is transferred.
     pub fn set_electable(&mut self, electable: bool) {
         if self.electable && !electable {
-            let stopped = self.groups.iter_mut().filter_map(|(id, group)| group.stop_campaign().then_some(*id));
+            let stopped = self.groups.iter_mut().filter_map(|group| group.stop_campaign().then_some(group.id));
             self.dirty.extend(stopped.inspect(|_| mark(Mark::CandidacyEndedByDisk)));
         }
         self.electable = electable;
@@ -361,7 +365,7 @@ impl MultiRaft {
     /// # Panics
     /// If `index` was never handed out as committed.
     pub fn applied(&mut self, group: GroupId, index: u64) {
-        let Some(replica) = self.groups.get_mut(&group) else { return };
+        let Some(replica) = self.groups.get_mut(group) else { return };
         replica.applied(index);
         // What is behind is looked at in the next turn in any case, and would hand out more in this one.
         if !self.behind.contains(&group) {
@@ -401,7 +405,7 @@ impl MultiRaft {
 
     /// Applied entries up to `index` are not kept in memory: followers that lack them get them from the disk.
     pub fn evict(&mut self, group: GroupId, index: u64) {
-        if let Some(replica) = self.groups.get_mut(&group) {
+        if let Some(replica) = self.groups.get_mut(group) {
             replica.raw.mut_store().evict(index);
         }
     }
@@ -410,7 +414,7 @@ impl MultiRaft {
     /// ignored.
     #[must_use]
     pub fn accepted_snapshot(&self, group: GroupId) -> Option<u64> {
-        self.groups.get(&group)?.raw.snap().map(|snapshot| snapshot.get_metadata().index)
+        self.groups.get(group)?.raw.snap().map(|snapshot| snapshot.get_metadata().index)
     }
 
     /// The snapshot that [`Output::installs`] asked for is durable and in force.
@@ -453,7 +457,7 @@ impl MultiRaft {
         // About what heartbeats take: where thousands are due at once, a list that grows is copied over and over.
         out.sends.reserve(2 * dirty.len());
         for id in dirty {
-            let Some(group) = self.groups.get_mut(&id) else { continue };
+            let Some(group) = self.groups.get_mut(id) else { continue };
             if group.drain(round, self.electable, &mut self.room, &mut out) {
                 groups.push(id);
             }
@@ -482,7 +486,7 @@ impl MultiRaft {
     /// One replica's view, if it is here.
     #[must_use]
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
-        let replica = self.groups.get(&group)?;
+        let replica = self.groups.get(group)?;
         let raft = &replica.raw.raft;
         let RoleChange { role, term, leader, .. } = replica.surfaced;
         let mut progress = Vec::new();
@@ -520,7 +524,7 @@ impl MultiRaft {
     /// How far a replica here has come.
     #[must_use]
     pub fn indexes(&self, group: GroupId) -> Option<Indexes> {
-        let raft = &self.groups.get(&group)?.raw.raft;
+        let raft = &self.groups.get(group)?.raw.raft;
         Some(Indexes { term: raft.term, commit: raft.raft_log.committed, last_index: raft.raft_log.last_index() })
     }
 
@@ -533,24 +537,24 @@ impl MultiRaft {
     /// (role, term, leader) of a group as of the last flush: the cheap part of [`MultiRaft::status`].
     #[must_use]
     pub fn role(&self, group: GroupId) -> Option<RoleChange> {
-        self.groups.get(&group).map(|replica| replica.surfaced)
+        self.groups.get(group).map(|replica| replica.surfaced)
     }
 
     /// The term of the entry at `index` in the log of a group, if the log holds it, durable or not.
     #[must_use]
     pub fn log_term(&self, group: GroupId, index: u64) -> Option<u64> {
         // The crate below says 0 of what is not there.
-        self.groups.get(&group)?.raw.raft.raft_log.term(index).ok().filter(|term| *term > 0)
+        self.groups.get(group)?.raw.raft.raft_log.term(index).ok().filter(|term| *term > 0)
     }
 
     /// The term that a group here is in, durable or not.
     #[must_use]
     pub fn term(&self, group: GroupId) -> Option<u64> {
-        Some(self.groups.get(&group)?.raw.raft.term)
+        Some(self.groups.get(group)?.raw.raft.term)
     }
 
     /// The groups here, in order.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.groups.keys().copied()
+        self.groups.ids()
     }
 }

@@ -1,7 +1,7 @@
 //! Groups at rest. A leader whose group has nothing to do and whose followers have everything does not beat for it: its node
 //! says all the time which groups it leads, in one message for all of them, and the layer above passes that on
-//! ([`crate::MultiRaft::hear_leader`], [`crate::MultiRaft::hear_follower`]). An idle group costs less than half so, and not
-//! nothing: each tick still looks at each group (see docs/contribute/design/consensus.md).
+//! ([`crate::MultiRaft::hear_leader`], [`crate::MultiRaft::hear_follower`]). An idle group costs little so, and not
+//! nothing (see docs/contribute/design/consensus.md).
 //!
 //! Nothing is taken on trust for good. The leader looks each election timeout whether it hears a quorum, as ever, and beats
 //! at every third look, so that whatever was lost is repaired late rather than never. It wakes, and beats as usual, as soon
@@ -31,6 +31,18 @@ impl Group {
     /// Whether the leader is at rest, which its node says for it.
     pub(crate) fn rests(&self) -> bool {
         self.calm_ticks > CALM_TICKS
+    }
+
+    /// Whether it stays at rest without heartbeats for as long as nobody changes it.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.calm_ticks > SILENT_TICKS && !self.touched
+    }
+
+    /// Ticks have passed for a silent leader, each as [`Group::tick_at_rest`] takes it, until the crate's count is `elapsed`.
+    pub(crate) fn rested_until(&mut self, elapsed: usize) {
+        let ticks = elapsed - std::mem::replace(&mut self.raw.raft.election_elapsed, elapsed);
+        self.calm_ticks = self.calm_ticks.saturating_add(ticks as u32);
+        self.led_ticks += ticks;
     }
 
     /// It beats again, for a while at least.

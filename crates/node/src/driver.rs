@@ -9,7 +9,7 @@ use base::limits::EVENTS_PER_FLUSH_MAX;
 use engine::{Arrivals, Effect, EngineId, Event, Mail, NodeCore, Reply, RequestError, TaskLine};
 
 use metadata::Metadata;
-use runtime::{CancellationToken, Clock, PULSE, Pulse, Supervisor, take_ready};
+use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, take_ready};
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::{Inbox, Incoming, PeerLink, Transport};
 
@@ -20,10 +20,6 @@ use crate::join::JoinCall;
 use crate::metrics::Turns;
 use crate::offload::Offload;
 use crate::partition_reads;
-
-/// Between two ticks: half of Raft's own, so that every second one is due for Raft, and heartbeats leave evenly. A late one
-/// does not put off those after it.
-const TICK: Duration = PULSE;
 
 /// Requests taken before one flush, so that however many there are, what peers send in bulk gets its turn.
 const REQUESTS_PER_FLUSH_MAX: usize = EVENTS_PER_FLUSH_MAX / 2;
@@ -140,11 +136,10 @@ impl Driver {
         }
     }
 
-    /// Runs until `stop`, or until the core ends the node; `pulse` beats after each tick.
+    /// Runs until `stop`, or until the core ends the node. It ticks twice as often as Raft does, so that heartbeats leave
+    /// evenly, and while the core is idle only when Raft does. `pulse` beats after each tick.
     pub async fn run(&mut self, stop: CancellationToken, pulse: Pulse) -> End {
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        let mut ticked = Instant::now();
+        let mut ticker = Ticker::new(pulse);
         let mut flushed = Duration::ZERO;
         let mut stopped = std::pin::pin!(stop.cancelled());
         loop {
@@ -152,7 +147,7 @@ impl Driver {
             tokio::select! {
                 biased;
                 () = &mut stopped => return End::Stopped,
-                _ = tick.tick() => due = true,
+                () = ticker.due() => due = true,
                 // Before the peers, who may always have something to say: a disk that is not heard seems to be stuck.
                 Some(event) = self.sources.disk.recv() => self.core.handle(Clock.now(), event),
                 Some(event) = self.sources.mail.recv() => self.core.handle(Clock.now(), event),
@@ -170,9 +165,9 @@ impl Driver {
                 taken += 1;
             }
             // A loop that never waits never lets the timer fire either: leaders would miss their heartbeats.
-            due |= ticked.elapsed() >= TICK;
+            due |= ticker.is_due();
             if due {
-                ticked = Instant::now();
+                ticker.begin();
                 taken += self.tick();
             }
             let taking = began.elapsed();
@@ -181,7 +176,9 @@ impl Driver {
             }
             if due {
                 // Not before: who is late is late until the heartbeats have left.
-                pulse.beat();
+                ticker.done(self.core.is_idle() && self.vm_backlog.is_empty());
+            } else if self.unshown || !self.core.is_idle() {
+                ticker.resume();
             }
             flushed = began.elapsed() - taking;
             if let Some(event) = self.answers.pop() {

@@ -20,16 +20,18 @@ mod punctual;
 mod supervisor;
 mod sys;
 mod thread;
+mod ticker;
 
 pub use clock::Clock;
 pub use exposition::{Exposition, Family, Kind, Labels};
 pub use metrics::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
-pub use punctual::{PULSE, Pulse, spawn_punctual_thread};
+pub use punctual::{Pulse, spawn_punctual_thread};
 pub use supervisor::{
     Cause, HistoryEntry, Intensity, NodeEnd, RestartPolicy, ShutdownReport, Supervisor, SupervisorError, TaskContext,
     TaskFailure, TaskResult, TaskSnapshot, TaskSpec, TaskState,
 };
 pub use sys::{clock_is_synchronized, may_run_in_real_time};
 pub use thread::{PriorityRuntime, spawn_priority_thread, take_ready};
+pub use ticker::Ticker;
 
 pub use tokio_util::sync::CancellationToken;

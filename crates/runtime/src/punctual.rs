@@ -23,39 +23,50 @@ use crate::thread::spawn_priority_thread;
 
 /// The nice value: they get a core before clients, guests and the disk's threads of their group do.
 const NICE: i32 = -15;
-/// A thread has to give its sign of life so often.
-pub const PULSE: Duration = Duration::from_millis(25);
+/// A thread gives its sign of life so often, or half as often while it is idle ([`crate::Ticker`]).
+pub(crate) const PULSE: Duration = Duration::from_millis(25);
 /// The guard of a thread that runs in real time looks so often whether it has to.
 const LOOK: Duration = Duration::from_millis(5);
 /// ... and that of another one when the pulse would be late, but not more often than this.
 const LOOK_MIN: Duration = Duration::from_millis(1);
-/// A pulse that is older than this is late: the time between two, and some that a turn may take.
-const LATE: Duration = Duration::from_millis(35);
+/// A pulse is late so long after it was expected: a turn may take some time.
+const LATE: Duration = Duration::from_millis(10);
 
 /// Where a thread gives its signs of life.
 #[derive(Clone, Debug)]
 pub struct Pulse {
     began: Instant,
-    /// Microseconds from `began` to the last one.
-    last: Arc<AtomicU64>,
+    /// Microseconds from `began` until the next one is late.
+    late_at: Arc<AtomicU64>,
 }
 
 impl Default for Pulse {
     /// One that nobody looks at yet.
     fn default() -> Self {
-        Pulse { began: Instant::now(), last: Arc::default() }
+        let pulse = Pulse { began: Instant::now(), late_at: Arc::default() };
+        pulse.beat(PULSE);
+        pulse
     }
 }
 
 impl Pulse {
-    /// What was due is done: the thread is on time.
-    pub fn beat(&self) {
-        self.last.store(self.now(), Ordering::Relaxed);
+    /// What was due is done: the thread is on time, and says so again within `next`.
+    pub(crate) fn beat(&self, next: Duration) {
+        self.late_at.store(self.now() + (next + LATE).as_micros() as u64, Ordering::Relaxed);
     }
 
-    /// How long it may still stay away; nothing: it is late.
+    pub(crate) fn is_late(&self) -> bool {
+        self.left().is_zero()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn expire(&self) {
+        self.late_at.store(0, Ordering::Relaxed);
+    }
+
+    /// How long it may still stay away.
     fn left(&self) -> Duration {
-        LATE.saturating_sub(Duration::from_micros(self.now().saturating_sub(self.last.load(Ordering::Relaxed))))
+        Duration::from_micros(self.late_at.load(Ordering::Relaxed).saturating_sub(self.now()))
     }
 
     fn now(&self) -> u64 {
@@ -63,8 +74,8 @@ impl Pulse {
     }
 }
 
-/// Starts a thread named `name` that must be on time and gives its `Pulse` every [`PULSE`], and the one that guards it. Without
-/// CAP_SYS_NICE (or RLIMIT_RTPRIO) there is no guard; it is logged once.
+/// Starts a thread named `name` that must be on time and hands its `Pulse` to a [`crate::Ticker`], and the one that guards it.
+/// Without CAP_SYS_NICE (or RLIMIT_RTPRIO) there is no guard; it is logged once.
 ///
 /// # Errors
 /// If a thread cannot be made.
@@ -104,7 +115,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Resu
                 continue;
             };
             begun = true;
-            let wanted = if pulse.left().is_zero() { Policy::RealTime } else { Policy::Fair };
+            let wanted = if pulse.is_late() { Policy::RealTime } else { Policy::Fair };
             if wanted != policy && set_policy(thread, wanted).is_ok() {
                 policy = wanted;
             }
@@ -160,7 +171,7 @@ mod tests {
             becomes(Policy::RealTime, &|| ());
             let started = std::thread::spawn(|| policy(gettid())).join().expect("no panic");
             assert_eq!(started, Policy::Fair, "what it starts is no matter of life");
-            becomes(Policy::Fair, &|| pulse.beat());
+            becomes(Policy::Fair, &|| pulse.beat(PULSE));
         });
         thread.expect("it starts").join().expect("no panic");
         assert_eq!(policy(gettid()), Policy::Fair);

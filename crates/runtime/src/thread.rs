@@ -12,7 +12,8 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::punctual::{PULSE, Pulse, spawn_punctual_thread};
+use crate::punctual::{Pulse, spawn_punctual_thread};
+use crate::ticker::Ticker;
 
 /// Starts a thread named `name` that tries to set its nice value to `nice` (-20..=19) and then runs `body`. Raising it is
 /// always granted.
@@ -93,15 +94,17 @@ impl Drop for PriorityRuntime {
     }
 }
 
+/// The ticks have no work: they only show that the thread gets a core.
 async fn beat_until(stopped: CancellationToken, pulse: Pulse) {
-    let mut beats = tokio::time::interval(PULSE);
-    beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-    loop {
-        tokio::select! {
-            () = stopped.cancelled() => return,
-            _ = beats.tick() => pulse.beat(),
+    let mut ticker = Ticker::new(pulse);
+    let beats = async {
+        loop {
+            ticker.due().await;
+            ticker.begin();
+            ticker.done(true);
         }
-    }
+    };
+    stopped.run_until_cancelled(beats).await;
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use base::{GroupId, NodeId, Now, ReplicaId, SplitMix64};
+use base::limits::TICK;
+use base::{GroupId, Mono, NodeId, Now, ReplicaId, SplitMix64};
 use engine::{ConsensusStats, CoreConfig, Effect, EngineId, Engines, Event, NodeCore, NodeStatus, Work, Worked};
 use journal::{DiskDone, DiskOp, DiskOpKind, FileId, OpId};
 use metadata::Metadata;
@@ -19,6 +20,8 @@ pub struct Process {
     engines: Engines,
     cores: Vec<NodeCore>,
     mailboxes: Vec<VecDeque<Event>>,
+    /// When each had its last tick.
+    ticked: Vec<Mono>,
     random: SplitMix64,
 }
 
@@ -77,7 +80,8 @@ impl Process {
             NodeCore::new(CoreConfig { engine, seed: seed.wrapping_add(engine.0 as u64), ..config.clone() }, now)
         };
         let mailboxes = vec![VecDeque::new(); engines.count()];
-        Process { engines, cores: engines.all().map(core).collect(), mailboxes, random: SplitMix64::new(seed) }
+        let ticked = vec![now.mono; engines.count()];
+        Process { engines, cores: engines.all().map(core).collect(), mailboxes, ticked, random: SplitMix64::new(seed) }
     }
 
     /// Hands an event to the engines that the real node hands it to.
@@ -88,7 +92,8 @@ impl Process {
             engine
         };
         let engine = match &mut event {
-            Event::Tick | Event::DiskSpace { .. } | Event::PeerUp { .. } | Event::PeerDown { .. } => {
+            Event::Tick => return self.tick(now),
+            Event::DiskSpace { .. } | Event::PeerUp { .. } | Event::PeerDown { .. } => {
                 return self.cores.iter_mut().for_each(|core| core.handle(now, event.clone()));
             }
             Event::Peer { from, messages } if self.engines != Engines::ONE => {
@@ -112,6 +117,16 @@ impl Process {
             _ => EngineId::FIRST,
         };
         self.cores[engine.0].handle(now, event);
+    }
+
+    /// An engine that is idle has only the ticks that it needs, as in a real node.
+    fn tick(&mut self, now: Now) {
+        for (core, ticked) in self.cores.iter_mut().zip(&mut self.ticked) {
+            if !core.is_idle() || now.mono.since(*ticked) >= TICK {
+                *ticked = now.mono;
+                core.handle(now, Event::Tick);
+            }
+        }
     }
 
     /// The effects of all engines, without their mail.

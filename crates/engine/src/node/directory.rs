@@ -301,12 +301,6 @@ pub(crate) struct Leaders {
     changed: BTreeSet<GroupId>,
     /// When reachability was last looked at.
     checked: Option<Mono>,
-    /// When gossip was last sent.
-    pub gossiped: Option<Mono>,
-    /// A leadership is to be told at once.
-    pub gossip_due: bool,
-    /// The last group named in it, if there were too many for one message.
-    pub gossiped_through: GroupId,
 }
 
 impl Leaders {

@@ -1,26 +1,56 @@
 //! Node-level heartbeats: "I am here, and I lead these".
 
-use base::limits::{GOSSIP_INTERVAL, GOSSIP_LEADERS, GOSSIP_LEADERS_MAX};
+use base::limits::{GOSSIP_INTERVAL, GOSSIP_LEADERS, GOSSIP_LEADERS_MAX, TICK};
 use base::simulation::{Mark, Plant, mark_if, planted};
-use base::{ClusterVersion, GroupId, NodeId, ReplicaId};
-use multiraft::Role;
+use base::{ClusterVersion, GroupId, Millis, Mono, NodeId};
 use wire::{Channel, Gossip, LeaderClaim, Members, PeerMessage, RaftTiming};
 
-use super::directory::replica_on;
 use crate::Effect;
 use crate::core::{NodeCore, Stage};
+
+/// Gossip leaves up to so much before its time, rather than with the next tick of an idle node.
+const EARLY: Millis = Millis(TICK.0 / 4);
+
+/// When this node gossips.
+#[derive(Debug, Default)]
+pub(crate) struct GossipSchedule {
+    /// With this flush: a leadership is to be told, or a heartbeat of `__meta` goes the same way.
+    pub at_once: bool,
+    last: Option<Mono>,
+    /// When a heartbeat of `__meta` last left or came.
+    heartbeat: Option<Mono>,
+    /// The last group named, if there were too many for one message.
+    through: GroupId,
+}
+
+impl GossipSchedule {
+    /// Whether a tick is to send it. Not early if a heartbeat is expected just then.
+    fn is_due(&self, now: Mono) -> bool {
+        let is_near = |at: Mono| (GOSSIP_INTERVAL.0 - EARLY.0..GOSSIP_INTERVAL.0).contains(&now.since(at).0);
+        self.last
+            .is_none_or(|at| now.since(at) >= GOSSIP_INTERVAL || is_near(at) && !self.heartbeat.is_some_and(is_near))
+    }
+}
 
 impl NodeCore {
     /// Tells every node what this one leads, if the interval has passed.
     pub(crate) fn gossip(&mut self) {
-        let due = self.leaders.gossiped.is_none_or(|at| self.now.mono.since(at) >= GOSSIP_INTERVAL);
-        if self.stage == Stage::Running && due {
+        if self.stage == Stage::Running && self.gossip.is_due(self.now.mono) {
             self.gossip_now();
         }
     }
 
+    /// A heartbeat of `__meta` leaves or has come. Where they have the same interval, gossip goes with it, or with its answer:
+    /// that saves packets, and all nodes wake for each other once instead of at four different times.
+    pub(crate) fn gossip_with_heartbeat(&mut self) {
+        if self.stage == Stage::Running && self.config.heartbeat_interval == GOSSIP_INTERVAL {
+            self.gossip.heartbeat = Some(self.now.mono);
+            self.gossip.at_once |= self.gossip.last.is_none_or(|at| self.now.mono.since(at) >= TICK);
+        }
+    }
+
     pub(crate) fn gossip_now(&mut self) {
-        self.leaders.gossiped = Some(self.now.mono);
+        self.gossip.last = Some(self.now.mono);
         let claim = |(group, replica): (&GroupId, &crate::replicas::Group)| LeaderClaim {
             group: *group,
             term: replica.term,
@@ -37,10 +67,10 @@ impl NodeCore {
         let named = leaders.len().div_ceil(turns.max(1)).clamp(GOSSIP_LEADERS, GOSSIP_LEADERS_MAX);
         if leaders.len() > named {
             // In turn: each message continues where the last one ended.
-            let start = leaders.partition_point(|claim| claim.group <= self.leaders.gossiped_through);
+            let start = leaders.partition_point(|claim| claim.group <= self.gossip.through);
             leaders.rotate_left(start);
             leaders.truncate(named);
-            self.leaders.gossiped_through = leaders.last().map_or(GroupId(0), |claim| claim.group);
+            self.gossip.through = leaders.last().map_or(GroupId(0), |claim| claim.group);
         }
         for claim in &leaders {
             if claim.rests.is_some()
@@ -98,12 +128,6 @@ impl NodeCore {
         }
     }
 
-    /// Groups that this node leads and of which the other has a replica, with that.
-    pub(crate) fn led_with(&self, node: NodeId) -> Vec<(GroupId, ReplicaId)> {
-        let led = self.replicas.groups.iter().filter(|(_, group)| group.role == Role::Leader);
-        led.filter_map(|(group, _)| Some((*group, replica_on(&self.replicas.metadata, *group, node)?))).collect()
-    }
-
     /// Somebody knows more of the members than this node's table says.
     pub(crate) fn on_members(&mut self, members: Members) {
         let news = self.peers.on_members(self.replicas.metadata.applied, members);
@@ -131,26 +155,50 @@ impl NodeCore {
         }
         self.peers.disk_told(from, gossip.incarnation, gossip.disk_full, self.now.mono);
         for claim in gossip.leaders.iter().take(GOSSIP_LEADERS_MAX) {
-            // Of a partition that was deleted, somebody who has not heard of it yet may still speak.
-            let deleted = !self.replicas.groups.contains_key(&claim.group)
-                && claim.group != GroupId::META
-                && claim.group.0 <= self.replicas.metadata.groups_given_out()
-                && !self.replicas.metadata.partitions.contains_key(&claim.group);
-            mark_if(Mark::LeaderClaimOfDeletedGroup, || deleted);
-            if !deleted {
-                self.leaders.learn(claim.group, claim.term, Some(from));
-                let heard = self.replicas.raft.hear_leader(claim.group, claim.term, claim.replica);
-                if let Some(group) =
-                    self.replicas.groups.get_mut(&claim.group).filter(|_| heard && claim.rests == Some(true))
-                {
-                    group.stats.heard_claim();
-                }
-            }
+            self.on_claim(from, claim);
         }
         if self.peers.answers(from, self.now.mono, self.config.election_timeout) {
-            for (group, replica) in self.led_with(from) {
-                self.replicas.raft.hear_follower(group, replica);
+            for (group, replica) in self.followers.on_node(&self.replicas, from) {
+                self.replicas.raft.hear_follower(*group, *replica);
             }
         }
+    }
+
+    fn on_claim(&mut self, from: NodeId, claim: &LeaderClaim) {
+        let (metadata, here) = (&self.replicas.metadata, self.replicas.groups.get_mut(&claim.group));
+        // Of a partition that was deleted, somebody who has not heard of it yet may still speak.
+        let deleted = here.is_none()
+            && claim.group != GroupId::META
+            && claim.group.0 <= metadata.groups_given_out()
+            && !metadata.partitions.contains_key(&claim.group);
+        mark_if(Mark::LeaderClaimOfDeletedGroup, || deleted);
+        if deleted {
+            return;
+        }
+        self.leaders.learn(claim.group, claim.term, Some(from));
+        let heard = self.replicas.raft.hear_leader(claim.group, claim.term, claim.replica);
+        if let Some(group) = here.filter(|_| heard && claim.rests == Some(true)) {
+            group.stats.heard_claim();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Mono {
+        Mono(0).plus(Millis(ms))
+    }
+
+    #[test]
+    fn gossip_leaves_a_little_early_rather_than_a_tick_late_unless_a_heartbeat_is_about_to_take_it() {
+        let due = |heartbeat: Option<u64>, now| {
+            GossipSchedule { last: Some(at(1_000)), heartbeat: heartbeat.map(at), ..Default::default() }.is_due(at(now))
+        };
+        assert!(GossipSchedule::default().is_due(at(0)));
+        assert_eq!([1_100, 1_137, 1_138, 1_150].map(|now| due(None, now)), [false, false, true, true]);
+        assert_eq!([1_138, 1_149, 1_150].map(|now| due(Some(1_000), now)), [false, false, true]);
+        assert!(due(Some(850), 1_140), "the heartbeats have ended");
     }
 }

@@ -5,6 +5,7 @@ use base::{ClusterVersion, GroupId, Incarnation, NodeId};
 use wire::{Channel, CheckpointPull, PeerMessage, RaftMessage, RaftMessageKind, RecordsPart};
 
 use super::directory::node_of;
+use super::followers;
 use crate::core::{NodeCore, Stage};
 
 impl NodeCore {
@@ -51,6 +52,10 @@ impl NodeCore {
         if sender.is_some_and(|node| node != from) {
             return;
         }
+        // Those for reads have a context, and come at any time.
+        if group == GroupId::META && message.kind == RaftMessageKind::Heartbeat && message.context.is_empty() {
+            self.gossip_with_heartbeat();
+        }
         let throttle = &mut self.controllers.throttle;
         if throttle.holds(group, from) && self.replicas.raft.term(group) == Some(message.term) {
             match message.kind {
@@ -76,7 +81,7 @@ impl NodeCore {
         }
         self.peers.set_connected(node, Some(incarnation));
         self.peers.heard(node, self.now.mono);
-        for (group, replica) in self.led_with(node) {
+        for (group, replica) in followers::on_node(&self.replicas, node) {
             self.replicas.raft.wake(group, replica);
         }
     }
@@ -86,7 +91,7 @@ impl NodeCore {
             self.peers.set_connected(node, None);
         }
         self.retry_forwarded_to(node);
-        for (group, replica) in self.led_with(node) {
+        for (group, replica) in followers::on_node(&self.replicas, node) {
             self.replicas.raft.unreachable(group, replica);
             self.replicas.raft.snapshot_reported(group, replica, false);
         }

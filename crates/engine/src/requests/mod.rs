@@ -110,6 +110,10 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
+    pub fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     /// A question that the driver will answer; `None` while it has as many as it may.
     fn ticket(&mut self, origin: Origin) -> Option<u64> {
         if self.tickets.len() >= DRIVER_QUESTIONS_MAX {

@@ -65,7 +65,7 @@ fn what_a_learner_lost_is_sent_again_without_being_asked_for() {
 /// Messages that may be under way from the leader to a member.
 fn window(cluster: &Cluster, to: u64) -> usize {
     let raft = cluster.nodes[&1].raft.as_ref().expect("it runs");
-    let mut window = raft.groups[&GROUP].raw.raft.prs().get(to).expect("a member").ins.clone();
+    let mut window = raft.groups.get(GROUP).expect("it runs").raw.raft.prs().get(to).expect("a member").ins.clone();
     window.reset();
     let mut count = 0;
     while !window.full() {

@@ -177,3 +177,45 @@ fn a_leader_at_rest_beats_again_for_a_node_that_came_back() {
     let expected = (Role::Follower, ReplicaId(leader), term);
     assert_eq!((found.role, found.leader, found.term), expected, "{}", cluster.describe());
 }
+
+/// Rest, proposals, silence and crashes, by a seed; all that was sent, and how often a leader was found at rest.
+fn eventful_rest(seed: u64, without_countdowns: bool) -> (u64, u32) {
+    let mut cluster = Cluster::new(seed, &[1, 2, 3], &[]);
+    cluster.tracing = true;
+    let (mut unheard, mut rested) = (0, 0);
+    for _ in 0..12 {
+        cluster.start_all();
+        for id in [1, 2, 3] {
+            cluster.raft(id).groups.without_countdowns = without_countdowns;
+        }
+        let ms = cluster.random.below(6_000);
+        run_with_claims(&mut cluster, ms, |from, _| from != unheard);
+        let (id, leader) = (1 + cluster.random.below(3), cluster.leader());
+        rested += u32::from(leader.is_some_and(|leader| cluster.raft(leader).rests(GROUP)));
+        match (cluster.random.below(6), leader) {
+            (0, Some(leader)) => drop(cluster.propose(leader, 10)),
+            (1, Some(leader)) => cluster.raft(leader).let_rest(false),
+            (2, _) => cluster.crash(id, 0),
+            (3, _) => {
+                unheard = id;
+                cluster.isolate(id);
+            }
+            _ => {
+                unheard = 0;
+                cluster.cut.clear();
+            }
+        }
+    }
+    (cluster.trace, rested)
+}
+
+#[test]
+fn replicas_do_the_same_at_the_same_time_whether_or_not_they_see_every_tick() {
+    let mut rested = 0;
+    for seed in super::random::seeds(40).0 {
+        let counted = eventful_rest(seed, false);
+        assert_eq!(counted, eventful_rest(seed, true), "seed {seed}");
+        rested += counted.1;
+    }
+    assert!(rested > 0, "no leader ever rested");
+}
