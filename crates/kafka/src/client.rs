@@ -13,6 +13,7 @@ use crate::api::fetch::read_ahead::ReadAhead;
 use crate::api::fetch::sessions::Sessions;
 use crate::connection_table::Traffic;
 use crate::quotas::Meter;
+use crate::slow_checks::SlowChecks;
 
 /// What the requests of one connection share.
 pub(crate) struct ConnectionState {
@@ -20,6 +21,7 @@ pub(crate) struct ConnectionState {
     pub(crate) login: Login,
     pub(crate) traffic: Traffic,
     pub(crate) read_ahead: ReadAhead,
+    pub(crate) slow_checks: SlowChecks,
     /// The group whose offsets it has last set without being a member.
     committed_to: Mutex<String>,
     sessions: Mutex<Sessions>,
@@ -34,6 +36,7 @@ impl ConnectionState {
             login,
             traffic: Traffic::default(),
             read_ahead: ReadAhead::default(),
+            slow_checks: SlowChecks::default(),
             committed_to: Mutex::default(),
             sessions: Mutex::default(),
             muted_until: Mutex::default(),

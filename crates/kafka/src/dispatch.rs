@@ -6,7 +6,7 @@ use base::ClusterVersion;
 use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use metadata::QuotaKind;
 
@@ -221,11 +221,8 @@ async fn route<B: Broker>(
             small(api, api::offset_for_leader_epoch::answer(call, context, decode(body, version)?))
         }
         ApiKey::Produce => {
-            let meter =
-                call.meters.of(&call.broker.metadata(), call.caller.user(), &client.id, QuotaKind::ProducedBytes);
-            let for_bytes = client.throttle(meter.map(|meter| meter.charge(body.len() as u64)));
-            let throttle_ms = move || client.throttle(None).max(for_bytes);
-            Started { api, outcome: api::produce::start(&call, context, throttle_ms, decode(body, version)?).await }
+            let bytes = body.len();
+            Started { api, outcome: produce(call, context, client, (decode(body, version)?, bytes)).await }
         }
         ApiKey::DescribeClientQuotas => small(api, api::client_quotas::describe(call, context, decode(body, version)?)),
         ApiKey::AlterClientQuotas => small(api, api::client_quotas::alter(call, context, decode(body, version)?)),
@@ -237,6 +234,21 @@ async fn route<B: Broker>(
         ApiKey::Fetch => small(api, api::fetch::answer(call, context, client, decode(body, version)?)),
         _ => return route_coordinated(call, api, context, &client, body),
     })
+}
+
+async fn produce<B: Broker>(
+    call: Arc<Call<B>>,
+    context: Context,
+    client: Client,
+    (request, bytes): (ProduceRequest, usize),
+) -> BoxFuture<'static, Outcome> {
+    let meter = call.meters.of(&call.broker.metadata(), call.caller.user(), &client.id, QuotaKind::ProducedBytes);
+    let for_bytes = client.throttle(meter.map(|meter| meter.charge(bytes as u64)));
+    let (connection, time) = (client.connection.clone(), client.time.clone());
+    let throttle_ms = move || client.throttle(None).max(for_bytes);
+    let checks = api::produce::start(call.clone(), context, throttle_ms, request);
+    let started = connection.slow_checks.run(&call.workers, time, checks).await;
+    started.unwrap_or_else(|| std::future::ready(Outcome::Close("this node is stopping".to_owned())).boxed())
 }
 
 /// Requests about consumer groups and transactions.

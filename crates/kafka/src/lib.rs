@@ -39,6 +39,7 @@ mod parts;
 mod producer_ids;
 mod quotas;
 mod shape;
+mod slow_checks;
 mod topics;
 mod versions;
 

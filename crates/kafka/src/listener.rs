@@ -11,8 +11,9 @@ use base::limits::{
     FETCH_SESSIONS_BYTES_MAX, GROUP_WAITS_MAX, KAFKA_CONNECTIONS_MAX, KAFKA_FRAME_BYTES_MAX, KAFKA_IDLE_TIMEOUT,
     KAFKA_REQUESTS_BYTES_MAX, KAFKA_RESPONSES_BYTES_MAX, KAFKA_SPARED_FILES,
 };
-use runtime::{CancellationToken, Clock, Gauge, Registry};
+use runtime::{CancellationToken, Clock, Gauge, IoThreads, Registry};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinSet};
 use tracing::{debug, error, info, warn};
@@ -106,6 +107,8 @@ pub(crate) struct Shared<B> {
     pub(crate) meters: Meters,
     pub(crate) metrics: Metrics,
     pub(crate) connections: ConnectionTable,
+    /// For work that would hold up the thread of a connection.
+    pub(crate) workers: Handle,
 }
 
 /// A bound Kafka listener.
@@ -140,6 +143,7 @@ impl<B: Broker> Listener<B> {
             meters: Meters::default(),
             metrics,
             connections: ConnectionTable::default(),
+            workers: Handle::current(),
         };
         Ok(Listener { socket, shared: Arc::new(shared) })
     }
@@ -158,8 +162,8 @@ impl<B: Broker> Listener<B> {
         self.shared.connections.clone()
     }
 
-    /// Serves until `shutdown`; then all connections are closed.
-    pub async fn run(self, shutdown: CancellationToken) {
+    /// Serves connections on `threads` until `shutdown`; then all are closed.
+    pub async fn run(self, threads: IoThreads, shutdown: CancellationToken) {
         let (mut open, max) = (OpenConnections::default(), self.shared.config.connections_max);
         let mut connections = JoinSet::new();
         let mut full = false;
@@ -204,8 +208,8 @@ impl<B: Broker> Listener<B> {
                     if enforced() {
                         logins.make_room(KAFKA_PENDING_LOGINS_MAX.min(max / 2));
                     }
-                    let task = connections.spawn(serve(self.shared.clone(), stream, peer, pending, shutdown.clone()));
-                    open.add(task.id(), peer.ip());
+                    let served = serve(self.shared.clone(), stream, peer, pending, shutdown.clone());
+                    open.add(connections.spawn_on(served, threads.next()).id(), peer.ip());
                 }
             }
         }
@@ -247,6 +251,10 @@ async fn serve<B: Broker>(
     pending: PendingLogin,
     shutdown: CancellationToken,
 ) {
+    let stream = match runtime::adopt_socket(stream) {
+        Ok(stream) => stream,
+        Err(error) => return warn!(%peer, %error, "cannot serve a Kafka connection"),
+    };
     if let Err(error) = stream.set_nodelay(true) {
         debug!(%peer, %error, "cannot set TCP_NODELAY");
     }

@@ -189,14 +189,16 @@ async fn one_line_in_the_log_names_the_peer_and_the_reason() {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
-    let _guard = tracing::subscriber::set_default(subscriber);
+    tracing::subscriber::set_global_default(subscriber).unwrap();
     let (_node, address) = Node::start().await;
     let mut client = Client::connect(address).await;
     let peer = client.stream.local_addr().unwrap().to_string();
+    // Other tests log there too, and one of them may have had this port.
+    log.0.lock().unwrap().clear();
     client.send_bytes(&[0, 3, 0, 9, 0, 0, 0, 1, 0xff, 0xff, 0, 0xff]).await;
     assert_eq!(client.receive_bytes().await, None);
     let lines = || String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-    until("the close is logged", || lines().contains("closed")).await;
+    until("the close is logged", || lines().contains(&peer)).await;
     let about: Vec<String> = lines().lines().filter(|line| line.contains(&peer)).map(str::to_owned).collect();
     assert_eq!(about.len(), 1, "{about:?}");
     assert!(about[0].contains("malformed Metadata request (version 9)"), "{}", about[0]);

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use base::ClusterVersion;
 use base::limits::{PRODUCER_ID_RESERVED_MAX, RECORD_TIMESTAMP_AHEAD_MAX};
-use common::{Client, Node};
+use common::requests::produce;
+use common::{Client, Node, batch};
 use coordinator::{Producer, TransactionError, TransactionsReply};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -146,5 +147,23 @@ async fn records_from_the_future_have_an_invalid_timestamp() {
         let response: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await;
         let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, error.map_or(0, |e| e.code()), "{:?}", partition.error_message);
+    }
+}
+
+#[tokio::test]
+async fn batches_keep_their_order_when_slow_checks_move_to_other_threads() {
+    let (node, address) = Node::start().await;
+    node.create("t", 1);
+    let mut client = Client::connect(address).await;
+    let counts = [1, 80_000, 1, 1, 80_000, 1];
+    for count in counts {
+        client.send(ApiKey::Produce, 9, &produce("t", -1, vec![(0, batch(&vec![""; count]))])).await;
+    }
+    let mut next_offset = 0;
+    for count in counts {
+        let (_, response) = client.receive::<ProduceResponse>(9).await;
+        let partition = &response.responses[0].partition_responses[0];
+        assert_eq!((partition.error_code, partition.base_offset), (0, next_offset));
+        next_offset += count as i64;
     }
 }

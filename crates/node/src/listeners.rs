@@ -124,7 +124,7 @@ impl Listeners {
         let operations = operations::registry().map_err(|error| start(error.to_string()))?;
         tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
         tasks::start(tree, "listeners/removal", stop_once_removed(handle.clone(), stop.clone()))?;
-        let shared = Arc::new(handle.clone());
+        let (shared, io_threads) = (Arc::new(handle.clone()), services.transport().io_threads());
         let ports = Ports {
             core: shared.clone(),
             console: shared.clone(),
@@ -153,7 +153,7 @@ impl Listeners {
             services: vec![(schema_registry::PREFIX, schemas.clone())],
         };
         // All are asked to end by `stop`, before the tree, which waits for nobody: clients go first.
-        let (kafka, stopped) = (self.kafka.run(stop.child_token()), stop.clone());
+        let (kafka, stopped) = (self.kafka.run(io_threads, stop.child_token()), stop.clone());
         let node = handle.clone();
         tasks::start(tree, "listeners/kafka", async move {
             node.knows_access_mode().await;

@@ -48,6 +48,10 @@ impl Services {
         Services { handle, transport, handlers }
     }
 
+    pub fn transport(&self) -> &Transport {
+        &self.transport
+    }
+
     /// Runs `handler` as a task of its own for each stream to `name`, with the node that opened it.
     pub fn serve<F>(&self, name: &'static str, handler: impl Fn(NodeId, Stream) -> F + Send + Sync + 'static)
     where

@@ -15,6 +15,7 @@
 
 mod clock;
 mod exposition;
+mod io_threads;
 mod metrics;
 mod punctual;
 mod supervisor;
@@ -24,6 +25,7 @@ mod ticker;
 
 pub use clock::Clock;
 pub use exposition::{Exposition, Family, Kind, Labels};
+pub use io_threads::{IoThreads, adopt_socket};
 pub use metrics::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
 pub use punctual::{Pulse, spawn_punctual_thread};
 pub use supervisor::{

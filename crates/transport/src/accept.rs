@@ -254,11 +254,11 @@ async fn read_stream(
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
         read => read?,
     };
-    let (ordinary, mut reader) = (shared.ordinary.clone(), JoinSet::new());
+    let (thread, mut reader) = (shared.bulk.next().clone(), JoinSet::new());
     match (kind, session) {
         (CONTROL_STREAM, _) => return read_frames(shared, peer, Channel::Control, stream).await,
-        (BULK_STREAM, _) => reader.spawn_on(read_frames(shared, peer, Channel::Bulk, stream), &ordinary),
-        (NUMBERED_STREAM, Some(session)) => reader.spawn_on(session.read_quic(shared, peer, stream), &ordinary),
+        (BULK_STREAM, _) => reader.spawn_on(read_frames(shared, peer, Channel::Bulk, stream), &thread),
+        (NUMBERED_STREAM, Some(session)) => reader.spawn_on(session.read_quic(shared, peer, stream), &thread),
         _ => return Err(FrameError::stream(format!("kind {kind} is neither control nor bulk"))),
     };
     // Dropping the set, when this future is dropped, drops the reader too.

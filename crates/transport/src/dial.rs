@@ -296,10 +296,10 @@ fn start_writers(shared: &Arc<Shared>, peer: &Arc<Peer>, Welcomed { conn, offer,
     for lane in 0..PEER_BULK_STREAMS {
         let (conn, peer) = (conn.clone(), peer.clone());
         match offer {
-            Ok(offer) => writers.spawn_on(tcp::write_lane(shared.clone(), peer, conn, offer, lane), &shared.ordinary),
+            Ok(offer) => writers.spawn_on(tcp::write_lane(shared.clone(), peer, conn, offer, lane), shared.bulk.next()),
             Err(reason) => {
                 peer.set_tcp(lane, Err(reason.to_owned()));
-                writers.spawn_on(outgoing::write_lane(conn, peer, Channel::Bulk, lane), &shared.ordinary)
+                writers.spawn_on(outgoing::write_lane(conn, peer, Channel::Bulk, lane), shared.bulk.next())
             }
         };
     }

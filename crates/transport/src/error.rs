@@ -77,8 +77,8 @@ pub enum TransportError {
         /// What is wrong.
         reason: String,
     },
-    /// The thread for QUIC could not be started.
-    #[error("cannot start the network thread")]
+    /// A thread for QUIC or for bulk data could not be started.
+    #[error("cannot start a network thread")]
     Thread(#[source] io::Error),
     /// The supervision tree refused a task.
     #[error("cannot start a transport task")]

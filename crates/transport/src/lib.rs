@@ -18,8 +18,8 @@
 //!
 //! **Threads.** All of QUIC (sockets, handshakes, encryption) and both ends of the control channel run on one thread
 //! of raised priority, so that heartbeats go on while the rest of the node burns every core. Encoding, decoding and
-//! queueing of bulk frames happen on the node's ordinary threads, and so does all of TCP; what is left of bulk on the
-//! QUIC thread is cut into packets one at a time, and the control stream's data goes into the next one.
+//! queueing of bulk frames happen on the node's I/O threads, and so does TCP but for accepting; what is left of bulk on
+//! the QUIC thread is cut into packets one at a time, and the control stream's data goes into the next one.
 //!
 //! **Nothing waits for a peer.** [`PeerLink::send`] puts messages into a bounded queue per peer and channel and
 //! returns; what does not fit is dropped and counted, because Raft sends again. Messages to one peer and channel

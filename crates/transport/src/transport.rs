@@ -14,7 +14,7 @@ use iroh::endpoint::{
     presets,
 };
 use iroh::{Endpoint, RelayMode, RelayUrl};
-use runtime::{Clock, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
+use runtime::{Clock, IoThreads, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -98,6 +98,8 @@ pub struct Shared {
     pub metrics: NodeMetrics,
     pub log: LogLimiter,
     /// Where bulk is encoded, decoded and queued.
+    pub bulk: IoThreads,
+    /// Where TCP connections are accepted.
     pub ordinary: Handle,
     /// See [`TransportConfig::hints`].
     pub hints: Vec<SocketAddr>,
@@ -160,8 +162,8 @@ impl EndpointHooks for Doorkeeper {
 
 impl Transport {
     /// Binds and starts taking calls. Members may call once [`set_local`](Self::set_local) and
-    /// [`set_members`](Self::set_members) said who they are. Must be called within a tokio runtime, which then does the
-    /// ordinary work.
+    /// [`set_members`](Self::set_members) said who they are. Must be called within a tokio runtime, which then accepts
+    /// TCP connections.
     ///
     /// # Errors
     /// If the address cannot be had (naming it and the flag that changes it), or iroh does not start.
@@ -182,6 +184,7 @@ impl Transport {
             delivery,
             metrics: NodeMetrics::new(registry),
             log: LogLimiter::default(),
+            bulk: IoThreads::start().map_err(TransportError::Thread)?,
             ordinary: Handle::current(),
             hints: config.hints,
             acceptor: OnceLock::new(),
@@ -198,6 +201,12 @@ impl Transport {
         let transport = Transport { shared };
         transport.start_tasks(listener)?;
         Ok((transport, inboxes))
+    }
+
+    /// The threads that carry bulk data, for the node's other busy connections.
+    #[must_use]
+    pub fn io_threads(&self) -> IoThreads {
+        self.shared.bulk.clone()
     }
 
     /// Makes inboxes for so many more engines than the first. To be called before any member is let in.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use auth::acl::ResourceType;
 use base::limits::PRODUCER_ID_RESERVED_MAX;
@@ -26,6 +26,7 @@ use crate::access::NOT_AUTHORIZED;
 use crate::api::create_topics::{Failure, deadline};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::slow_checks::TURN;
 use crate::topics::{TopicRef, View, partition_of};
 use crate::{Broker, errors};
 
@@ -35,8 +36,6 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const JOINS_SINCE: i16 = 12;
 /// Since when the answer names the leader when this node is not it.
 const LEADERS_SINCE: i16 = 10;
-/// After checking batches for so long, other connections get the thread: a small batch can take long to decompress.
-const TURN: Duration = Duration::from_millis(2);
 const NOT_FOUND: &str = "this topic or partition does not exist";
 
 /// What came of one partition.
@@ -51,7 +50,7 @@ struct Done {
 /// Checks everything and hands it to the engine before it returns, so that the requests of a connection keep their
 /// order; partitions do not wait for each other.
 pub(crate) async fn start<B: Broker>(
-    call: &Arc<Call<B>>,
+    call: Arc<Call<B>>,
     context: Context,
     throttle_ms: impl FnOnce() -> i32 + Send + 'static,
     request: ProduceRequest,
@@ -76,7 +75,7 @@ pub(crate) async fn start<B: Broker>(
         let reference = TopicRef::of(&topic.name, topic.topic_id, context.version, TOPIC_IDS_SINCE);
         let found = acks.clone().and_then(|acks| Ok((acks, writable(&view, &reference)?)));
         let start = |data| match &found {
-            Ok((acks, topic)) => one(call, &view, topic, data, (*acks, transaction.as_ref()), deadline),
+            Ok((acks, topic)) => one(&call, &view, topic, data, (*acks, transaction.as_ref()), deadline),
             Err(refused) => failed(data.index, None, refused.clone()),
         };
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
@@ -89,7 +88,6 @@ pub(crate) async fn start<B: Broker>(
         }
         topics.push(async move { (topic.name, topic.topic_id, join_all(partitions).await) });
     }
-    let call = call.clone();
     async move {
         let topics = join_all(topics).await;
         if !wants_answer {

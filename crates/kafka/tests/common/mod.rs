@@ -118,7 +118,7 @@ impl Node {
         let listener = Listener::bind(config, node.clone(), &runtime::Registry::new()).await.unwrap();
         let address = listener.local_addr().unwrap();
         node.form(address);
-        tokio::spawn(listener.run(CancellationToken::new()));
+        tokio::spawn(listener.run(runtime::IoThreads::start().unwrap(), CancellationToken::new()));
         (node, address)
     }
 

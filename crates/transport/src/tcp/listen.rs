@@ -83,7 +83,8 @@ async fn accept_all(shared: Arc<Shared>, listener: Listener, acceptor: TlsAccept
                 handshakes.join_next().await;
             }
         }
-        by_age.push_back(handshakes.spawn(accept_one(shared.clone(), acceptor.clone(), socket, from)));
+        let handshake = accept_one(shared.clone(), acceptor.clone(), socket, from);
+        by_age.push_back(handshakes.spawn_on(handshake, shared.bulk.next()));
     }
 }
 
@@ -101,6 +102,7 @@ async fn accept_one(shared: Arc<Shared>, acceptor: TlsAcceptor, socket: TcpStrea
 }
 
 async fn admit(shared: &Shared, acceptor: TlsAcceptor, socket: TcpStream) -> io::Result<()> {
+    let socket = runtime::adopt_socket(socket)?;
     socket.set_nodelay(true)?;
     let mut stream = acceptor.accept(BufReader::with_capacity(READ_BUFFER_BYTES, socket)).await?;
     let key = stream.get_ref().1.peer_certificates().and_then(|keys| tls::endpoint_of(keys.first()?));

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base::limits::{PEER_BULK_STREAMS, PEER_FRAME_BYTES_MAX};
 use iroh::endpoint::{Connection, RecvStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -27,9 +28,18 @@ pub struct Session {
     pub ticket: u64,
     conn: Connection,
     lanes: [Order; PEER_BULK_STREAMS],
-    arrivals: mpsc::Sender<(usize, Accepted)>,
+    arrivals: mpsc::Sender<Arrival>,
     /// Taken by [`Session::serve`].
-    arrived: Mutex<Option<mpsc::Receiver<(usize, Accepted)>>>,
+    arrived: Mutex<Option<mpsc::Receiver<Arrival>>>,
+}
+
+/// A TCP connection whose hello was accepted.
+#[derive(Debug)]
+struct Arrival {
+    lane: usize,
+    stream: Accepted,
+    /// The one that watches its socket.
+    thread: Handle,
 }
 
 /// How far one lane has got.
@@ -60,12 +70,13 @@ impl Session {
         Some(Session { ticket, conn, lanes: Default::default(), arrivals, arrived })
     }
 
-    /// Hands over a connection whose hello was accepted.
+    /// Hands over a connection whose hello was accepted. It is read on the calling thread.
     pub(super) fn attach(&self, lane: usize, stream: Accepted) -> io::Result<()> {
         if lane >= PEER_BULK_STREAMS {
             return Err(io::Error::other(format!("there is no lane {lane}")));
         }
-        self.arrivals.try_send((lane, stream)).map_err(|_| io::Error::other("its QUIC connection does not take it"))
+        let arrival = Arrival { lane, stream, thread: Handle::current() };
+        self.arrivals.try_send(arrival).map_err(|_| io::Error::other("its QUIC connection does not take it"))
     }
 
     /// Reads the TCP connections, the latest of each lane, until one carries what it must not. Dropping this closes them.
@@ -76,9 +87,9 @@ impl Session {
         let mut latest = [const { None }; PEER_BULK_STREAMS];
         loop {
             tokio::select! {
-                Some((lane, stream)) = arrived.recv() => {
+                Some(Arrival { lane, stream, thread }) = arrived.recv() => {
                     let reader = self.clone().read_tcp(shared.clone(), peer.clone(), lane, stream);
-                    if let Some(older) = latest[lane].replace(readers.spawn_on(reader, &shared.ordinary)) {
+                    if let Some(older) = latest[lane].replace(readers.spawn_on(reader, &thread)) {
                         older.abort();
                     }
                 }
