@@ -2,6 +2,7 @@
 //! a test says so), behind the real listener on a real socket. And a client that speaks raw frames.
 #![allow(dead_code, clippy::unwrap_used)] // Each test binary uses its part; a failure is its message.
 
+pub mod log;
 pub mod requests;
 mod security;
 
@@ -94,7 +95,7 @@ impl Node {
 
     pub async fn start_with(change: impl FnOnce(&mut ListenerConfig)) -> (Node, SocketAddr) {
         // Shown if the test fails; a second test in the process finds it in place.
-        let _ = tracing_subscriber::fmt().with_test_writer().try_init();
+        log::start();
         let inner = Inner {
             logins: Arc::default(),
             state: Mutex::new(State {
