@@ -503,6 +503,48 @@ impl Joiner {
     }
 }
 
+/// One that knows that its tables are current, and so has its replica of a partition; with that group and its leader.
+fn with_partition() -> (Joiner, GroupId, ReplicaId) {
+    let mut joiner = installed();
+    joiner.pass(100);
+    let barrier = |sent: &PeerMessage| match sent {
+        PeerMessage::Forward(forward) => {
+            matches!(wire::decode(&forward.body), Ok((Request::ReadPoint,))).then_some(forward.id)
+        }
+        _ => None,
+    };
+    let id = joiner.sent.iter().rev().find_map(barrier).expect("it asks how far the tables are");
+    let body = wire::encode(&(0_u32, (Reply::ReadPoint { index: 100 },)));
+    joiner.hear(PeerMessage::ForwardReply(ForwardReply { id, body }));
+    let partition = joiner.core.metadata().partitions.values().next().expect("the topic of events");
+    let (group, leader) = (partition.group, partition.replicas[0].replica);
+    (joiner, group, leader)
+}
+
+#[test]
+fn a_follower_that_has_no_room_for_a_new_leaders_records_follows_it_all_the_same() {
+    let (mut joiner, group, leader) = with_partition();
+    let status = |joiner: &Joiner| joiner.core.raft_status(group).expect("it has a replica");
+    let last = |joiner: &Joiner| {
+        joiner.core.status().groups.iter().find(|view| view.group == group).expect("it has a replica").last_index
+    };
+    // Sends a fifth of a segment; whether that was taken.
+    let append = |joiner: &mut Joiner, term: u64, log_term: u64| {
+        let index = last(joiner);
+        let entry = Entry { index: index + 1, term, kind: EntryKind::Batch, data: vec![0; 200 << 10].into() };
+        let message = RaftMessage::new(RaftMessageKind::Append, leader, ReplicaId(9), term);
+        let message = RaftMessage { index, log_term, entries: vec![entry], ..message };
+        joiner.hear(PeerMessage::Raft { group, message });
+        last(joiner) > index
+    };
+    assert!(append(&mut joiner, 2, 1));
+    joiner.disk.mood.full = true;
+    assert!((0..20).any(|_| !append(&mut joiner, 2, 2)) && joiner.core.status().disk_full, "it keeps no room");
+
+    assert!(!append(&mut joiner, 3, 2));
+    assert_eq!((status(&joiner).term, status(&joiner).leader), (3, leader));
+}
+
 #[test]
 fn whose_session_is_unknown_is_told_so_and_opens_another_one() {
     let mut joiner = installed();

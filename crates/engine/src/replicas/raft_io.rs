@@ -42,12 +42,15 @@ impl Replicas {
             }
             return;
         }
-        if !self.keeps_room_from(group, &message) {
+        if self.keeps_room_from(group, &message) {
+            // It may be the first word of a new leader, against whom nobody is to campaign.
+            self.raft.hear_leader(group, message.term, message.from);
+        } else {
             self.step(group, message, now);
         }
     }
 
-    /// Whether a leader's message is ignored, as if it had got lost, because what is left of the log is needed for more
+    /// Whether a leader's entries are ignored, as if they had got lost, because what is left of the log is needed for more
     /// than records.
     fn keeps_room_from(&mut self, group: GroupId, message: &RaftMessage) -> bool {
         if !self.disk_full || message.kind != RaftMessageKind::Append || message.entries.is_empty() {
