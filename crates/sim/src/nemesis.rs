@@ -135,7 +135,10 @@ impl World {
                 self.choose_bit(node, injection.salt);
                 return false;
             }
-            Shot::WallJump { node, by_ms } => self.nodes[node].clock.wall_ahead += by_ms,
+            Shot::WallJump { node, by_ms } => {
+                self.checks.partitions.clock_said(self.nodes[node].now(self.queue.now).wall);
+                self.nodes[node].clock.wall_ahead += by_ms;
+            }
             Shot::Drift { node, ppm } => {
                 let now = self.queue.now;
                 self.nodes[node].clock.drift(now, ppm);

@@ -104,6 +104,11 @@ impl Partitions {
         self.logs.insert(group, Log { start, asked, first, end: first, ..Log::default() });
     }
 
+    /// A clock is about to jump. What its node has decided by it may be committed only afterwards.
+    pub fn clock_said(&mut self, wall: Wall) {
+        self.wall = self.wall.max(wall);
+    }
+
     /// A node has news for readers.
     ///
     /// # Errors
@@ -495,6 +500,15 @@ mod tests {
         let first = update(vec![batch(3, 0, &[1, 2]), batch(4, 2, &[3])], true, true);
         partitions.published(0, GROUP, &first, &RULES).expect("dense");
         partitions
+    }
+
+    #[test]
+    fn records_may_go_that_were_old_by_a_clock_that_has_jumped_back_since() {
+        let deleted = Update { high_watermark: 3, log_start_offset: 2, ..update(Vec::new(), false, true) };
+        assert!(partitions().published(0, GROUP, &deleted, &RULES).is_err_and(|what| what.contains("is young")));
+        let mut partitions = partitions();
+        partitions.clock_said(Wall(1_001));
+        assert_eq!(partitions.published(0, GROUP, &deleted, &RULES), Ok(()));
     }
 
     fn ack(base_offset: i64, values: &[u64], floor: i64) -> Ack {
