@@ -12,7 +12,7 @@ use crate::queue::{Ev, NodeIx};
 use crate::requests::{CommandKind, Owner, What};
 use crate::schedule::Successor;
 use crate::time::{Nanos, ms};
-use crate::world::{World, place};
+use crate::world::World;
 
 /// Between two looks of an operator.
 const LOOK: Nanos = ms(300);
@@ -25,6 +25,15 @@ const AFTERTHOUGHT: u64 = 100_000;
 fn stays(it: &SimNode) -> bool {
     let goes = matches!(it.order, Some(Order::Leave { .. } | Order::Remove { .. }));
     !it.retired && !it.departed && !goes
+}
+
+/// Those of `nodes` whom no news from `source` can reach: each one listens only to those that it `knows`.
+fn never_informed(mut nodes: Vec<NodeIx>, source: NodeIx, knows: impl Fn(NodeIx, NodeIx) -> bool) -> Vec<NodeIx> {
+    let mut informed = vec![source];
+    while let Some(known) = informed.pop() {
+        informed.extend(nodes.extract_if(.., |node| *node == known || knows(*node, known)));
+    }
+    nodes
 }
 
 impl World {
@@ -109,6 +118,21 @@ impl World {
             self.nodes[node].order = Some(Order::Remove { back_in, with: None });
             let noticed = ms(self.random.between(100, 12_000));
             self.queue.after(noticed, Ev::Operate { node });
+        }
+    }
+
+    /// A node that was away while all members that it knew were replaced accepts none of the present ones, and cannot hear of
+    /// them. An operator switches it off and removes it, as `docs/operate/troubleshooting.md` says.
+    pub fn remove_stranded(&mut self) {
+        let all = self.nodes.iter().filter(|it| !it.retired && it.stage == Stage::Formed);
+        // The newest member was told of all others.
+        let Some(newest) = all.clone().filter(|it| !self.was_member(it.id())).max_by_key(|it| it.id()) else { return };
+        let knows = |one: NodeIx, other: NodeIx| self.nodes[one].knows(&self.nodes[other]);
+        for node in never_informed(all.map(|it| it.ix).collect(), newest.ix, knows) {
+            self.stats.fault("stranded");
+            self.retire(node, "it knows none of the members");
+            self.nodes[node].order = Some(Order::Remove { back_in: None, with: None });
+            self.queue.after(0, Ev::Operate { node });
         }
     }
 
@@ -211,11 +235,12 @@ impl World {
 
     /// A core says who the members are: nobody else stays connected.
     pub fn members_told(&mut self, node: NodeIx, members: Vec<Member>, departed: Vec<(NodeId, EndpointId)>) {
-        let known = members.iter().filter_map(|member| place(&member.address.endpoint)).collect();
+        let known = members.iter().map(|member| member.address.endpoint).collect();
         let before = std::mem::replace(&mut self.nodes[node].known, known);
         self.nodes[node].members = members;
         self.nodes[node].known_departed = departed.into_iter().map(|(id, _)| id).collect();
-        let gone: Vec<NodeIx> = before.difference(&self.nodes[node].known).copied().collect();
+        let forgotten = |it: &&SimNode| before.contains(&it.member.address.endpoint) && !self.nodes[node].knows(it);
+        let gone: Vec<NodeIx> = self.nodes.iter().filter(forgotten).map(|it| it.ix).collect();
         for peer in gone.into_iter().filter(|peer| *peer != node) {
             self.reset(node, peer);
         }
@@ -278,5 +303,20 @@ impl World {
                 self.queue.after(0, Ev::Operate { node });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_who_knows_nobody_that_will_hear_the_news_is_stranded() {
+        let stranded = |known: &[(NodeIx, NodeIx)]| {
+            never_informed(vec![0, 1, 2], 2, |one, other| one == 2 || known.contains(&(one, other)))
+        };
+        assert!(stranded(&[(0, 1), (1, 2)]).is_empty(), "n0 hears of n2 from n1");
+        assert_eq!(stranded(&[(1, 2), (1, 0)]), [0], "to be known does not help");
+        assert_eq!(stranded(&[(0, 1), (1, 0)]), [0, 1], "both were away");
     }
 }

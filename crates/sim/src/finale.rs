@@ -21,6 +21,8 @@ use crate::world::World;
 const ACCEPT: Nanos = ms(10_000);
 /// The same, if the faults kept the cluster from forming until then.
 const FORM_AND_ACCEPT: Nanos = ms(25_000);
+/// From the end of the faults until a node that knows none of the members is given up.
+const STRANDED: Nanos = ms(5_000);
 /// How much longer it may take if a node still has to leave: VMs are stopped, replicas made elsewhere.
 const DEPART: Nanos = ms(15_000);
 /// From the last answer until all nodes are equal.
@@ -89,6 +91,9 @@ impl World {
 
     fn await_acceptance(&mut self) {
         let began = self.finale.began.unwrap_or(0);
+        if self.queue.now > began + STRANDED && self.forming.formed_at.is_some() {
+            self.remove_stranded();
+        }
         let nodes: BTreeSet<NodeIx> = self.nodes.iter().filter(|it| !it.retired).map(|it| it.ix).collect();
         let groups: BTreeSet<GroupId> = self.groups_to_probe().into_iter().collect();
         if nodes.is_subset(&self.finale.accepted_nodes)

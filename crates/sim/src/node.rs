@@ -59,8 +59,8 @@ pub struct SimNode {
     /// A look at the inbox is scheduled.
     pub awake: bool,
     pub recovered: bool,
-    /// Machines that it knows how to reach.
-    pub known: BTreeSet<NodeIx>,
+    /// The keys that it accepts. A machine that is set up anew has another one.
+    pub known: BTreeSet<EndpointId>,
     /// The members, as its core said.
     pub members: Vec<Member>,
     /// Who leads what, as its core said.
@@ -301,6 +301,12 @@ impl SimNode {
     pub fn show(&mut self) {
         self.unshown = false;
         self.shown = self.core.as_ref().map(Process::metadata).cloned().unwrap_or_default();
+    }
+
+    /// Whether it would let the other one connect.
+    #[must_use]
+    pub fn knows(&self, other: &SimNode) -> bool {
+        self.known.contains(&other.member.address.endpoint)
     }
 
     /// The process is gone, and what it had in memory with it.

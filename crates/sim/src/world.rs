@@ -293,9 +293,7 @@ impl World {
         it.start(seed, self.cfg.engines_of(node), now);
         let boot = it.boot;
         it.known = match &it.stage {
-            Stage::Admitted(accepted) => {
-                accepted.members.iter().filter_map(|member| place(&member.address.endpoint)).collect()
-            }
+            Stage::Admitted(accepted) => accepted.members.iter().map(|member| member.address.endpoint).collect(),
             // Its file of members outlives the process.
             _ => std::mem::take(&mut it.known),
         };
@@ -516,7 +514,7 @@ impl World {
         }
         // Whoever is called learns where the caller is.
         let found = self.reaches(low, high) || self.reaches(high, low);
-        if !answers || !found || !one.known.contains(&high) || !other.known.contains(&low) {
+        if !answers || !found || !one.knows(other) || !other.knows(one) {
             self.dial_soon(low, high);
             return;
         }
