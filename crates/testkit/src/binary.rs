@@ -1,6 +1,7 @@
 //! Where the binary under test is.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, ensure};
 
@@ -24,4 +25,16 @@ pub fn muster_binary() -> anyhow::Result<PathBuf> {
         path.display()
     );
     Ok(path)
+}
+
+/// Puts a copy of the binary under test at `to`, ready to be run.
+///
+/// A child writes it. Were it open here, a fork of another test could hold it open still when it is run (`ETXTBSY`).
+///
+/// # Errors
+/// If there is no binary, or it cannot be copied.
+pub fn copy_muster_binary(to: &Path) -> anyhow::Result<()> {
+    let copied = Command::new("cp").arg(muster_binary()?).arg(to).output().context("cannot run cp")?;
+    ensure!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
+    Ok(())
 }

@@ -32,7 +32,7 @@ mod vm_processes;
 mod wait;
 
 pub use apache_kafka::{Java, Kafka};
-pub use binary::muster_binary;
+pub use binary::{copy_muster_binary, muster_binary};
 pub use buckets::Buckets;
 pub use cluster::{Cluster, Folder};
 pub use enclave::{Enclave, Network};

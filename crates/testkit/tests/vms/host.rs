@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
-use testkit::{Cluster, Node, Signal, Start, VmProcess, holds_for, muster_binary, wait_until};
+use testkit::{Cluster, Node, Signal, Start, VmProcess, copy_muster_binary, holds_for, wait_until};
 
 use crate::witness::{PATIENCE, Tick, Witness, console_ticks, scenario, succeed};
 
@@ -19,7 +19,7 @@ fn a_vm_outlives_its_daemon_but_not_its_shim() -> anyhow::Result<()> {
     scenario("shim", |folder, witness| {
         let mut node = Node::new("node1", folder.path())?;
         let installed = folder.path().join("muster");
-        std::fs::copy(muster_binary()?, &installed)?;
+        copy_muster_binary(&installed)?;
         node.program = Some(installed.clone());
         start(&mut node)?;
         // As in the middle of an upgrade.

@@ -261,8 +261,9 @@ mod tests {
             "#!/bin/sh\ncase $1 in\n--version) echo 'QEMU emulator version {version} (Debian 1:{version})' ;;\n\
              *) echo 'Supported machines are:'; echo '{machine}   a machine (i386)' ;;\nesac\n"
         );
-        std::fs::write(&path, text).unwrap();
-        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        // A child writes it. Were it open here, a fork of another test could hold it open still when it is run (`ETXTBSY`).
+        let write = r#"printf %s "$1" > "$2" && chmod 755 "$2""#;
+        assert!(Command::new("sh").args(["-c", write, "sh", &text]).arg(&path).status().unwrap().success());
         path
     }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process, kill_process_group};
 use serde_json::{Value, json};
-use testkit::{Api, Folder, Process, enter_own_network, muster_binary, wait_until};
+use testkit::{Api, Folder, Process, copy_muster_binary, enter_own_network, muster_binary, wait_until};
 
 use super::nodes::{LIMIT, Nodes, at_home, beam, finish, succeed};
 use crate::support::machine_shared;
@@ -66,8 +66,7 @@ fn libcluster_epmd_strategy_forms_a_cluster() {
         // The originals may be where only root can go.
         let (original, muster) = (muster_binary()?.canonicalize()?, folder.path().join("muster"));
         if fs::hard_link(&original, &muster).is_err() {
-            // Not by `fs::copy`: a fork of another test would hold it open for writing.
-            succeed(at_home("cp", folder.path()).arg(&original).arg(&muster))?;
+            copy_muster_binary(&muster)?;
         }
         let mut command = at_home(&muster, folder.path());
         command.args(["beam", "test", "--", "elixir", "-e", &fs::read_to_string(script("epmd_strategy.exs"))?]);
