@@ -72,13 +72,6 @@ impl NodeCore {
             leaders.truncate(named);
             self.gossip.through = leaders.last().map_or(GroupId(0), |claim| claim.group);
         }
-        for claim in &leaders {
-            if claim.rests.is_some()
-                && let Some(group) = self.replicas.groups.get_mut(&claim.group)
-            {
-                group.stats.claimed();
-            }
-        }
         if self.is_first() {
             return self.tell_peers(leaders);
         }

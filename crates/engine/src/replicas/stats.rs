@@ -61,11 +61,6 @@ impl GroupStats {
         self.elections
     }
 
-    /// A leader at rest said that it leads: what passes until its next heartbeat is no gap.
-    pub fn claimed(&mut self) {
-        self.beat = None;
-    }
-
     /// The leader at rest said so to this follower.
     pub fn heard_claim(&mut self) {
         self.heard = None;
@@ -204,6 +199,10 @@ impl Replicas {
         debug_assert!(!due || message.kind == RaftMessageKind::Heartbeat);
         if due && let Some(entry) = self.groups.get_mut(&group) {
             self.stats.beat(&mut entry.stats, now);
+            // A leader at rest owes no next heartbeat: what passes until then is no gap.
+            if self.raft.rests(group) {
+                entry.stats.beat = None;
+            }
         }
     }
 
