@@ -236,7 +236,7 @@ fn parse(record: &[u8]) -> anyhow::Result<Record> {
 /// A file that holds `input`, to be read from its beginning.
 fn file_of(input: &[u8]) -> anyhow::Result<Stdio> {
     use std::io::{Seek, Write};
-    let mut file: File = tempfile::tempfile().context("cannot make a temporary file")?;
+    let mut file: File = crate::scratch::file()?;
     file.write_all(input)?;
     file.rewind()?;
     Ok(Stdio::from(file))

@@ -183,7 +183,7 @@ impl Drop for Process {
 /// # Errors
 /// If it cannot be started or does not end.
 pub fn run(program: impl AsRef<OsStr>, arguments: &[&str], input: Stdio, limit: Duration) -> anyhow::Result<Finished> {
-    let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let folder = crate::scratch::folder()?;
     let mut command = Command::new(program);
     command.args(arguments);
     let name = command.get_program().display().to_string().rsplit('/').next().unwrap_or("child").to_owned();

@@ -151,7 +151,7 @@ impl Feed {
             "socket.nagle.disable=true".to_owned(),
         ];
         let settings: Vec<String> = own.into_iter().chain(more.iter().map(ToString::to_string)).collect();
-        let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let folder = crate::scratch::folder()?;
         let (output, input) = std::io::pipe().context("cannot make a pipe")?;
         let mut command = kcat.line_producer(topic, partition, &settings);
         let kcat = Process::start_with_input(&mut command, Stdio::from(output), NAME, folder.path())?;

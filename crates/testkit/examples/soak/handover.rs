@@ -2,12 +2,14 @@
 //! nothing is accepted meanwhile, neither keys nor records.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use serde_json::json;
 use testkit::{Cluster, Load, LoadPlan, Record, Trickle, Trickled, wait_until};
 
+use crate::disk::{Probe, wait_calm};
 use crate::figures::{Figures, Limit};
 use crate::look::{PATIENCE, in_folder, judge, let_pass, wait_sparing, wait_whole};
 use crate::options::Options;
@@ -39,23 +41,25 @@ struct Round {
 
 pub fn run(options: &Options, figures: &mut Figures) {
     in_folder("soak-handover", figures, |folder, figures| {
+        wait_calm(folder.path())?;
         let mut cluster = Cluster::start(folder, 3)?;
         wait_whole(&cluster.nodes[0])?;
         let topic = json!({ "name": TOPIC, "partitions": PARTITIONS, "replication_factor": 3 });
         cluster.nodes[0].api().post("/v1/topics", &topic)?.ok()?;
         wait_whole(&cluster.nodes[0])?;
-        handed_over(&mut cluster, options.handovers, figures)
+        handed_over(&mut cluster, folder.path(), options.handovers, figures)
     });
 }
 
-fn handed_over(cluster: &mut Cluster, times: usize, figures: &mut Figures) -> anyhow::Result<()> {
+fn handed_over(cluster: &mut Cluster, folder: &Path, times: usize, figures: &mut Figures) -> anyhow::Result<()> {
     let plan = LoadPlan { writer_pause: Duration::from_millis(1), ..LoadPlan::moderate() };
     let load = Load::start(cluster, plan)?;
-    let mut rounds = Vec::new();
+    let (probe, mut rounds) = (Probe::start(folder)?, Vec::new());
     for number in 1..=times {
         rounds.push(round(cluster, number)?);
         eprintln!("   hand-over {number} of {times}");
     }
+    figures.times("hand-over: another process syncs a block on the same disk", probe.stop()?, Limit::default());
     wait_whole(&cluster.nodes[0])?;
     let outcome = load.stop()?;
     let each = |gap: &dyn Fn(&Round) -> Duration| rounds.iter().map(gap).collect::<Vec<_>>();

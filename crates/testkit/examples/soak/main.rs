@@ -10,6 +10,7 @@
 mod cold;
 mod counts;
 mod dataset;
+mod disk;
 mod figures;
 mod groups;
 mod handover;
@@ -68,6 +69,9 @@ fn soak() -> anyhow::Result<bool> {
     let names = SCENARIOS.map(|(name, says, _)| (name, says));
     let Some(options) = Options::read(std::env::args().skip(1), &names)? else { return Ok(true) };
     let _ = muster_binary()?;
+    if !testkit::keep_scratch_in_memory() {
+        eprintln!("soak: /dev/shm is too small for the files of clients; on the nodes' disk, they may delay syncs");
+    }
     let mut figures = Figures::default();
     for (name, says, run) in SCENARIOS {
         if options.wants(name) {
