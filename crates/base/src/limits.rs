@@ -81,7 +81,8 @@ pub const ROUND_BYTES_MAX: usize = 4 << 20;
 pub const ROUNDS_IN_FLIGHT_MAX: usize = 2;
 /// A durable mark is written when the log was idle for this long.
 pub const DURABLE_MARK_IDLE: Millis = Millis(100);
-/// Recycled segments kept for reuse. The archiver frees two at a time while one is waiting.
+/// Recycled segments that a long log keeps; a short one keeps what it will grow by.
+/// The archiver frees two at a time while one is waiting.
 pub const WAL_SPARE_SEGMENTS_MAX: usize = 3;
 /// Bytes that recovery reads at once.
 pub const WAL_RECOVERY_READ_BYTES: usize = 1 << 20;

@@ -11,6 +11,9 @@ use base::simulation::{Mark, mark, mark_if};
 use crate::api::{DiskOpKind, FileId};
 use crate::io::{Io, Purpose};
 
+/// Files of a log just before the archiver frees some: those it waits for, one that is opened meanwhile, and the spare.
+const CYCLE_SEGMENTS: usize = limits::ARCHIVE_AFTER_SEGMENTS as usize + 2;
+
 #[derive(Debug)]
 struct Live {
     bytes: u64,
@@ -146,6 +149,17 @@ impl Pool {
         self.next_spare - 1
     }
 
+    /// How many spares are worth keeping: those that the log takes again before it is next archived. Making a segment
+    /// costs as much as filling it, and where the file system discards freed blocks, removing one stalls every sync.
+    fn spares_wanted(&self) -> usize {
+        // Small segments cost little to make.
+        if self.segment_bytes < limits::WAL_SEGMENT_BYTES {
+            return limits::WAL_SPARE_SEGMENTS_MAX - 1;
+        }
+        let needed = self.live.range(self.oldest..).count();
+        CYCLE_SEGMENTS.saturating_sub(needed).max(limits::WAL_SPARE_SEGMENTS_MAX)
+    }
+
     /// Reuses or removes what is no longer needed and keeps a spare ahead.
     pub(crate) fn advance(&mut self, io: &mut Io) {
         let free = |(sequence, live): (&u64, &Live)| (live.readers == 0).then_some((*sequence, live.bytes));
@@ -153,9 +167,7 @@ impl Pool {
         for (sequence, bytes) in free {
             let file = FileId::Wal(sequence);
             let kept = self.spares.len() + self.recycling;
-            // Small segments cost little to make.
-            let wanted = limits::WAL_SPARE_SEGMENTS_MAX - usize::from(self.segment_bytes < limits::WAL_SEGMENT_BYTES);
-            let kept_max = self.slack().min(wanted as u64 - 1) as usize + 1;
+            let kept_max = self.slack().min(self.spares_wanted() as u64 - 1) as usize + 1;
             if bytes == self.segment_bytes && kept < kept_max {
                 self.live.remove(&sequence);
                 self.recycling += 1;
@@ -175,5 +187,84 @@ impl Pool {
             let file = FileId::Spare(spare);
             io.issue(DiskOpKind::Create { file, len: self.segment_bytes }, Purpose::SpareCreate(spare));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{DiskDone, Output};
+
+    /// A pool of full-sized segments on a disk that does everything at once.
+    struct Log {
+        pool: Pool,
+        io: Io,
+        open: u64,
+        made: usize,
+        removed: usize,
+    }
+
+    impl Log {
+        fn new() -> Log {
+            let pool = Pool::new(limits::WAL_SEGMENT_BYTES, &BTreeMap::new(), VecDeque::new(), 1);
+            let mut log = Log { pool, io: Io::default(), open: 0, made: 0, removed: 0 };
+            log.settle();
+            log
+        }
+
+        fn settle(&mut self) {
+            self.pool.advance(&mut self.io);
+            while let Some(Output::Disk(op)) = self.io.poll() {
+                match self.io.settle(op.id, Ok(DiskDone::Done)).expect("it succeeded").expect("there is room").0 {
+                    Purpose::SpareCreate(spare) => {
+                        self.made += 1;
+                        self.pool.created(spare);
+                    }
+                    Purpose::SpareRecycle(spare) => self.pool.recycled(spare, &mut self.io),
+                    _ => {
+                        self.removed += 1;
+                        self.pool.removed();
+                    }
+                }
+                self.pool.advance(&mut self.io);
+            }
+        }
+
+        /// It grows to so many segments, and then all but the open one are freed.
+        fn cycle(&mut self, segments: usize) {
+            while self.pool.live.len() < segments {
+                self.pool.take_spare().expect("one is kept ahead");
+                self.open += 1;
+                self.pool.opened(self.open);
+                self.settle();
+            }
+            self.pool.forget_below(self.open);
+            self.settle();
+        }
+    }
+
+    #[test]
+    fn a_log_that_is_archived_in_time_neither_makes_nor_removes_files() {
+        let archived_at = limits::ARCHIVE_AFTER_SEGMENTS as usize;
+        for segments in [archived_at, archived_at + 1] {
+            let mut log = Log::new();
+            (0..10).for_each(|_| log.cycle(segments));
+            assert_eq!((log.made, log.removed), (segments + 1, 0));
+        }
+    }
+
+    #[test]
+    fn what_a_backlog_added_is_removed() {
+        let mut log = Log::new();
+        log.cycle(20);
+        assert_eq!(log.pool.bytes(), CYCLE_SEGMENTS as u64 * limits::WAL_SEGMENT_BYTES);
+    }
+
+    #[test]
+    fn a_disk_that_is_nearly_full_keeps_one_spare() {
+        let mut log = Log::new();
+        log.pool.free_bytes = limits::WAL_SEGMENT_BYTES;
+        log.cycle(CYCLE_SEGMENTS);
+        assert_eq!(log.pool.spare_bytes(), limits::WAL_SEGMENT_BYTES);
     }
 }
