@@ -39,7 +39,10 @@ impl Block {
 
 /// Waits until the disk is done with what the scenario before left to it. One that never is calm is measured as it is.
 pub fn wait_calm(folder: &Path) -> anyhow::Result<()> {
-    let (block, mut since) = (Block::new(folder)?, Instant::now());
+    let block = Block::new(folder)?;
+    // The kernel would write what others left in its cache up to half a minute later.
+    rustix::fs::syncfs(&block.0)?;
+    let mut since = Instant::now();
     let calm = wait_until(PATIENCE, "the disk is calm", || {
         if block.sync()? > SYNC_MAX {
             since = Instant::now();
