@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -110,6 +113,18 @@ func (a withFranz) options() []kgo.Opt {
 		kgo.MetadataMinAge(pace),
 		kgo.FetchMaxWait(5*pace),
 	)
+}
+
+// dialRetryably reports a refused connection as a closed one, which franz-go retries. Otherwise it gives up a request to
+// a coordinator if it asks a dead node for that coordinator twice in a row, once as a seed and once as a broker. A
+// member then joins again and repeats what it has not committed, and a transaction fails.
+func dialRetryably(ctx context.Context, network, address string) (net.Conn, error) {
+	connection, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		// Still an error of dialling, so that the dead coordinator is forgotten.
+		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%s refused: %w", address, net.ErrClosed)}
+	}
+	return connection, err
 }
 
 func (a withFranz) memberOptions() []kgo.Opt {

@@ -51,6 +51,8 @@ func (l login) mechanism() sasl.Mechanism {
 func (l login) franzOptions() (options []kgo.Opt) {
 	if l != nil {
 		options = append(options, kgo.DialTLSConfig(l.tls()))
+	} else {
+		options = append(options, kgo.Dialer(dialRetryably))
 	}
 	if mechanism := l.mechanism(); mechanism != nil {
 		options = append(options, kgo.SASL(mechanism))
