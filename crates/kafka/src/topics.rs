@@ -159,7 +159,7 @@ impl<B: Broker> Call<B> {
 
     /// The partition's leader, if it is known and can be reached by clients.
     pub(crate) fn leader(&self, view: &View, group: GroupId) -> Option<Leader> {
-        let (node, term) = self.broker.leader(group)?;
+        let (node, term) = self.broker.leader(group).filter(|(node, _)| self.broker.is_up(*node))?;
         Some(Leader { node, id: view.broker(node)?.id, epoch: view.epoch(group, term)? })
     }
 

@@ -122,6 +122,32 @@ async fn brokers_that_are_down_are_described_on_request() {
     assert_eq!(response.error_code, ResponseError::MismatchedEndpointType.code());
 }
 
+/// A dead node is noticed before its groups have new leaders. kafka-python never recovers from a leader that is no broker.
+#[tokio::test]
+async fn a_node_that_is_down_is_named_neither_as_leader_nor_as_controller() {
+    let (node, mut client) = start().await;
+    node.add_node(2, "other.example:9092");
+    node.lead(node.metadata().topics["t"].partitions[0], Some((NodeId(2), 7)));
+    let gone = ResponseError::LeaderNotAvailable.code();
+    let mut epochs = Vec::new();
+    for (down, brokers, controller, leaders) in [
+        (None, &[1, 2][..], 1, [(2, 0), (1, 0), (1, 0)]),
+        (Some(NodeId(2)), &[1], 1, [(-1, gone), (1, 0), (1, 0)]),
+        (Some(NodeId(1)), &[2], -1, [(2, 0), (-1, gone), (-1, gone)]),
+    ] {
+        node.set_down(down);
+        let topic = metadata_request::MetadataRequestTopic::default().with_name(Some(TopicName("t".into())));
+        let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+        let response: MetadataResponse = client.ask(ApiKey::Metadata, 12, &request).await;
+        assert_eq!(response.brokers.iter().map(|it| it.node_id.0).collect::<Vec<_>>(), brokers);
+        assert_eq!(response.controller_id.0, controller);
+        let partitions = &response.topics[0].partitions;
+        assert_eq!(partitions.iter().map(|it| (it.leader_id.0, it.error_code)).collect::<Vec<_>>(), leaders);
+        epochs.push(partitions[0].leader_epoch);
+    }
+    assert!(epochs[0] > 0 && epochs.iter().all(|epoch| *epoch == epochs[0]), "{epochs:?}");
+}
+
 #[tokio::test]
 async fn partitions_are_described_in_pages() {
     use describe_topic_partitions_request::{Cursor, TopicRequest};

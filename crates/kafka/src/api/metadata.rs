@@ -47,7 +47,12 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     if context.version < NULL_NAMES_SINCE {
         topics.iter_mut().for_each(|topic| topic.name = Some(topic.name.take().unwrap_or_default()));
     }
-    let brokers = view.brokers(|node| call.broker.is_up(node)).map(|broker| {
+    // Every node that is named has to be listed, even if it went down a moment ago: kafka-python would never ask again.
+    let controller = controller(&call);
+    let leaders = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_id.0);
+    let named: BTreeSet<i32> = leaders.chain([controller.0]).collect();
+    let is_listed = |node| call.broker.is_up(node) || broker_id(node).is_some_and(|id| named.contains(&id));
+    let brokers = view.brokers(is_listed).map(|broker| {
         MetadataResponseBroker::default()
             .with_node_id(BrokerId(broker.id))
             .with_host(broker.host)
@@ -57,7 +62,7 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(view.metadata.cluster.to_string())))
-        .with_controller_id(controller(&call))
+        .with_controller_id(controller)
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = call.caller.operations(ResourceType::Cluster, CLUSTER_NAME);
@@ -65,9 +70,10 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     context.answer(response)
 }
 
-/// The leader of `__meta`, or -1.
+/// The leader of `__meta` if it is up, or -1.
 pub(super) fn controller<B: Broker>(call: &Call<B>) -> BrokerId {
-    BrokerId(call.broker.leader(GroupId::META).and_then(|(node, _)| broker_id(node)).unwrap_or(-1))
+    let leader = call.broker.leader(GroupId::META).filter(|(node, _)| call.broker.is_up(*node));
+    BrokerId(leader.and_then(|(node, _)| broker_id(node)).unwrap_or(-1))
 }
 
 /// The topics asked for; `None` is all.

@@ -511,7 +511,8 @@ impl Broker for Node {
     }
 
     fn term(&self, group: GroupId) -> Option<u64> {
-        (group == GroupId::META || self.state().partitions.contains_key(&group)).then_some(TERM)
+        let exists = group == GroupId::META || self.state().partitions.contains_key(&group);
+        exists.then(|| self.leader(group).map_or(TERM, |(_, term)| term))
     }
 
     fn is_up(&self, node: NodeId) -> bool {

@@ -98,7 +98,6 @@ async fn prepare<B: Broker>(
 fn find<B: Broker>(call: &Call<B>, view: &View, kind: CoordinatorKind, key: &str) -> Result<BrokerAddress, Failure> {
     let coordinator = view.metadata.coordinator(kind, key);
     let leader = coordinator.and_then(|coordinator| call.leader(view, coordinator));
-    let leader = leader.filter(|leader| call.broker.is_up(leader.node));
     leader.and_then(|leader| view.broker(leader.node)).ok_or_else(|| {
         let message = format!("no node coordinates '{key}' at the moment: try again");
         (ResponseError::CoordinatorNotAvailable, message)
