@@ -47,7 +47,7 @@ impl ClusterVersion {
     /// The lowest that this binary still works at.
     pub const OLDEST: ClusterVersion = ClusterVersion::V1;
     /// The highest that a release supports. The fixtures of it and of everything below never change.
-    pub const RELEASED: ClusterVersion = ClusterVersion::V2;
+    pub const RELEASED: ClusterVersion = ClusterVersion::V3;
 }
 
 impl Default for ClusterVersion {
