@@ -1,27 +1,36 @@
 # The commands of this repository. `make` alone lists them.
 
 # What is installed is a release build. The demo uses the profile of the tests, with which it shares the build of the
-# dependencies. PROFILE=... chooses another for either.
+# libraries. PROFILE=... chooses another for either.
 BUILD_PROFILE := $(or $(PROFILE),release)
 DEMO_PROFILE := $(or $(PROFILE),dev)
 SOAK_SEEDS ?= 10000
-# Their tests plant mistakes in muster's code (base::simulation). They are built separately, so that nothing else contains
-# them.
-SIMULATED := sim multiraft stream
 
 CARGO ?= cargo
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 binary = $(TARGET_DIR)/$(if $(filter dev,$(1)),debug,$(1))/muster
 BUILT := $(call binary,$(BUILD_PROFILE))
 
+# Steps note their times in a file, which the end of a run prints. A `make` inside another one adds to that file.
+STEPS := $(TARGET_DIR)/steps
+STEP := scripts/step $(STEPS)
+RUN_TESTS := $(CARGO) xtask test --steps $(STEPS)
+
 .PHONY: help
 help:
 	@sed -n 's/^## //p' $(MAKEFILE_LIST)
 
-## make setup   install what is missing (apt), saying what and why
-.PHONY: setup
+.PHONY: begin
+begin:
+	@[ $(MAKELEVEL) != 0 ] || rm -f $(STEPS)
+
+## make setup   install what building and running muster need (apt), saying what and why
+.PHONY: setup timed-setup
 setup:
 	@scripts/setup
+
+timed-setup: begin
+	@$(STEP) "system packages" scripts/setup
 
 ## make build   build muster for use (a release build)
 .PHONY: build
@@ -73,16 +82,19 @@ test-packages: package
 		packaging/tests/run $(TARGET_DIR)/packages $(TARGET_DIR)/systems/$$suite || exit; done
 
 ## make run     set up, build, and run the demo: three nodes, a VM's console in Kafka, a web server
+# A checkout in which muster was built for development keeps using that build. Any other gets the quickest one.
+DEMO_SETTINGS := $(if $(wildcard $(TARGET_DIR)/debug/incremental/muster-*),,--config .cargo/demo.toml)
 .PHONY: run
-run: setup
-	$(CARGO) build --profile $(DEMO_PROFILE) -p muster
+run: timed-setup
+	@$(STEP) "build muster" $(CARGO) build --profile $(DEMO_PROFILE) $(DEMO_SETTINGS) -p muster
+	@$(STEP)
 	$(call binary,$(DEMO_PROFILE)) demo
 
 ## make stock-clients   install the Kafka clients that the tests use, and a JDK, Maven, Go and Node.js if they are missing
 STOCK_CLIENTS := $(TARGET_DIR)/stock-clients
 .PHONY: stock-clients
 stock-clients:
-	@scripts/setup --stock-clients
+	@scripts/setup --tests
 	@scripts/stock-clients $(STOCK_CLIENTS)
 
 ## make console   build the web console into console/dist, which is committed and becomes part of the binary
@@ -100,57 +112,56 @@ console-tools:
 
 ## make test-console   the console in Chromium, with screenshots in target/console; `make test` has a short form
 .PHONY: test-console
-test-console: stock-clients console-tools
-	$(CARGO) build -p muster
-	TEST_LONG=1 SCREENSHOTS=$(TARGET_DIR)/console/screenshots MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CONSOLE) test
+test-console: begin
+	@scripts/setup --tests --console
+	SCREENSHOTS=$(TARGET_DIR)/console/screenshots $(RUN_TESTS) --suite long -p console
 
-## make test    set up, build, and run every test: units, tidy, the simulator over 500 seeds, real clusters
-# Tests of real clusters spend much of their time waiting.
-CLUSTER_TESTS ?= $(shell expr $$(nproc) + 1)
+## make test    set up, build, and run the tests: units, tidy, simulated clusters, real clusters, the console
 .PHONY: test
-test: stock-clients console-tools
-	$(CARGO) build -p muster
-	$(CARGO) test --workspace --exclude testkit $(SIMULATED:%=--exclude %) --no-fail-fast
-	$(CARGO) test $(SIMULATED:%=-p %) --no-fail-fast
-	MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CARGO) test -p testkit --lib --test cluster --no-fail-fast -- --test-threads $(CLUSTER_TESTS)
-	MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CONSOLE) test
+test: test-programs
+	@$(RUN_TESTS)
+
+# The tools are mostly downloads, so they are installed while the compiler works.
+INSTALL_TOOLS := $(STEP) "system packages of the tests" scripts/setup --tests --console && \
+	$(STEP) "Kafka clients" scripts/stock-clients $(STOCK_CLIENTS) && $(STEP) "Playwright" $(CONSOLE) install
+.PHONY: test-programs
+test-programs: timed-setup
+	@{ $(INSTALL_TOOLS); } & $(STEP) "build muster and the tests" $(CARGO) build --workspace --tests; \
+		built=$$?; wait $$! && exit $$built
+
+## make test-long   the long tests, and the long forms of those of logins, TLS, Erlang clusters and operations
+.PHONY: test-long
+test-long: export TEST_LONG = 1
+test-long: test-programs
+	@scripts/setup --monitoring
+	@$(RUN_TESTS) --suite long; long=$$?; $(RUN_TESTS) -p testkit cluster::access:: cluster::beam:: cluster::operate:: && exit $$long
 
 ## make test-vms   images, programs, networks, disks and failover with real guests; `make test` has a short form
 .PHONY: test-vms
-test-vms:
+test-vms: begin
 	@scripts/setup --vms
-	$(CARGO) build -p muster
-	MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CARGO) test -p testkit --test vms
-
-## make test-long   logins, TLS, Erlang clusters and operations with every client and full durations; `make test` has a short form
-.PHONY: test-long
-test-long: export TEST_LONG = 1
-test-long: stock-clients
-	@scripts/setup --monitoring
-	$(CARGO) build -p muster
-	TEST_LONG=1 MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CARGO) test -p testkit --test cluster -- access:: beam:: operate::
+	@$(RUN_TESTS) --suite vms -p testkit --jobs $$(nproc)
 
 ## make interop   stock Kafka clients, Streams, Connect and tools against muster; `make test` has a short form
 .PHONY: interop
-interop: stock-clients
-	$(CARGO) build -p muster
-	TEST_INTEROP=1 MUSTER_BIN=$(TARGET_DIR)/debug/muster $(CARGO) test -p testkit --test cluster stock_clients::
+interop: begin stock-clients
+	TEST_INTEROP=1 $(RUN_TESTS) --suite long --and-short -p testkit --jobs $$(nproc) stock_clients::
 
 ## make test-apache-kafka   run the tests of stock clients against Apache Kafka instead of muster
 .PHONY: test-apache-kafka
-test-apache-kafka: stock-clients
-	TEST_APACHE_KAFKA=1 $(CARGO) test -p testkit --test cluster stock_clients:: -- --test-threads 1
+test-apache-kafka: begin stock-clients
+	TEST_APACHE_KAFKA=1 $(RUN_TESTS) --suite long --and-short -p testkit --jobs 1 stock_clients::
 
 ## make plants  look for the mistakes planted in the code (docs/contribute/testing.md)
 .PHONY: plants
-plants:
-	$(CARGO) test $(SIMULATED:%=-p %) --test rare -- --nocapture
+plants: begin
+	@$(RUN_TESTS) --suite plants -p sim --show-output
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
 SOAK_SEED ?= 1
 .PHONY: soak-sim
 soak-sim:
-	MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) $(CARGO) build --profile soak -p sim
+	MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) $(CARGO) build --profile soak -p sim --no-default-features
 	failed=0; for nodes in 3 5; do $(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 2)) \
 		--nodes $$nodes --seconds 60 --locks --marks --keep-going || failed=1; \
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
@@ -176,7 +187,8 @@ bench: setup
 ## make soak-consensus   real clusters under load and failures, about 65 minutes (SOAK="kills --kills 5" for a part)
 SOAK ?=
 .PHONY: soak-consensus
-soak-consensus: setup
+soak-consensus:
+	@scripts/setup --tests
 	$(CARGO) build --release -p muster
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example soak -- $(SOAK)
 
@@ -197,11 +209,16 @@ bench-kafka: stock-clients
 
 ## make bench-beam   what watching Erlang nodes costs; 70 minutes, or parts: BEAM="top idle=60 polling=600"
 .PHONY: bench-beam
-bench-beam: setup
+bench-beam:
+	@scripts/setup --tests
 	$(CARGO) build --release -p muster
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example beam -- $(BEAM)
 
-## make ci      what must pass before a change lands: formatting, tidy, `make check-console`, clippy, `make test`
+## make ci      what must pass before a change lands: formatting, `make check-console`, clippy, `make test`
 .PHONY: ci
-ci: setup
-	$(CARGO) xtask ci
+ci: timed-setup
+	@$(STEP) "formatting" $(CARGO) fmt --all --check
+	@{ $(INSTALL_TOOLS) && $(STEP) "check the console" $(CONSOLE) check; } & \
+		$(STEP) "clippy" $(CARGO) clippy --workspace --all-targets --quiet -- -D warnings; \
+		linted=$$?; wait $$! && exit $$linted
+	@$(MAKE) --no-print-directory test

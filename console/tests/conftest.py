@@ -27,7 +27,9 @@ expect.set_options(timeout=LIMIT_S * 1000)
 
 
 def pytest_collection_modifyitems(items):
-    items[:] = [item for item in items if LONG or not item.get_closest_marker("long")]
+    for item in items:
+        if item.get_closest_marker("long") and not LONG:
+            item.add_marker(pytest.mark.skip(reason="part of make test-long"))
 
 
 @pytest.fixture(scope="session")

@@ -18,7 +18,9 @@ ROOT = Path(__file__).parents[2]
 MUSTER = os.environ.get("MUSTER_BIN", str(ROOT / "target/debug/muster"))
 LIMIT_S = int(os.environ.get("TEST_LIMIT_S", "90"))
 # Below the ports that the kernel gives to outgoing connections, so that a node finds its own free after a restart.
-PORTS = iter(random.sample(range(12_000, 20_000), 1_000))
+# `cargo xtask test` names a range that no other test uses.
+PORT_RANGE = range(*map(int, os.environ.get("TEST_PORTS", "12000..20000").split("..")))
+PORTS = iter(random.sample(PORT_RANGE, len(PORT_RANGE)))
 http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 

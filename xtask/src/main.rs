@@ -1,38 +1,31 @@
-//! What is done to the repository rather than by muster: `cargo xtask ci`, `cargo xtask tidy`.
+//! What is done to the repository rather than by muster: `cargo xtask test`, `cargo xtask tidy`.
 
-mod ci;
+mod test;
 mod tidy;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-const USAGE: &str = "\
-usage: cargo xtask COMMAND
+use clap::Parser;
 
-  ci      what must pass before a change lands: formatting, clippy, tidy, every test
-  tidy    project rules: layers, bans, lengths, documentation that matches the code
-  help    this text
-";
+#[derive(Parser)]
+#[command(name = "cargo xtask", about = "Tests and checks this repository.")]
+enum Task {
+    /// Build and run tests, each in a process of its own; print the slowest and the skipped ones
+    Test(test::Options),
+    /// Check project rules: layers, bans, lengths, documentation that matches the code
+    Tidy,
+}
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let outcome = match arguments.first().map(String::as_str) {
-        Some("ci") => ci::run(&root()),
-        Some("tidy") => tidy::run(&root()),
-        Some("help" | "--help" | "-h") => {
-            print!("{USAGE}");
-            return ExitCode::SUCCESS;
-        }
-        Some(other) => Err(anyhow::anyhow!("xtask has no command {other:?}\n{USAGE}")),
-        None => Err(anyhow::anyhow!("xtask needs a command\n{USAGE}")),
+    let outcome = match Task::parse() {
+        Task::Test(options) => test::run(&root(), &options),
+        Task::Tidy => tidy::run(&root()).map(|()| ExitCode::SUCCESS),
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    outcome.unwrap_or_else(|error| {
+        eprintln!("{error:#}");
+        ExitCode::FAILURE
+    })
 }
 
 /// The root of the repository: the folder above this crate.

@@ -7,6 +7,7 @@
 mod console;
 mod lease;
 pub mod lifecycle;
+pub mod limits;
 mod options;
 mod placement;
 mod reconciler;

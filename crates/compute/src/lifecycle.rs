@@ -9,10 +9,10 @@
 //!                        └── Restarting ◀──┴── exited ────┘      any ── stop ──▶ Stopping ─▶ Stopped
 //! ```
 
-use base::limits::VM_RESTARTS_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, NodeId, VmEpoch, VmIncarnation, Wall};
 
+use crate::limits::VM_RESTARTS_MAX;
 use crate::{Assignment, GUEST_SHUTDOWN, VmDesired, VmPhase, VmRecord, VmReport, VmReportEvent, service};
 
 /// A run shorter than this counts as a start that failed.

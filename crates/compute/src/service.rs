@@ -1,11 +1,11 @@
 //! What VMs with options add to the life cycle: exit codes, health, restart policies and updates. Like
 //! [`crate::lifecycle`], this runs inside apply.
 
-use base::limits::VM_RESTARTS_MAX;
 use base::{ErrorCode, Millis, NodeId, VmEpoch, Wall};
 use minicbor::{Decode, Encode};
 
 use crate::lifecycle::{self, Outcome, count_restart, enter, next_incarnation, stopped};
+use crate::limits::VM_RESTARTS_MAX;
 use crate::{Fencing, GUEST_SHUTDOWN, LEASE_NODES_MIN, Restart, StartId, VmDesired, VmPhase, VmRecord, VmSpec};
 
 /// The longest pause before a restart.

@@ -15,6 +15,7 @@
 
 mod assignor;
 mod coordinator;
+pub mod limits;
 mod pattern;
 mod request;
 mod state;

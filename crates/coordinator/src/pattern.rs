@@ -1,7 +1,8 @@
 //! Subscriptions by pattern, in the syntax of RE2. A pattern has to match the whole name of a topic.
 
-use base::limits::TOPIC_PATTERN_BYTES_MAX;
 use regex::bytes::{Regex, RegexBuilder};
+
+use crate::limits::TOPIC_PATTERN_BYTES_MAX;
 
 /// A compiled pattern.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
-//! Limits of HTTP requests, besides those in `base::limits`.
+//! The limits that this crate enforces. Those that several crates share are in [`base::limits`].
 
 use base::Millis;
+use base::limits::KV_VALUE_BYTES_MAX;
 
 /// Size of the body of an API request whose caller has not logged in.
 pub const API_ANONYMOUS_BODY_BYTES_MAX: usize = 16 << 10;
@@ -18,3 +19,19 @@ pub const API_WEBSOCKET_WINDOW: u64 = 32;
 pub const API_WEBSOCKET_SILENCE_MAX: Millis = Millis(90_000);
 /// Size of a manifest, or another text file that the command line reads.
 pub const TEXT_FILE_BYTES_MAX: u64 = 2 << 20;
+
+/// Bodies of the schema registry's requests and answers that one listener holds at once.
+pub const SERVICE_BODIES_BYTES_MAX: usize = 256 << 20;
+// Room for the largest value in JSON, and what belongs to it. The value may be text of which each character is escaped:
+// a quote takes two bytes for one, one of two bytes such as ä takes six. Control characters, which take six for one,
+// are meant to come in base64.
+/// Size of the body of an API request.
+pub const API_BODY_BYTES_MAX: usize = 3 * KV_VALUE_BYTES_MAX + (64 << 10);
+/// Connections beyond these, each for one probe: whether a node is well is asked most when it has too much to do.
+pub const API_CONNECTIONS_RESERVED: usize = 32;
+/// Time that a client has to send the head of an API request.
+pub const API_HEADER_TIMEOUT: Millis = Millis(10_000);
+/// Time that a client has to send the body of an API request.
+pub const API_BODY_TIMEOUT: Millis = Millis(30_000);
+/// Size of the head of an API request: method, path and headers.
+pub const API_HEAD_BYTES_MAX: usize = 64 << 10;

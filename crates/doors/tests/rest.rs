@@ -448,11 +448,11 @@ async fn too_much_is_refused() {
     let header_timeout = Millis(300);
     let server =
         server(ServerLimits { header_timeout, connections_max: 2, reserved: 0, ..ServerLimits::default() }).await;
-    let (status, problem) = server.post(&"x".repeat(base::limits::API_BODY_BYTES_MAX + 1)).await;
+    let (status, problem) = server.post(&"x".repeat(doors::limits::API_BODY_BYTES_MAX + 1)).await;
     assert_eq!((status, problem["code"].as_str()), (413, Some("too_large")));
     let detail = "the request body has 3,211,265 bytes, the limit is 3,211,264 bytes";
     assert_eq!(problem["detail"], detail);
-    let head = format!("GET /v1/things/{} HTTP/1.1", "x".repeat(base::limits::API_HEAD_BYTES_MAX));
+    let head = format!("GET /v1/things/{} HTTP/1.1", "x".repeat(doors::limits::API_HEAD_BYTES_MAX));
     let (status, _) = server.send(&head, "").await;
     assert!([414, 431].contains(&status), "{status}");
     // Two that follow a stream fill the listener; a third is told so, until they go.

@@ -15,7 +15,7 @@
 //!                                  └─▶ Disk (operations)
 //! ```
 //!
-//! Never here: tokio, files, sockets, clocks, randomness. Every queue has a bound in [`base::limits`].
+//! Never here: tokio, files, sockets, clocks, randomness. Every queue has a bound in [`limits`] or [`base::limits`].
 
 mod api;
 mod consensus_stats;
@@ -23,6 +23,7 @@ mod controllers;
 mod core;
 mod engines;
 mod errors;
+pub mod limits;
 mod machines;
 mod node;
 pub mod offline;

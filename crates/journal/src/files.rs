@@ -11,6 +11,7 @@ use crc32c::{crc32c, crc32c_append};
 
 use crate::api::{DiskOpKind, FileId};
 use crate::io::{Io, Purpose};
+use crate::limits::CHECKPOINT_WRITE_BYTES;
 
 /// CRC-32C of a state, and of each of its chunks.
 pub(crate) fn checksums(state: &[u8]) -> (u32, Vec<u32>) {
@@ -129,12 +130,12 @@ impl CheckpointFiles {
         let from = match job.step {
             Step::Waiting => unreachable!("nothing was asked of the disk yet"),
             Step::Creating => 0,
-            Step::Writing { from } => from + limits::CHECKPOINT_WRITE_BYTES,
+            Step::Writing { from } => from + CHECKPOINT_WRITE_BYTES,
             Step::Renaming => return self.jobs.pop_front().map(|job| job.order),
         };
         if from < job.state.len() {
             job.step = Step::Writing { from };
-            let piece = job.state.slice(from..job.state.len().min(from + limits::CHECKPOINT_WRITE_BYTES));
+            let piece = job.state.slice(from..job.state.len().min(from + CHECKPOINT_WRITE_BYTES));
             let sync = !planted(Plant::CheckpointNotSynced);
             let write = DiskOpKind::Write { file: temporary, offset: from as u64, data: vec![piece], sync };
             io.issue(write, Purpose::CheckpointFile);

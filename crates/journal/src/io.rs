@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use base::Mono;
 use base::simulation::{Mark, Plant, mark, planted};
-use base::{Mono, limits};
 
 use crate::api::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId, JournalError, OpId, Output};
+use crate::limits::DISK_FULL_RETRY;
 
 /// What an operation is for, and so who is told of its completion.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -102,7 +103,7 @@ impl Io {
                 mark(Mark::OperationWaitedForSpace);
                 flight.starved = true;
                 self.waiting.push(flight);
-                self.retry_at.get_or_insert(self.now.plus(limits::DISK_FULL_RETRY));
+                self.retry_at.get_or_insert(self.now.plus(DISK_FULL_RETRY));
                 self.show_full();
                 Ok(None)
             }

@@ -51,6 +51,7 @@ mod files;
 mod framing;
 mod index;
 mod io;
+pub mod limits;
 mod pool;
 mod queue;
 mod reader;

@@ -10,6 +10,7 @@ use base::simulation::{Mark, mark, mark_if};
 
 use crate::api::{DiskOpKind, FileId};
 use crate::io::{Io, Purpose};
+use crate::limits::WAL_SPARE_SEGMENTS_MAX;
 
 /// Files of a log just before the archiver frees some: those it waits for, one that is opened meanwhile, and the spare.
 const CYCLE_SEGMENTS: usize = limits::ARCHIVE_AFTER_SEGMENTS as usize + 2;
@@ -154,10 +155,10 @@ impl Pool {
     fn spares_wanted(&self) -> usize {
         // Small segments cost little to make.
         if self.segment_bytes < limits::WAL_SEGMENT_BYTES {
-            return limits::WAL_SPARE_SEGMENTS_MAX - 1;
+            return WAL_SPARE_SEGMENTS_MAX - 1;
         }
         let needed = self.live.range(self.oldest..).count();
-        CYCLE_SEGMENTS.saturating_sub(needed).max(limits::WAL_SPARE_SEGMENTS_MAX)
+        CYCLE_SEGMENTS.saturating_sub(needed).max(WAL_SPARE_SEGMENTS_MAX)
     }
 
     /// Reuses or removes what is no longer needed and keeps a spare ahead.

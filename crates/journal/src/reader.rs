@@ -12,6 +12,7 @@ use crate::api::{CheckpointPart, DiskOpKind, FileId, JournalError, Output, ReadE
 use crate::framing::{Accept, COPY_BYTES_MAX, Kind, parse_record, seed};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
+use crate::limits::{WAL_READ_GAP_BYTES, WAL_READ_STRETCHES_MAX};
 use crate::table::{Group, Table};
 use crate::view::{Found, View};
 
@@ -86,7 +87,7 @@ impl Stretch {
     /// Takes the place in if it lies close behind.
     fn extend(&mut self, slot: usize, index: u64, place: Place) -> bool {
         let (end, offset) = (self.offset + self.len as u64, u64::from(place.offset));
-        let near = place.segment == self.segment && offset >= end && offset - end <= limits::WAL_READ_GAP_BYTES;
+        let near = place.segment == self.segment && offset >= end && offset - end <= WAL_READ_GAP_BYTES;
         if near {
             self.len = (offset - self.offset) as usize + place.record_bytes();
             self.wanted.push((slot, index, place));
@@ -168,7 +169,7 @@ impl Reader {
             if let Some(place) = place {
                 let slot = slots.len();
                 let before = stretches.last().map_or(0, |stretch| stretch.len);
-                let full = stretches.len() >= limits::WAL_READ_STRETCHES_MAX;
+                let full = stretches.len() >= WAL_READ_STRETCHES_MAX;
                 if stretches.last_mut().is_some_and(|stretch| stretch.extend(slot, index, place)) {
                     read += stretches.last().map_or(0, |stretch| stretch.len - before);
                 } else if full {

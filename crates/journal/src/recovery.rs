@@ -24,6 +24,7 @@ use crate::api::{DiskDone, DiskOpKind, FileId, JournalConfig, JournalError};
 use crate::framing::{BLOCK_BYTES, Kind, Record, zero_block};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
+use crate::limits::WAL_RECOVERY_READ_BYTES;
 use crate::scan::{FrameScan, Scanned, TailScan};
 use crate::segment::{FORMAT_MIN, Header};
 use crate::table::Table;
@@ -497,7 +498,7 @@ impl Recovery {
             // The header was written together with the first frame.
             let mut offset = if uncertain == BLOCK_BYTES { 0 } else { uncertain };
             while offset < end && !planted(Plant::UncertainNotRewritten) {
-                let len = (end - offset).min(limits::WAL_RECOVERY_READ_BYTES as u64) as usize;
+                let len = (end - offset).min(WAL_RECOVERY_READ_BYTES as u64) as usize;
                 mark(Mark::FrameWrittenAgain);
                 ask(io, DiskOpKind::Read { file, offset, len }, DiskRequest::Uncertain(offset));
                 offset += len as u64;

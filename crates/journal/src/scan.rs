@@ -3,13 +3,13 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use base::limits;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 
 use crate::framing::{
     Accept, BLOCK_BYTES, FRAME_HEAD_BYTES, FrameHead, RECORD_HEAD_BYTES, Record, padded, parse_frame, parse_frame_head,
     seed,
 };
+use crate::limits::WAL_RECOVERY_READ_BYTES;
 
 /// What comes next.
 pub(crate) enum Scanned {
@@ -158,5 +158,5 @@ impl TailScan {
 }
 
 fn bounded(left: u64) -> usize {
-    usize::try_from(left).unwrap_or(usize::MAX).min(limits::WAL_RECOVERY_READ_BYTES)
+    usize::try_from(left).unwrap_or(usize::MAX).min(WAL_RECOVERY_READ_BYTES)
 }

@@ -1,12 +1,11 @@
 //! What the journal promises while it runs and after an orderly restart.
 
-mod support;
-
 use base::{GroupId, ReplicaId, limits};
 use bytes::Bytes;
 use journal::{Checkpoint, DiskDone, DiskError, DiskOpKind, FileId, GroupAppend, Output, ReadError};
-use support::{FakeDisk, Host, birth, entries, entry, voted};
 use wire::{Entry, EntryKind, HardState, SnapshotMeta};
+
+use crate::support::{FakeDisk, Host, birth, entries, entry, voted};
 
 const SEGMENT: u64 = 64 << 10;
 
@@ -247,7 +246,7 @@ fn segments_are_recycled_and_an_idle_groups_vote_is_not_forgotten() {
     let wals: Vec<_> = host.disk.names().into_iter().filter(|file| matches!(file, FileId::Wal(_))).collect();
     let spares = host.disk.names().into_iter().filter(|file| matches!(file, FileId::Spare(_))).count();
     assert!(wals.len() <= 3 && wals[0] > FileId::Wal(10), "{wals:?}");
-    assert!((1..=limits::WAL_SPARE_SEGMENTS_MAX).contains(&spares), "{spares} spares");
+    assert!((1..=journal::limits::WAL_SPARE_SEGMENTS_MAX).contains(&spares), "{spares} spares");
     let (mut host, groups) = host.restart();
     assert_eq!(groups[1].hard_state, HardState { term: 7, vote: ReplicaId(2), commit: 1 });
     assert_eq!(groups[0].checkpoint.index, 400);

@@ -3,15 +3,14 @@
 //!
 //! A failure prints its seed; `check(seed)` in a test of one line replays it.
 
-mod support;
-
 use std::collections::{BTreeMap, VecDeque};
 
 use base::{GroupId, ReplicaId, SplitMix64};
 use bytes::Bytes;
 use journal::{Checkpoint, GroupAppend, Output, ReadError, RecoveredGroup};
-use support::Host;
 use wire::{Entry, EntryKind, HardState, Membership, SnapshotMeta};
+
+use crate::support::Host;
 
 const GROUPS: u64 = 4;
 

@@ -1,15 +1,15 @@
 //! Damage is refused with file and offset, or lies above the last durable mark and is cut. It is never believed.
 
-mod support;
-
 use base::{GroupId, SplitMix64};
 use bytes::Bytes;
 use journal::{
     Checkpoint, DiskOpKind, FileId, Found as InSegment, GroupAppend, JournalError, LogRecord, Output, RecordContent,
     RecoveredGroup,
 };
-use support::{FakeDisk, Host, birth, entry};
 use wire::{Entry, HardState, SnapshotMeta};
+
+use crate::support;
+use crate::support::{FakeDisk, Host, birth, entry};
 
 const SEGMENT: u64 = 32 << 10;
 

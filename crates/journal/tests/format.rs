@@ -1,13 +1,13 @@
 //! Format 1, kept as files. It is released: the files never change, they stay readable, and as long as this is the current
 //! format the journal still writes exactly these bytes. A new format gets a folder of its own.
 
-mod support;
-
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
 use journal::{Checkpoint, FileId, GroupAppend, JournalError, RecoveredGroup};
-use support::{FakeDisk, Host, birth, entry};
 use wire::{Entry, EntryKind, HardState, Membership, SnapshotMeta};
+
+use crate::support;
+use crate::support::{FakeDisk, Host, birth, entry};
 
 const SEGMENT: u64 = 32 << 10;
 const STATE: &[u8] = b"the state of group 1 as of index 4";

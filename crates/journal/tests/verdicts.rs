@@ -1,14 +1,11 @@
 //! What recovery makes of each kind of damage: the log up to somewhere, or a refusal that names the file and says why.
 //! Behind every log that is taken the next entry is written and found; whatever is refused stays as it was.
 
-mod support;
-
 use std::ops::Range;
 
 use base::GroupId;
 use crc32c::{crc32c, crc32c_append};
 use journal::{FileId, GroupAppend, Output, Round};
-use support::{FakeDisk, Host, entries, entry};
 use wire::{Entry, HardState};
 
 const SEGMENT: u64 = 32 << 10;
@@ -135,6 +132,8 @@ enum Verdict {
 }
 
 use Verdict::{Refused, UpTo};
+
+use crate::support::{FakeDisk, Host, entries, entry};
 
 type Row = (&'static str, fn(&mut FakeDisk), Verdict);
 

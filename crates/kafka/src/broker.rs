@@ -1,26 +1,25 @@
 //! What the listener needs from its node.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use base::{GroupId, Millis, NodeId, SessionId};
+use base::{ErrorCode, GroupId, Millis, NodeId, SessionId};
 use engine::{Reply, Request, RequestError, Target};
 use metadata::Metadata;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::{PartitionReader, Security};
 
-/// A node, as its Kafka listener sees it. Clones are handles to the same node.
-pub trait Broker: Clone + Send + Sync + 'static {
+/// A node, as its Kafka listener sees it.
+///
+/// The listener holds it as a trait object, so that the handlers are compiled once and not in each crate that has a broker.
+pub trait Broker: Send + Sync + 'static {
     /// Hands a request to the engine, to be answered within `deadline` from now.
     ///
     /// The request is handed over before this returns, not when the future is first polled: requests handed over one
     /// after another reach the engine in that order. When the engine's queue is full, the answer is `busy`.
-    fn request(
-        &self,
-        target: Target,
-        deadline: Millis,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, RequestError>> + Send + 'static;
+    fn request(&self, target: Target, deadline: Millis, request: Request) -> PendingReply;
 
     /// The cluster's state, as far as this node has applied it.
     fn metadata(&self) -> Arc<Metadata>;
@@ -49,4 +48,28 @@ pub trait Broker: Clone + Send + Sync + 'static {
 
     /// Changes whenever [`Broker::metadata`] or [`Broker::leader`] may return something else.
     fn changes(&self) -> watch::Receiver<u64>;
+}
+
+/// The engine's answer to a request, once it has come. A concrete type, so that a request needs no boxed future.
+#[derive(Debug)]
+pub struct PendingReply(oneshot::Receiver<Result<Reply, RequestError>>);
+
+impl PendingReply {
+    /// The answer that is sent through the returned sender. If the sender is dropped, the answer is `shutting_down`.
+    #[must_use]
+    pub fn channel() -> (oneshot::Sender<Result<Reply, RequestError>>, PendingReply) {
+        let (sender, receiver) = oneshot::channel();
+        (sender, PendingReply(receiver))
+    }
+}
+
+impl Future for PendingReply {
+    type Output = Result<Reply, RequestError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let stopping = |_| {
+            Err(RequestError { code: ErrorCode::ShuttingDown, message: "this node is stopping".into(), leader: None })
+        };
+        Pin::new(&mut self.0).poll(context).map(|received| received.unwrap_or_else(stopping))
+    }
 }

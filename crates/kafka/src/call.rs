@@ -7,22 +7,21 @@ use base::limits::REQUEST_DEADLINE_DEFAULT;
 use engine::{Request, Target};
 use kafka_protocol::messages::ApiKey;
 
-use crate::Broker;
 use crate::access::{Caller, NotAdmitted};
 use crate::client::ConnectionState;
 use crate::listener::Shared;
 
 /// One request. It exists only if its connection is admitted.
-pub(crate) struct Call<B> {
-    shared: Arc<Shared<B>>,
+pub(crate) struct Call {
+    shared: Arc<Shared>,
     pub(crate) caller: Arc<Caller>,
 }
 
-impl<B: Broker> Call<B> {
+impl Call {
     /// Requests that give access are judged by the leader's state. Otherwise a former admin could let themselves back
     /// in through a node that has missed their removal.
     pub(crate) async fn admit(
-        shared: &Arc<Shared<B>>,
+        shared: &Arc<Shared>,
         connection: &ConnectionState,
         api: ApiKey,
     ) -> Result<Self, NotAdmitted> {
@@ -37,7 +36,7 @@ impl<B: Broker> Call<B> {
     }
 
     /// Looks up the rights that the connection has now.
-    fn new(shared: &Arc<Shared<B>>, connection: &ConnectionState, api: ApiKey) -> Result<Self, NotAdmitted> {
+    fn new(shared: &Arc<Shared>, connection: &ConnectionState, api: ApiKey) -> Result<Self, NotAdmitted> {
         let rights = connection.login.admit(&shared.broker.metadata(), api, &shared.reporter)?;
         let caller = Caller::new(api, rights, connection.host, shared.reporter.clone());
         Ok(Call { shared: shared.clone(), caller: Arc::new(caller) })
@@ -49,10 +48,10 @@ impl<B: Broker> Call<B> {
     }
 }
 
-impl<B> Deref for Call<B> {
-    type Target = Shared<B>;
+impl Deref for Call {
+    type Target = Shared;
 
-    fn deref(&self) -> &Shared<B> {
+    fn deref(&self) -> &Shared {
         &self.shared
     }
 }

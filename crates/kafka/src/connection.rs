@@ -21,8 +21,8 @@ use crate::dispatch::{self, Outcome, Refused, Started};
 use crate::frame::{FrameError, FrameReader, Reserved};
 use crate::listener::Shared;
 use crate::memory::{Lease, Transfer};
+use crate::order;
 use crate::parts::Parts;
-use crate::{Broker, order};
 
 /// Small responses that are ready are written together, up to this many bytes.
 const WRITE_BYTES: usize = 256 << 10;
@@ -72,8 +72,8 @@ struct Account {
 }
 
 /// Waits for the client's first byte, and for its TLS handshake if it begins one.
-async fn accept<B: Broker>(
-    shared: &Shared<B>,
+async fn accept(
+    shared: &Shared,
     stream: TcpStream,
     host: IpAddr,
     pending: PendingLogin,
@@ -82,15 +82,15 @@ async fn accept<B: Broker>(
     let accepted = timeout(Duration::from_millis(idle.0), shared.security.acceptor().accept(stream));
     let stream = accepted.await.map_err(|_| Closed::Idle(idle))??;
     if stream.client_certificate().is_some() {
-        shared.catch_up.wait(&shared.broker).await;
+        shared.catch_up.wait(&*shared.broker).await;
     }
     let login = Login::new(&shared.broker.metadata(), host, &stream, pending);
     Ok((stream, Arc::new(ConnectionState::new(host, login, shared.metrics.throttled.clone()))))
 }
 
 /// Serves one client until it disconnects or has to be disconnected. Reads no more than it may buffer.
-pub(crate) async fn serve<B: Broker>(
-    shared: Arc<Shared<B>>,
+pub(crate) async fn serve(
+    shared: Arc<Shared>,
     stream: TcpStream,
     peer: SocketAddr,
     pending: PendingLogin,

@@ -11,6 +11,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use metadata::QuotaKind;
 
 use crate::access::{NotAdmitted, Sasl};
+use crate::api;
 use crate::api::{admin, groups, transactions};
 use crate::call::Call;
 use crate::client::{Client, ConnectionState};
@@ -20,7 +21,6 @@ use crate::parts::Parts;
 use crate::quotas::timed;
 use crate::shape::{self, ShapeError};
 use crate::versions::{Support, support};
-use crate::{Broker, api};
 
 /// A request that was started.
 pub(crate) struct Started {
@@ -127,10 +127,10 @@ pub(crate) enum Refused {
 }
 
 /// Decodes a request and starts it. What must keep the order of arrival is done when this returns.
-pub(crate) async fn start<B: Broker>(
-    shared: &Arc<Shared<B>>,
+pub(crate) async fn start(
+    shared: &Arc<Shared>,
     connection: &Arc<ConnectionState>,
-    sasl: &mut Sasl<'_, B>,
+    sasl: &mut Sasl<'_>,
     frame: Bytes,
 ) -> Result<Started, Refused> {
     if sasl.expects_bare_message() {
@@ -177,9 +177,9 @@ pub(crate) async fn start<B: Broker>(
 }
 
 /// The only requests that need no login. `None` for any other.
-async fn route_login<B: Broker>(
-    shared: &Shared<B>,
-    sasl: &mut Sasl<'_, B>,
+async fn route_login(
+    shared: &Shared,
+    sasl: &mut Sasl<'_>,
     api: ApiKey,
     context: Context,
     body: &mut Bytes,
@@ -196,8 +196,8 @@ async fn route_login<B: Broker>(
     }))
 }
 
-async fn route<B: Broker>(
-    call: Arc<Call<B>>,
+async fn route(
+    call: Arc<Call>,
     api: ApiKey,
     context: Context,
     client: Client,
@@ -236,8 +236,8 @@ async fn route<B: Broker>(
     })
 }
 
-async fn produce<B: Broker>(
-    call: Arc<Call<B>>,
+async fn produce(
+    call: Arc<Call>,
     context: Context,
     client: Client,
     (request, bytes): (ProduceRequest, usize),
@@ -252,8 +252,8 @@ async fn produce<B: Broker>(
 }
 
 /// Requests about consumer groups and transactions.
-fn route_coordinated<B: Broker>(
-    call: Arc<Call<B>>,
+fn route_coordinated(
+    call: Arc<Call>,
     api: ApiKey,
     context: Context,
     client: &Client,
@@ -300,12 +300,7 @@ fn route_coordinated<B: Broker>(
 }
 
 /// Requests of the tools that operate a cluster.
-fn route_admin<B: Broker>(
-    call: Arc<Call<B>>,
-    api: ApiKey,
-    context: Context,
-    body: &mut Bytes,
-) -> Result<Started, String> {
+fn route_admin(call: Arc<Call>, api: ApiKey, context: Context, body: &mut Bytes) -> Result<Started, String> {
     let version = context.version;
     Ok(match api {
         ApiKey::DescribeAcls => small(api, admin::acls::describe(call, context, decode(body, version)?)),

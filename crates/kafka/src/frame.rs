@@ -4,12 +4,12 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::limits::{KAFKA_CONNECTION_OWN_BYTES, KAFKA_REQUEST_ELEMENTS_MAX};
+use base::limits::KAFKA_REQUEST_ELEMENTS_MAX;
 use bytes::{BufMut, Bytes};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::KAFKA_LOGIN_BYTES_MAX;
+use crate::limits::{KAFKA_CONNECTION_OWN_BYTES, KAFKA_LOGIN_BYTES_MAX};
 use crate::memory::{Lease, Pool, Transfer};
 
 /// All the buffer that an idle connection has. Large frames are read past it.

@@ -44,7 +44,7 @@ mod topics;
 mod versions;
 
 pub use access::Security;
-pub use broker::Broker;
+pub use broker::{Broker, PendingReply};
 pub use connection_table::{ConnectionTable, ConnectionView};
 pub use listener::{Listener, ListenerConfig};
 #[doc(hidden)]

@@ -91,8 +91,8 @@ impl ListenerConfig {
 }
 
 /// What all connections share.
-pub(crate) struct Shared<B> {
-    pub(crate) broker: B,
+pub(crate) struct Shared {
+    pub(crate) broker: Arc<dyn Broker>,
     pub(crate) security: Arc<dyn Security>,
     pub(crate) reporter: Arc<Reporter>,
     pub(crate) catch_up: CatchUp,
@@ -112,17 +112,17 @@ pub(crate) struct Shared<B> {
 }
 
 /// A bound Kafka listener.
-pub struct Listener<B> {
+pub struct Listener {
     socket: TcpListener,
-    shared: Arc<Shared<B>>,
+    shared: Arc<Shared>,
 }
 
-impl<B: Broker> Listener<B> {
+impl Listener {
     /// Binds the socket. Its metrics are in `registry`.
     ///
     /// # Errors
     /// The address is in use or cannot be bound.
-    pub async fn bind(config: ListenerConfig, broker: B, registry: &Registry) -> io::Result<Listener<B>> {
+    pub async fn bind(config: ListenerConfig, broker: Arc<dyn Broker>, registry: &Registry) -> io::Result<Listener> {
         let socket = if config.listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(true)?;
         socket.bind(config.listen)?;
@@ -244,8 +244,8 @@ impl OpenConnections {
     }
 }
 
-async fn serve<B: Broker>(
-    shared: Arc<Shared<B>>,
+async fn serve(
+    shared: Arc<Shared>,
     stream: TcpStream,
     peer: SocketAddr,
     pending: PendingLogin,

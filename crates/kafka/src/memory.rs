@@ -9,9 +9,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use base::limits::{KAFKA_PROGRESS_BYTES_MIN, KAFKA_WRITE_TIMEOUT};
 use runtime::Gauge;
 use tokio::time::Instant;
+
+use crate::limits::{KAFKA_PROGRESS_BYTES_MIN, KAFKA_WRITE_TIMEOUT};
 
 /// The longest pause between two attempts to get memory. Waking all who wait at each release would cost more.
 const RETRY_MAX: Duration = Duration::from_millis(250);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::limits::{REQUEST_DEADLINE_DEFAULT, TIME_LOOKUPS_MAX};
+use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, GroupId};
 use bytes::Bytes;
 use engine::{ReadLog, Reply, Request, Target};
@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::Broker;
+use crate::limits::TIME_LOOKUPS_MAX;
 
 /// Batches that are looked into are in memory, and unpacked: of the whole process, no more than these at a time.
 static TURNS: Semaphore = Semaphore::const_new(TIME_LOOKUPS_MAX);
@@ -43,8 +44,8 @@ pub enum OffsetLookupError {
 ///
 /// # Errors
 /// See [`OffsetLookupError`].
-pub async fn find_offset<B: Broker>(
-    broker: &B,
+pub async fn find_offset(
+    broker: &dyn Broker,
     group: GroupId,
     query: ListQuery,
     client_epoch: Option<i32>,
@@ -89,8 +90,8 @@ pub async fn find_offset<B: Broker>(
 }
 
 /// `None`: what is sought by time is not in the archive.
-async fn read_batch<B: Broker>(
-    broker: &B,
+async fn read_batch(
+    broker: &dyn Broker,
     group: GroupId,
     index: u64,
     seek: Option<Seek>,

@@ -9,9 +9,10 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use base::limits::{QUOTA_DELAY_MAX, QUOTA_METERS_MAX};
 use metadata::{Metadata, QuotaKind, QuotaName};
 use tokio::time::Instant;
+
+use crate::limits::{QUOTA_DELAY_MAX, QUOTA_METERS_MAX};
 
 const DELAY_MAX: Duration = Duration::from_millis(QUOTA_DELAY_MAX.0);
 /// How often empty buckets are forgotten.

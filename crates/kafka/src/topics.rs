@@ -11,7 +11,6 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::{Metadata, NodeRecord, TopicRecord};
 use tokio::time::{Instant, timeout_at};
 
-use crate::Broker;
 use crate::access::Caller;
 use crate::call::Call;
 
@@ -149,7 +148,7 @@ pub(crate) struct Leader {
     pub(crate) epoch: i32,
 }
 
-impl<B: Broker> Call<B> {
+impl Call {
     /// The cluster now, with topic ids if the request uses them.
     pub(crate) fn view(&self, by_id: bool) -> View {
         let metadata = self.broker.metadata();

@@ -1,10 +1,6 @@
 //! What tools ask about the cluster and its transactions, frame by frame.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use base::NodeId;
-use common::{Client, Node, wall};
 use coordinator::{ListedTransaction, TransactionState, TransactionsReply};
 use kafka::Broker;
 use kafka_protocol::ResponseError;
@@ -12,6 +8,9 @@ use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, Wri
 use kafka_protocol::messages::*;
 use metadata::{Command, CoordinatorKind};
 use stream::{ProducerStamp, Record};
+
+use crate::common;
+use crate::common::{Client, Node, wall};
 
 async fn start() -> (Node, Client) {
     let (node, address) = Node::start().await;

@@ -1,10 +1,6 @@
 //! DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use base::ErrorCode;
-use common::{Client, Node};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
@@ -14,6 +10,8 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request,
 };
 use kafka_protocol::protocol::StrBytes;
+
+use crate::common::{Client, Node};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

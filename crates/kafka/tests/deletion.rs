@@ -1,10 +1,6 @@
 //! What clients see of records that are deleted, and of topics whose records get the broker's time.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use bytes::Bytes;
-use common::{Client, Node, batch, wall};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -14,6 +10,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
+
+use crate::common::{Client, Node, batch, wall};
 
 fn name(text: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(text))

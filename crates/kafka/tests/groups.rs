@@ -1,13 +1,9 @@
 //! Consumer groups, frame by frame: what reaches the coordinator, and what clients are told of its answer.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use std::collections::BTreeMap;
 
 use base::{ClusterVersion, ErrorCode, NodeId, TopicId};
 use bytes::Bytes;
-use common::{Client, Node};
 use coordinator::*;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -20,6 +16,8 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
+
+use crate::common::{Client, Node};
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())

@@ -1,16 +1,15 @@
 //! Bytes that mean harm, in a process with the allocator that muster uses.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 use base::{Millis, SplitMix64};
-use common::{Client, Node, batch, encode_request, until};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
+
+use crate::common;
+use crate::common::{Client, Node, batch, encode_request, until};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -104,7 +103,7 @@ async fn counts_larger_than_the_request_close_the_connection_and_nothing_else() 
 #[test]
 fn so_they_do_where_address_space_is_limited() {
     let own = std::env::current_exe().unwrap();
-    let test = "counts_larger_than_the_request_close_the_connection_and_nothing_else";
+    let test = "hostile::counts_larger_than_the_request_close_the_connection_and_nothing_else";
     let limited = format!("ulimit -v 4194304 && exec '{}' --exact {test} --test-threads 1", own.display());
     let output = Command::new("sh").args(["-c", &limited]).stdin(Stdio::null()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);

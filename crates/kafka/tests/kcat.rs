@@ -1,14 +1,12 @@
 //! A stock client, kcat (librdkafka), against the listener.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use std::net::SocketAddr;
 use std::process::{Output, Stdio};
 
-use common::{Node, PATIENCE};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
+
+use crate::common::{Node, PATIENCE};
 
 async fn kcat(address: SocketAddr, arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new("kcat")

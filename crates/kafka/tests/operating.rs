@@ -1,13 +1,12 @@
 //! Assignments, elections, log directories, the quorum, features and security, frame by frame.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use base::NodeId;
-use common::{Client, Node};
 use kafka::Broker;
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::*;
+
+use crate::common;
+use crate::common::{Client, Node};
 
 /// Three nodes, and the topic `t` with one partition on nodes 2 and 1. Node 1 leads it.
 async fn start() -> (Node, Client) {

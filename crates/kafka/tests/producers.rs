@@ -1,20 +1,19 @@
 //! What idempotent and transactional producers are told.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use std::collections::BTreeSet;
 
 use base::ClusterVersion;
 use base::limits::{PRODUCER_ID_RESERVED_MAX, RECORD_TIMESTAMP_AHEAD_MAX};
-use common::requests::produce;
-use common::{Client, Node, batch};
 use coordinator::{Producer, TransactionError, TransactionsReply};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
+
+use crate::common;
+use crate::common::requests::produce;
+use crate::common::{Client, Node, batch};
 
 fn transactional_id() -> Option<TransactionalId> {
     Some(TransactionalId(StrBytes::from_static_str("orders")))

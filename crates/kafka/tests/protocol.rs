@@ -1,14 +1,9 @@
 //! What the listener says, frame by frame.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use std::time::{Duration, Instant};
 
 use base::{ErrorCode, NodeId};
 use bytes::{Bytes, BytesMut};
-use common::requests::{fetch, produce};
-use common::{Client, Node, batch, until};
 use kafka::Broker;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{
@@ -20,6 +15,10 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
+
+use crate::common;
+use crate::common::requests::{fetch, produce};
+use crate::common::{Client, Node, batch, until};
 
 fn name(text: &str) -> TopicName {
     TopicName(StrBytes::from_string(text.to_owned()))

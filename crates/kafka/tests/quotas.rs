@@ -1,17 +1,15 @@
 //! Quotas, frame by frame.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use std::time::{Duration, Instant};
 
 use base::ClusterVersion;
-use common::requests::{fetch, produce};
-use common::{Client, Node, batch};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::*;
+
+use crate::common::requests::{fetch, produce};
+use crate::common::{Client, Node, batch};
 
 type Text = &'static str;
 

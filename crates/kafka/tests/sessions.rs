@@ -1,14 +1,12 @@
 //! Fetch sessions, frame by frame.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
-mod common;
 
 use base::NodeId;
-use common::requests::{fetch, name, produce};
-use common::{Client, Node, batch};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, ProduceResponse};
+
+use crate::common::requests::{fetch, name, produce};
+use crate::common::{Client, Node, batch};
 
 /// A session on the three partitions of `t`.
 struct Session {

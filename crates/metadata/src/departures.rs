@@ -1,11 +1,11 @@
 //! How members go: drained, left, removed, lost, forgotten.
 
-use base::limits::NODES_DEPARTED_MAX;
 use base::simulation::{Mark, mark};
 use base::{ErrorCode, NodeId};
 use serde_json::json;
 
 use crate::apply::{Context, refuse};
+use crate::limits::NODES_DEPARTED_MAX;
 use crate::{CommandResult, DepartedNode, Metadata, NodeLifecycle};
 
 impl Metadata {

@@ -11,10 +11,7 @@ mod snapshot;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::limits::{
-    KV_BYTES_MAX, KV_HISTORY_BYTES_MAX, KV_HISTORY_CHANGES_MAX, KV_KEY_BYTES_MAX, KV_KEYS_AT_ONCE_MAX, KV_RECORD_BYTES,
-    KV_VALUE_BYTES_MAX, LEASE_TTL_MAX, LEASE_TTL_MIN, LEASES_MAX,
-};
+use base::limits::{KV_HISTORY_BYTES_MAX, KV_VALUE_BYTES_MAX};
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, LeaseId, Wall};
 use bytes::Bytes;
@@ -22,6 +19,10 @@ use imbl::{OrdMap, OrdSet};
 use minicbor::{Decode, Encode};
 
 use crate::apply::{Context, refuse};
+use crate::limits::{
+    KV_BYTES_MAX, KV_HISTORY_CHANGES_MAX, KV_KEY_BYTES_MAX, KV_KEYS_AT_ONCE_MAX, KV_RECORD_BYTES, LEASE_TTL_MAX,
+    LEASE_TTL_MIN, LEASES_MAX,
+};
 use crate::{CommandResult, KeyExpect, KeyLife, Metadata};
 
 /// What a key holds.

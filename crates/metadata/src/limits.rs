@@ -1,4 +1,4 @@
-//! The bounds of secrets, webhooks, backups and attached Erlang clusters.
+//! The limits that this crate enforces. Those that several crates share are in [`base::limits`].
 
 use base::Millis;
 
@@ -36,3 +36,58 @@ pub const SAMPLES_WAITING_MAX: usize = 64;
 pub const SAMPLE_PROCESS_EVENTS_MAX: usize = 50;
 /// Changes to one Erlang cluster that its holder remembers by their Idempotency-Key.
 pub const BEAM_OUTCOMES_KEPT: usize = 256;
+
+// ---- Requests ----
+
+/// Results kept per session for retries.
+pub const SESSION_RESULTS_MAX: usize = 1_024;
+/// Sessions in the cluster.
+pub const SESSIONS_MAX: usize = 4_096;
+
+// ---- The key-value store ----
+
+/// Length of a key.
+pub const KV_KEY_BYTES_MAX: usize = 1_024;
+/// Size of all keys and values together, with 128 bytes more for each: every node keeps them in memory.
+pub const KV_BYTES_MAX: u64 = 256 << 20;
+/// What a key is counted for besides its own and its value's bytes.
+pub const KV_RECORD_BYTES: u64 = 128;
+/// Changes of keys that are kept for watches that start at an earlier revision.
+pub const KV_HISTORY_CHANGES_MAX: usize = 65_536;
+/// Keys that one call can delete, or that one lease can hold.
+pub const KV_KEYS_AT_ONCE_MAX: usize = 10_000;
+/// Leases in the cluster.
+pub const LEASES_MAX: usize = 65_536;
+// A change of leaders takes up to two seconds, and then the time starts again.
+/// Shortest time to live of a lease.
+pub const LEASE_TTL_MIN: Millis = Millis(1_000);
+/// Longest time to live of a lease.
+pub const LEASE_TTL_MAX: Millis = Millis(7 * 24 * 3_600_000);
+
+// ---- Schema registry ----
+
+/// Size of all schemas together, with 512 bytes more for each schema, subject and version.
+pub const SCHEMA_REGISTRY_BYTES_MAX: u64 = 128 << 20;
+
+// ---- Kafka and streams ----
+
+/// Bytes of a user's name or client id in a quota.
+pub const QUOTA_NAME_BYTES_MAX: usize = 255;
+
+// ---- Cluster ----
+
+/// Former members that are remembered, so that they can be told what became of them.
+pub const NODES_DEPARTED_MAX: usize = 1_024;
+/// The same of ids of nodes, which people read and Kafka's clients keep in 31 bits.
+pub const RECOVERY_NODES_SKIPPED: u64 = 1_000;
+/// The same of the leader epochs of a partition that is lost, of whose terms the survivor knows nothing.
+pub const RECOVERY_EPOCHS_SKIPPED: u32 = 1_000_000;
+/// Events that wait to be published; further ones are dropped.
+pub const OUTBOX_EVENTS_MAX: usize = 65_536;
+/// Join tokens that are valid at the same time.
+pub const JOIN_TOKENS_MAX: usize = 1_024;
+
+// ---- Operations and interfaces ----
+
+/// Results of calls with an `Idempotency-Key` that the cluster remembers.
+pub const ONCE_MAX: usize = 16_384;

@@ -1,13 +1,14 @@
 //! Commands that are carried out once, whoever sends them, however often: what a client repeats through another node, or
 //! another process of the same, under the same Idempotency-Key. Within one process the session does that already.
 
-use base::limits::{IDEMPOTENCY_KEPT, ONCE_MAX};
+use base::limits::IDEMPOTENCY_KEPT;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, Wall};
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 
 use crate::apply::{Context, refuse};
+use crate::limits::ONCE_MAX;
 use crate::{Command, CommandResult, Metadata};
 
 /// The name of such a command.

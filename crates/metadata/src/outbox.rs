@@ -1,10 +1,10 @@
 //! The outbox: transitions wait here, in the same state that they changed, until the leader has published them.
 
-use base::limits::OUTBOX_EVENTS_MAX;
 use serde_json::{Value, json};
 
 use crate::apply::Context;
 use crate::events::is_documented;
+use crate::limits::OUTBOX_EVENTS_MAX;
 use crate::{CommandResult, Metadata, OutboxEvent};
 
 impl Metadata {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use base::ErrorCode;
-use base::limits::{QUOTA_NAME_BYTES_MAX, QUOTAS_MAX};
+use base::limits::QUOTAS_MAX;
 use minicbor::{Decode, Encode};
 
 use crate::apply::refuse;
+use crate::limits::QUOTA_NAME_BYTES_MAX;
 use crate::{CommandResult, Metadata};
 
 /// What a quota limits, per second and node.

@@ -4,12 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::{NODES_DEPARTED_MAX, RECOVERY_EPOCHS_SKIPPED, RECOVERY_IDS_SKIPPED, RECOVERY_NODES_SKIPPED};
+use base::limits::RECOVERY_IDS_SKIPPED;
 use base::{ClusterVersion, GroupId, Incarnation, NodeId, RecoveryId, ReplicaId, VmEpoch, VmId, Wall};
 use compute::{VmDesired, VmPhase, lifecycle};
 use serde_json::json;
 
 use crate::apply::Context;
+use crate::limits::{NODES_DEPARTED_MAX, RECOVERY_EPOCHS_SKIPPED, RECOVERY_NODES_SKIPPED};
 use crate::state::NextIds;
 use crate::{DepartedNode, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::ErrorCode;
-use base::limits::{RECOVERY_IDS_SKIPPED, SCHEMA_ENTRY_BYTES, SCHEMA_REGISTRY_BYTES_MAX};
+use base::limits::{RECOVERY_IDS_SKIPPED, SCHEMA_ENTRY_BYTES};
 use imbl::{OrdMap, OrdSet};
 use minicbor::{Decode, Encode};
 
@@ -15,6 +15,7 @@ pub use records::{Change, Digest, Format, Level, Mode, Reference, Schema, Settin
 
 use crate::CommandResult;
 use crate::apply::refuse;
+use crate::limits::SCHEMA_REGISTRY_BYTES_MAX;
 
 /// Clients keep ids and versions in 31 bits.
 pub const NUMBER_MAX: u32 = i32::MAX as u32;

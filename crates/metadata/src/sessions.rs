@@ -1,10 +1,10 @@
 //! Sessions: a command is applied once, however often it is sent.
 
-use base::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, Incarnation, NodeId, SessionId};
 
 use crate::apply::refuse;
+use crate::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
 use crate::{CommandOrigin, CommandResult, Metadata, SessionRecord};
 
 impl Metadata {

@@ -59,7 +59,7 @@ pub struct Metadata {
     /// Sequence of the first event under the producer that publishes now: each recovery of the cluster begins another one.
     pub outbox_first: u64,
     /// Former members, so that they are told why nobody speaks to them: the last
-    /// [`base::limits::NODES_DEPARTED_MAX`] of them.
+    /// [`crate::limits::NODES_DEPARTED_MAX`] of them.
     pub departed: OrdMap<NodeId, DepartedNode>,
     pub kv: KvStore,
     pub schemas: crate::schemas::Store,

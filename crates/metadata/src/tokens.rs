@@ -1,11 +1,11 @@
 //! Join tokens: who may become a member.
 
-use base::limits::JOIN_TOKENS_MAX;
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, Wall};
 use sha2::{Digest, Sha256};
 
 use crate::apply::{Context, refuse};
+use crate::limits::JOIN_TOKENS_MAX;
 use crate::{CommandResult, Metadata, TokenRecord};
 
 /// What the cluster keeps of a token's secret. The secret has 256 random bits, so one round of SHA-256 is enough.

@@ -1,14 +1,12 @@
 //! Users and tokens: their encodings, and when an identity stops counting.
 
-#[path = "../../wire/tests/fixtures/mod.rs"]
-mod fixtures;
-
 use auth::limits::USER_LOGINS_MAX;
 use auth::scram::ScramRecord;
 use auth::{AccessMode, Grant, Identity, Role, TokenHash};
 use base::{ClusterVersion, Wall};
-use fixtures::Fixtures;
 use metadata::{AccessChange, Command, CommandEnvelope, CommandResult, Metadata, TokenHolder, UserChange};
+
+use crate::fixtures::Fixtures;
 
 fn ann() -> String {
     "ann".into()

@@ -1,11 +1,11 @@
 //! The state machine of `__meta`, command by command.
 
-use base::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
 use base::{
     ClusterId, ClusterVersion, EndpointId, ErrorCode, GroupId, Incarnation, NodeId, SessionId, TopicId, VersionRange,
     VmEpoch, VmId, Wall,
 };
 use compute::{VmPhase, VmReport, VmReportEvent, VmSpec};
+use metadata::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
 use metadata::{
     Command, CommandEnvelope, CommandOrigin, CommandResult, EVENTS_TOPIC, Metadata, NodeLifecycle, console_topic,
     token_hash,

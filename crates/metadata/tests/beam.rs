@@ -1,13 +1,11 @@
 //! Attached Erlang clusters: holders, fencing, and the topic of samples.
 
-#[path = "story/beam.rs"]
-mod beam;
-#[path = "../../wire/tests/fixtures/mod.rs"]
-mod fixtures;
-
 use base::{ClusterId, ClusterVersion, ErrorCode, NodeId, VersionRange, Wall};
 use metadata::{BeamChange, Command, CommandEnvelope, CommandResult, Metadata, NodeLifecycle};
 use wire::Member;
+
+use crate::fixtures;
+use crate::story::beam;
 
 /// Three nodes, of which the first holds `shop`.
 fn attached() -> (Metadata, [BeamChange; 4]) {

@@ -1,9 +1,6 @@
 //! The encodings of commands, their results and the whole state: those of every version stay readable, and stay what they
 //! are.
 
-#[path = "../../wire/tests/fixtures/mod.rs"]
-mod fixtures;
-
 use std::collections::BTreeMap;
 
 use base::{
@@ -12,13 +9,15 @@ use base::{
 };
 use bytes::Bytes;
 use compute::{VmDesired, VmPhase, VmReport, VmReportEvent, VmSpec, VolumeChange};
-use fixtures::Fixtures;
 use metadata::schemas::{Change, Digest, Format, Level, Mode, Reference, Schema, Settings};
 use metadata::{
     Command, CommandEnvelope, CommandError, CommandOrigin, CommandResult, CoordinatorKind, KeyExpect, KeyLife,
     Metadata, NodeLifecycle, OnceKey, token_hash,
 };
 use wire::{Member, NodeAddress};
+
+use crate::fixtures;
+use crate::fixtures::Fixtures;
 
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 const V1: ClusterVersion = ClusterVersion::V1;

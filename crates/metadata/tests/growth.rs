@@ -1,11 +1,12 @@
 //! No command adds more to the state than it says.
 
-use base::limits::{KV_KEY_BYTES_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
+use base::limits::{TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
 use base::{
     ClusterId, EndpointId, Incarnation, NodeId, SessionId, TopicId, VersionRange, VmEpoch, VmId, VmIncarnation, Wall,
 };
 use bytes::Bytes;
 use compute::{VmReport, VmReportEvent, VmSpec};
+use metadata::limits::KV_KEY_BYTES_MAX;
 use metadata::{
     Command, CommandEnvelope, CommandOrigin, CommandResult, KeyExpect, KeyLife, Metadata, OnceKey, token_hash,
 };

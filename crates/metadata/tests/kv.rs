@@ -1,8 +1,9 @@
 //! The key-value store, command by command.
 
-use base::limits::{KV_HISTORY_CHANGES_MAX, KV_VALUE_BYTES_MAX};
+use base::limits::KV_VALUE_BYTES_MAX;
 use base::{ClusterId, ErrorCode, LeaseId, VersionRange, Wall};
 use bytes::Bytes;
+use metadata::limits::KV_HISTORY_CHANGES_MAX;
 use metadata::{Command, CommandEnvelope, CommandResult, KeyChanged, KeyExpect, KeyLife, Metadata, valid_key};
 use wire::Member;
 

@@ -1,7 +1,8 @@
 //! Commands that are carried out once, whoever sends them.
 
-use base::limits::{IDEMPOTENCY_KEPT, ONCE_MAX};
+use base::limits::IDEMPOTENCY_KEPT;
 use base::{ClusterId, ErrorCode, VersionRange, Wall};
+use metadata::limits::ONCE_MAX;
 use metadata::{Command, CommandEnvelope, CommandResult, KeyLife, Metadata, OnceKey};
 use wire::Member;
 

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use base::limits::{APPLY_ENTRY_BYTES_MIN, RAFT_MESSAGE_BYTES_MAX};
+use base::limits::APPLY_ENTRY_BYTES_MIN;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{GroupId, ReplicaId, hash64};
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use crate::api::{
 };
 use crate::convert;
 use crate::init::raft_config;
+use crate::limits::RAFT_MESSAGE_BYTES_MAX;
 use crate::log::GroupLog;
 
 /// Messages of one replica that wait for its disk; beyond it the oldest are dropped, as a network may do.

@@ -1,12 +1,12 @@
 //! Checks of what a replica starts from, and the log and configuration that follow from it.
 
-use base::limits;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use raft::{Config, RaftState, ReadOnlyOption};
 use wire::HardState;
 
 use crate::api::{GroupInit, InvalidInit, MultiRaftConfig};
 use crate::convert;
+use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX, RAFT_UNCOMMITTED_BYTES_MAX};
 use crate::log::GroupLog;
 
 impl GroupInit {
@@ -122,9 +122,9 @@ pub(crate) fn raft_config(config: &MultiRaftConfig, replica: u64, applied: u64) 
         election_tick: config.election_ticks as usize,
         heartbeat_tick: config.heartbeat_ticks as usize,
         applied,
-        max_size_per_msg: limits::RAFT_MESSAGE_BYTES_MAX,
-        max_inflight_msgs: limits::RAFT_INFLIGHT_MAX,
-        max_uncommitted_size: limits::RAFT_UNCOMMITTED_BYTES_MAX,
+        max_size_per_msg: RAFT_MESSAGE_BYTES_MAX,
+        max_inflight_msgs: RAFT_INFLIGHT_MAX,
+        max_uncommitted_size: RAFT_UNCOMMITTED_BYTES_MAX,
         check_quorum: !planted(Plant::CheckQuorumOff),
         pre_vote: !planted(Plant::PreVoteOff),
         read_only_option: if planted(Plant::ReadsTrustLease) {

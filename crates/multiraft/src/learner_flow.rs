@@ -8,12 +8,12 @@
 //! the crate sends it again, one message at a time.
 
 use base::GroupId;
-use base::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX};
 use raft::{ProgressState, StateRole};
 use wire::{RaftMessage, RaftMessageKind};
 
 use crate::convert;
 use crate::group::Group;
+use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX};
 
 /// With the usual times these take nearly as long as an election timeout: few disks are slower than that.
 const PATIENCE: u32 = 6;

@@ -32,6 +32,7 @@ mod group;
 mod groups;
 mod init;
 mod learner_flow;
+pub mod limits;
 mod log;
 mod marks;
 mod membership;

@@ -7,13 +7,14 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use base::limits::{LOG_READ_BYTES_MAX, RAFT_RESIDENT_BYTES_MAX};
+use base::limits::LOG_READ_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use raft::eraftpb::{Entry, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use wire::SnapshotMeta;
 
 use crate::convert;
+use crate::limits::RAFT_RESIDENT_BYTES_MAX;
 
 /// Log reads of one group waiting for the disk; beyond it a follower waits for its next heartbeat.
 const READS_MAX: usize = 16;

@@ -1,5 +1,4 @@
 //! The built binary, as people call it: help, mistakes, exit codes, a node that is not there.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};

@@ -1,5 +1,4 @@
 //! `muster dev` with real processes: it forms, tells of a node that dies, stops whole, and goes on where it was.
-#![allow(clippy::unwrap_used)]
 
 use std::fs::File;
 use std::path::Path;

@@ -1,5 +1,4 @@
 //! `make install`: what `make build` has built is installed without Rust, stripped, and removed again.
-#![allow(clippy::unwrap_used)]
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,5 +1,4 @@
 //! A running node gets nonsense under every request key and version. It answers or closes the connection, and carries on.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

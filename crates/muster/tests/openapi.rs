@@ -1,5 +1,4 @@
-//! The committed OpenAPI document is that of the registry. `UPDATE=1 cargo test -p muster --test openapi` rewrites it.
-#![allow(clippy::unwrap_used)]
+//! The committed OpenAPI document is that of the registry. `UPDATE=1 cargo test -p muster openapi` rewrites it.
 
 use std::path::Path;
 
@@ -16,7 +15,7 @@ fn the_committed_document_is_that_of_the_registry() {
     assert!(
         committed == document,
         "docs/openapi.json differs from the operations, first at line {:?}; if the change is meant, rewrite it with \
-         `UPDATE=1 cargo test -p muster --test openapi`",
+         `UPDATE=1 cargo test -p muster openapi`",
         first.map(|line| line + 1)
     );
 }

@@ -1,5 +1,4 @@
 //! What the pages for operators quote exists: messages, metrics and configuration keys.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

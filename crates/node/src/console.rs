@@ -8,10 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::limits::{
-    CONSOLE_WAITING_BYTES_MAX, CONSOLE_WAITING_MAX, PRODUCER_ID_RESERVED_MAX, RECORD_BATCH_BYTES_MAX,
-    REQUEST_DEADLINE_DEFAULT, VM_NAME_BYTES_MAX,
-};
+use base::limits::{PRODUCER_ID_RESERVED_MAX, RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT, VM_NAME_BYTES_MAX};
 use base::{ErrorCode, GroupId, Incarnation, VmEpoch, VmId, VmIncarnation, hash64};
 use bytes::Bytes;
 use compute::{CONSOLE_PRODUCER_EPOCH, console_producer};
@@ -23,6 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::handle::NodeHandle;
+use crate::limits::{CONSOLE_WAITING_BYTES_MAX, CONSOLE_WAITING_MAX};
 
 /// Console lines of one VM, in order.
 pub(crate) struct ConsoleLines {

@@ -21,7 +21,6 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use auth::AccessMode;
-use base::limits::DATA_DIR_RESERVE_BYTES;
 use base::{ClusterId, ClusterVersion, Incarnation, NodeId, RecoveryId, VersionRange};
 use minicbor::{Decode, Encode};
 use runtime::{RestartPolicy, Supervisor, TaskContext, TaskResult, TaskSpec};
@@ -30,6 +29,7 @@ use rustix::io::Errno;
 use wire::JoinAccepted;
 
 use crate::error::NodeError;
+use crate::limits::DATA_DIR_RESERVE_BYTES;
 
 /// Between attempts to write the record.
 const RECORD_RETRY: Duration = Duration::from_secs(1);

@@ -1,13 +1,12 @@
 //! How the rest of a node speaks with its core.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, SessionId};
 use engine::{Engines, LeaderInfo, Reply, Request, RequestError, Target};
-use kafka::PartitionReader;
+use kafka::{PartitionReader, PendingReply};
 use metadata::{Command, CommandResult, Metadata};
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -188,38 +187,21 @@ impl NodeHandle {
     }
 
     /// Asks the core. The request is handed over at once, for each group in the order of calls; the answer comes by the deadline.
-    pub fn request(
-        &self,
-        target: Target,
-        deadline: Mono,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, RequestError>> + Send + 'static {
-        let (reply, answer) = oneshot::channel();
+    pub fn request(&self, target: Target, deadline: Mono, request: Request) -> PendingReply {
+        let (reply, answer) = PendingReply::channel();
         let queue = &self.queues[self.engines.of_request(target, &request).0];
-        let sent = queue.try_send(CoreRequest { deadline, target, request, reply });
-        async move {
-            let failed = |code, message: &str| RequestError { code, message: message.into(), leader: None };
-            match sent {
-                Ok(()) => {
-                    answer.await.unwrap_or_else(|_| Err(failed(ErrorCode::ShuttingDown, "this node is stopping")))
-                }
-                Err(mpsc::error::TrySendError::Full(_)) => {
-                    Err(failed(ErrorCode::Busy, "this node has too many requests in progress: try again later"))
-                }
-                Err(mpsc::error::TrySendError::Closed(_)) => {
-                    Err(failed(ErrorCode::ShuttingDown, "this node is stopping"))
-                }
-            }
+        // A closed queue drops the sender, which answers that the node is stopping.
+        if let Err(mpsc::error::TrySendError::Full(refused)) =
+            queue.try_send(CoreRequest { deadline, target, request, reply })
+        {
+            let message = "this node has too many requests in progress: try again later".into();
+            let _ = refused.reply.send(Err(RequestError { code: ErrorCode::Busy, message, leader: None }));
         }
+        answer
     }
 
     /// The same with a deadline from now.
-    pub fn request_within(
-        &self,
-        within: Millis,
-        target: Target,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, RequestError>> + Send + 'static {
+    pub fn request_within(&self, within: Millis, target: Target, request: Request) -> PendingReply {
         self.request(target, Clock.now().mono.plus(within), request)
     }
 

@@ -35,6 +35,7 @@ mod host;
 pub mod inspect;
 mod join;
 mod journals;
+pub mod limits;
 mod listeners;
 mod metrics;
 mod observe;

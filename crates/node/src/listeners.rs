@@ -32,7 +32,7 @@ const LAST_WORDS_WITHIN: Millis = Millis(500);
 
 /// The listeners, bound: clients can connect already, and wait until they are served.
 pub(crate) struct Listeners {
-    kafka: Listener<NodeHandle>,
+    kafka: Listener,
     api: TcpListener,
     schemas: Option<TcpListener>,
     sockets: Vec<UnixListener>,
@@ -75,7 +75,7 @@ impl Listeners {
             default_partitions: config.kafka_default_partitions,
             ..ListenerConfig::new(kafka).within_open_files(files)
         };
-        let kafka = Listener::bind(kafka, handle, registry).await.map_err(&kafka_failed)?;
+        let kafka = Listener::bind(kafka, Arc::new(handle), registry).await.map_err(&kafka_failed)?;
         let api_failed = refused("the API", api, config.named("api_listen"));
         let api = bind_tcp(api).map_err(&api_failed)?;
         let kafka_address = kafka.local_addr().map_err(kafka_failed)?;
@@ -254,7 +254,7 @@ impl Probes for NodeProbes {
     }
 
     fn metrics(&self) -> BoxFuture<'static, String> {
-        Box::pin(self.scraper.clone().scrape(base::limits::METRICS_GROUPS_MAX))
+        Box::pin(self.scraper.clone().scrape(crate::limits::METRICS_GROUPS_MAX))
     }
 
     fn cluster_metrics(&self) -> BoxFuture<'static, String> {

@@ -8,7 +8,7 @@ use base::{ErrorCode, GroupId, Millis, Mono, NodeId, SessionId, VmId};
 use engine::{PartitionBatches, ReadPartition, Reply, Request, RequestError, Target};
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use kafka::PartitionReader;
+use kafka::{PartitionReader, PendingReply};
 use metadata::Metadata;
 use operations::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Random, TaskView, Tasks};
 use tokio::sync::watch;
@@ -22,12 +22,7 @@ pub(crate) const READ_BYTES: u32 = 1 << 20;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 impl kafka::Broker for NodeHandle {
-    fn request(
-        &self,
-        target: Target,
-        deadline: Millis,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, RequestError>> + Send + 'static {
+    fn request(&self, target: Target, deadline: Millis, request: Request) -> PendingReply {
         self.request_within(deadline, target, request)
     }
 

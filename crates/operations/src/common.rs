@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use base::limits::API_LIST_BYTES_MAX;
 use base::{ErrorCode, GroupId, Millis, Mono, NodeId, Wall};
 use engine::{NodeStatus, Reply, Request, RequestError, Target};
 use futures::FutureExt;
@@ -11,6 +10,7 @@ use metadata::{Command, CommandResult, Metadata, NodeRecord, OnceKey};
 use ops::{Call, OpError};
 
 use crate::Ports;
+use crate::limits::API_LIST_BYTES_MAX;
 
 /// The rows of a list that fit into one answer, which counts them by their `size` in bytes, and whether there are more. One
 /// row always fits.

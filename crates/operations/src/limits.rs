@@ -1,4 +1,4 @@
-//! Limits of operations.
+//! The limits that this crate enforces. Those that several crates share are in [`base::limits`].
 
 use base::Millis;
 
@@ -48,3 +48,14 @@ pub const ALERT_DELAY: Millis = Millis(30_000);
 pub const DISK_ALERT_PERCENT: u64 = 90;
 /// Percent below which that alert is cleared, once webhooks were told of it.
 pub const DISK_ALERT_CLEARED_PERCENT: u64 = 85;
+
+/// A heartbeat that comes this much later than the interval is counted as late.
+pub const HEARTBEAT_LATE_AFTER: Millis = Millis(50);
+/// Groups by themselves in one node's answer to `cluster.consensus`, chosen likewise.
+pub const CONSENSUS_GROUPS_LISTED_MAX: u32 = 64;
+/// How long a join token is valid, unless it is created with another time.
+pub const JOIN_TOKEN_TTL_DEFAULT: Millis = Millis(24 * 3_600_000);
+/// Bytes of rows in one answer of a list; longer lists take several answers.
+pub const API_LIST_BYTES_MAX: usize = 8 << 20;
+/// Keys in one answer; a longer list comes in several.
+pub const KV_LIST_MAX: usize = 10_000;

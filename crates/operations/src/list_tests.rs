@@ -1,11 +1,12 @@
 //! Lists that take several answers, and their bounds.
 
-use base::limits::{API_LIST_BYTES_MAX, KV_VALUE_BYTES_MAX};
+use base::limits::KV_VALUE_BYTES_MAX;
 use bytes::Bytes;
 use metadata::schemas::{Change, Digest, Format, Schema};
 use metadata::{Command, KeyLife};
 use serde_json::{Value, json};
 
+use crate::limits::API_LIST_BYTES_MAX;
 use crate::testing::World;
 
 fn put(world: &World, key: &str, bytes: usize) {

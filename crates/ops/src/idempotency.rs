@@ -11,6 +11,7 @@ use base::{ErrorCode, Mono, limits};
 use serde_json::Value;
 
 use crate::OpError;
+use crate::limits::IDEMPOTENCY_RESULTS_MAX;
 
 type Key = (String, &'static str, String);
 type Table = Arc<Mutex<BTreeMap<Key, Entry>>>;
@@ -85,10 +86,10 @@ impl Results {
                     .hint("try again when it has finished")),
             };
         }
-        if table.len() >= limits::IDEMPOTENCY_RESULTS_MAX {
+        if table.len() >= IDEMPOTENCY_RESULTS_MAX {
             table.retain(|_, entry| entry.result.is_none() || now.since(entry.since) <= limits::IDEMPOTENCY_KEPT);
         }
-        if table.len() >= limits::IDEMPOTENCY_RESULTS_MAX {
+        if table.len() >= IDEMPOTENCY_RESULTS_MAX {
             let oldest = table.iter().filter(|(_, e)| e.result.is_some()).min_by_key(|(_, e)| e.since);
             match oldest.map(|(key, _)| key.clone()) {
                 Some(oldest) => drop(table.remove(&oldest)),
@@ -143,11 +144,11 @@ mod tests {
     #[test]
     fn the_oldest_result_makes_room() {
         let results = Results::default();
-        for n in 0..=limits::IDEMPOTENCY_RESULTS_MAX {
+        for n in 0..=crate::limits::IDEMPOTENCY_RESULTS_MAX {
             let Ok(Claim::First(turn)) = claim(&results, &n.to_string(), &json!({}), 0) else { panic!("{n}") };
             turn.keep(&json!(n), Mono(n as u64));
         }
-        assert_eq!(results.table.lock().unwrap().len(), limits::IDEMPOTENCY_RESULTS_MAX);
+        assert_eq!(results.table.lock().unwrap().len(), crate::limits::IDEMPOTENCY_RESULTS_MAX);
         assert!(matches!(claim(&results, "0", &json!({}), 1), Ok(Claim::First(_))));
     }
 }

@@ -19,6 +19,7 @@ mod error;
 pub mod human;
 mod idempotency;
 mod limit;
+pub mod limits;
 mod nearest;
 mod observe;
 mod once;

@@ -47,10 +47,10 @@ impl Limiter {
         let key = (principal.to_owned(), operation);
         let full = u64::from(limits.burst) * 1_000;
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-        if !table.contains_key(&key) && table.len() >= base::limits::OPERATION_LIMITS_TRACKED_MAX {
+        if !table.contains_key(&key) && table.len() >= crate::limits::OPERATION_LIMITS_TRACKED_MAX {
             // A bucket idle for a minute has refilled, whatever its rate (burst / per_second is below that).
             table.retain(|_, bucket| bucket.under_way > 0 || now.since(bucket.filled).0 < 60_000);
-            if table.len() >= base::limits::OPERATION_LIMITS_TRACKED_MAX {
+            if table.len() >= crate::limits::OPERATION_LIMITS_TRACKED_MAX {
                 return Err(OpError::new(ErrorCode::Busy, "too many different callers").hint("try again in a minute"));
             }
         }
@@ -115,7 +115,7 @@ mod tests {
     fn the_table_stays_bounded() {
         let limiter = Limiter::default();
         let limits = limits(1, 1, 1);
-        for n in 0..base::limits::OPERATION_LIMITS_TRACKED_MAX {
+        for n in 0..crate::limits::OPERATION_LIMITS_TRACKED_MAX {
             assert!(limiter.admit(&n.to_string(), "op", &limits, Mono(0)).is_ok());
         }
         assert_eq!(limiter.admit("late", "op", &limits, Mono(0)).err().map(|e| e.code), Some(ErrorCode::Busy));

@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::authorize::{self, Guard, excerpt, require};
 use crate::idempotency::{Claim, Results, Turn};
 use crate::limit::{Limiter, Permit};
+use crate::limits::OPERATION_LAST_WORD;
 use crate::operation::{Call, ItemStream, Operation, Output, Prepared, Resolved};
 use crate::{
     Authenticator, Clock, Credentials, Ended, Idempotency, Limits, Observer, Once, OpError, Permission, Principal,
@@ -226,7 +227,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         account: &mut Account,
     ) -> Result<Output, OpError> {
         // What the handler waits for also gives up at the deadline, and its error says why. Leave it a moment to do so.
-        let until = self.clock.sleep_until(call.deadline.plus(limits::OPERATION_LAST_WORD));
+        let until = self.clock.sleep_until(call.deadline.plus(OPERATION_LAST_WORD));
         let grants = call.principal.grants.clone();
         // The handler's first lines run inside the future too, so that their panics are caught as well.
         let handler = AssertUnwindSafe(async move { prepared(call).await }).catch_unwind();

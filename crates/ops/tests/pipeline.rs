@@ -217,7 +217,7 @@ fn a_deadline_is_cut_at_the_longest_allowed() {
         assert_eq!(bench.invoke(invocation).unwrap_err().message, format!("thing.do did not finish within {expect}"));
         // What is asked inside gives up at the deadline, and its reason must come before that.
         let allowed = asked.map_or(50, |asked| asked.0.min(100));
-        let until = Mono(0).plus(Millis(allowed)).plus(base::limits::OPERATION_LAST_WORD);
+        let until = Mono(0).plus(Millis(allowed)).plus(ops::limits::OPERATION_LAST_WORD);
         assert_eq!(bench.clock.until.load(Ordering::SeqCst), until.0);
         bench.last();
     }

@@ -148,18 +148,9 @@ mod tests {
     /// Longer than anything here takes.
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    /// Whether real-time priority is granted here, as another program finds out; `None`: there is no such program.
-    fn is_granted() -> Option<bool> {
-        let tried = std::process::Command::new("chrt").args(["--reset-on-fork", "--rr", "1", "true"]).status();
-        tried.ok().map(|status| status.success())
-    }
-
     #[test]
+    #[ignore = "needs real-time priority"]
     fn a_thread_that_is_late_runs_in_real_time_until_it_is_on_time_again() {
-        if is_granted() != Some(true) {
-            eprintln!("no real-time priority is granted here");
-            return;
-        }
         let thread = spawn_punctual_thread("late", |pulse| {
             let began = Instant::now();
             let becomes = |wanted: Policy, beat: &dyn Fn()| {

@@ -9,6 +9,7 @@
 mod api;
 mod error;
 mod formats;
+pub mod limits;
 mod registry;
 mod request;
 pub mod worker;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::limits::{REQUEST_DEADLINE_DEFAULT, SCHEMA_BY_ID_WAIT, SCHEMA_CHECKS_MAX};
+use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, Millis};
 use futures::future::BoxFuture;
 use metadata::{Command, CommandResult, Metadata};
 use tokio::sync::Semaphore;
 
+use crate::limits::{SCHEMA_BY_ID_WAIT, SCHEMA_CHECKS_MAX};
 use crate::worker::Workers;
 use crate::{Code, Error, Plan, Request, plan};
 

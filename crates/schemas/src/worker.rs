@@ -12,15 +12,14 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use base::limits::{
-    SCHEMA_CHECK_MEMORY_BYTES_MAX, SCHEMA_CHECK_TIME_MAX, SCHEMA_CHECKS_CACHED_BYTES_MAX, SCHEMA_ENTRY_BYTES,
-};
+use base::limits::SCHEMA_ENTRY_BYTES;
 use bytes::Bytes;
 use metadata::schemas::Digest;
 use rustix::process::{DumpableBehavior, Signal, set_dumpable_behavior};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::formats::digest;
+use crate::limits::{SCHEMA_CHECK_MEMORY_BYTES_MAX, SCHEMA_CHECK_TIME_MAX, SCHEMA_CHECKS_CACHED_BYTES_MAX};
 use crate::{Check, Checked, Code, Error};
 
 /// A program that serves a [`crate::Registry`] must call [`main`] when this is its first argument.

@@ -8,6 +8,7 @@ fn config(seed: u64) -> SimConfig {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn the_last_record_of_each_key_survives_every_fault() {
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut stats = Stats::default();

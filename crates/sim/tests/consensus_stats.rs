@@ -1,7 +1,8 @@
 //! What nodes count of their consensus, where time is exact.
 
-use base::limits::{HEARTBEAT_INTERVAL, HEARTBEAT_LATE_AFTER};
+use base::limits::HEARTBEAT_INTERVAL;
 use engine::ConsensusStats;
+use operations::limits::HEARTBEAT_LATE_AFTER;
 use sim::{FaultSet, SimConfig, run};
 
 fn consensus_stats(faults: &str, seconds: u64) -> Vec<ConsensusStats> {

@@ -17,6 +17,7 @@ fn check(cfg: &SimConfig, seeds: u64) -> Stats {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn nothing_acknowledged_is_lost() {
     let stats = check(&config(70_000), 40);
     assert!(stats.records_acknowledged > 1_000 && stats.elections > 20, "hardly any load or fault:\n{stats}");

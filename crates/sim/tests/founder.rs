@@ -1,15 +1,12 @@
 //! The first node of a cluster, alone on a disk that the test can hold up: what it says before something is committed,
 //! and what it does when nothing is to be done.
 
-mod common;
-
 use base::limits::{HEARTBEAT_INTERVAL, REQUEST_DEADLINE_DEFAULT, TICK};
 use base::simulation::{Plant, with_plant};
 use base::{
     EndpointId, ErrorCode, GroupId, Incarnation, Millis, NodeId, ReplicaId, RequestId, TopicId, VersionRange, Wall,
 };
 use bytes::Bytes;
-use common::{LoneNode, config};
 use compute::{VmAction, VmPhase, VmReport, VmReportEvent, VmSpec};
 use engine::{Acks, CoreConfig, Event, Formation, Produce, Reply, Request, Target, Work};
 use journal::DiskError;
@@ -19,6 +16,8 @@ use sim::records::{self, Producer};
 use wire::{
     Capabilities, Channel, CheckpointPull, Forward, Member, NodeAddress, PeerMessage, RaftMessage, RaftMessageKind,
 };
+
+use crate::common::{LoneNode, config};
 
 /// One that is ready.
 fn founder() -> LoneNode {

@@ -1,8 +1,6 @@
 //! A joiner of `__meta`, message by message: orders of events that runs by chance hardly meet, and what a node must not
 //! survive.
 
-mod common;
-
 use std::ops::Range;
 
 use base::limits::{APPLY_BYTES_MAX, APPLY_ENTRY_BYTES_MIN};
@@ -12,7 +10,6 @@ use base::{
     VersionRange, Wall,
 };
 use bytes::Bytes;
-use common::{CLUSTER, LoneNode as Joiner, config};
 use engine::{CoreConfig, Event, Formation, Reply, Request, Target};
 use metadata::{Command, CommandEnvelope, CommandOrigin, CommandResult, Metadata, ReplicaRecord};
 use multiraft::Role;
@@ -21,6 +18,8 @@ use wire::{
     CheckpointChunk, Entry, EntryKind, ForwardReply, Gossip, JoinAccepted, LeaderClaim, Member, Membership,
     MembershipChange, MembershipOp, MembershipStep, PeerMessage, RaftMessage, RaftMessageKind, SnapshotMeta,
 };
+
+use crate::common::{CLUSTER, LoneNode as Joiner, config};
 
 const LEADER: (NodeId, ReplicaId) = (NodeId(1), ReplicaId(1));
 const JOINER: (NodeId, ReplicaId) = (NodeId(2), ReplicaId(2));

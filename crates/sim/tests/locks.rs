@@ -13,6 +13,7 @@ fn check(cfg: &SimConfig, seeds: u64) -> Stats {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_lock_has_one_holder_whatever_happens() {
     let cfg = SimConfig { seconds: 10, locks: true, ..SimConfig::new(30_000) };
     let mut stats = check(&cfg, 60);

@@ -4,6 +4,7 @@ use sim::Mistake;
 use sim::plants::{RARE, hunt_all, is_rare};
 
 #[test]
+#[ignore = "part of make plants"]
 fn mistakes_in_the_code_are_caught() {
     let quick = |mistake| matches!(mistake, Mistake::Code(_)) && !is_rare(mistake);
     let (hunted, hidden) = hunt_all(100, quick);
@@ -12,6 +13,7 @@ fn mistakes_in_the_code_are_caught() {
 }
 
 #[test]
+#[ignore = "part of make plants"]
 fn rare_mistakes_in_the_code_are_caught() {
     let (hunted, hidden) = hunt_all(2_000, is_rare);
     assert!(hidden.is_empty(), "not found in 2,000 seeds: {hidden:?}");

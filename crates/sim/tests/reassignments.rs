@@ -13,6 +13,7 @@ fn check(cfg: &SimConfig, seeds: u64) -> Stats {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn moves_lose_nothing_and_come_to_an_end() {
     let every_fault =
         SimConfig { nodes: 5, seconds: 12, reassignments: true, clients: Some(2), ..SimConfig::new(50_000) };

@@ -1,12 +1,11 @@
 //! The majority is gone for good, and one survivor is made the whole cluster: what it held stays, and the cluster goes on.
 
-mod common;
-
 use base::GroupId;
-use common::LoneNode;
 use engine::Event;
 use multiraft::Role;
 use sim::{FaultSet, Forgotten, SimConfig, Stats, commit, recover_in_the_middle};
+
+use crate::common::LoneNode;
 
 fn check(nodes: usize, first: u64, seeds: u64, faults: &str) -> Stats {
     let mut all = Stats::default();
@@ -51,6 +50,7 @@ fn comes_back(Forgotten { config, disk, refused_by }: Forgotten) -> Result<(), S
 const FAULTS: &str = "all";
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_survivor_becomes_the_cluster_and_others_join_it() {
     let stats = check(3, 1, 40, FAULTS);
     assert!(stats.records_acknowledged > 500 && stats.elections > 40, "hardly any load afterwards:\n{stats}");

@@ -1,16 +1,15 @@
 //! Groups at rest, between two nodes whose messages take no time.
 
-mod common;
-
 use base::limits::{HEARTBEAT_INTERVAL, REQUEST_DEADLINE_DEFAULT, TICK};
 use base::{EndpointId, GroupId, Incarnation, NodeId, ReplicaId, RequestId, TopicId, VersionRange, Wall};
-use common::{CLUSTER, LoneNode, config};
 use engine::{Acks, Event, Formation, Produce, Reply, Request, Target};
 use metadata::{Command, CommandResult, token_hash};
 use multiraft::Role;
 use sim::disk::VirtualDisk;
 use sim::records::{self, Producer};
 use wire::{JoinAccepted, Member, NodeAddress};
+
+use crate::common::{CLUSTER, LoneNode, config};
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 

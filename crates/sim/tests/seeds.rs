@@ -15,7 +15,27 @@ fn assert_clean(cfg: &SimConfig, sweep: &Sweep) {
     }
 }
 
+/// The short form of the long sweeps in this program. It has too few seeds to ask that every fault has happened.
 #[test]
+fn a_few_seeds_of_every_workload_break_no_invariant() {
+    let usual = SimConfig { seconds: 8, ..SimConfig::new(1) };
+    let with_one_client = SimConfig { clients: Some(1), ..usual.clone() };
+    for (cfg, seeds) in [
+        (usual.clone(), 100),
+        (SimConfig { locks: true, ..usual.clone() }, 4),
+        (SimConfig { faults: FaultSet([Fault::BitRot].into()), ..usual.clone() }, 4),
+        (SimConfig { compaction: true, ..with_one_client.clone() }, 4),
+        (SimConfig { transactions: true, ..with_one_client.clone() }, 4),
+        (SimConfig { nodes: 5, reassignments: true, ..with_one_client }, 4),
+    ] {
+        let sweep = sweep(&cfg, seeds, cores(), false);
+        assert_clean(&cfg, &sweep);
+        assert!(sweep.stats.records_acknowledged > 0, "nothing was written:\n{}", sweep.stats);
+    }
+}
+
+#[test]
+#[ignore = "part of make test-long"]
 fn five_hundred_seeds_with_every_fault_break_no_invariant() {
     let cfg = SimConfig { seconds: 8, ..SimConfig::new(1) };
     let sweep = sweep(&cfg, 500, cores(), false);
@@ -41,6 +61,7 @@ fn five_hundred_seeds_with_every_fault_break_no_invariant() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn flipped_bits_cost_a_replica_or_stop_their_node() {
     // Among other faults, a cluster can seldom spare a node, so few bits flip.
     let cfg = SimConfig { seconds: 8, faults: FaultSet([Fault::BitRot].into()), ..SimConfig::new(1) };
@@ -60,6 +81,7 @@ fn clusters_of_every_size_survive_every_fault() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn reads_that_share_what_is_asked_of_the_leader_see_every_write() {
     // Two clients of a node, as elsewhere, never have to share: two reads may be under way.
     let cfg = SimConfig { seconds: 6, clients: Some(24), ..SimConfig::new(2_000) };
@@ -67,6 +89,7 @@ fn reads_that_share_what_is_asked_of_the_leader_see_every_write() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn successors_take_over_whatever_else_happens() {
     for nodes in [3, 4, 5] {
         let faults = FaultSet([Fault::Replace, Fault::Crash, Fault::Partition].into());
@@ -78,6 +101,7 @@ fn successors_take_over_whatever_else_happens() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn whoever_goes_already_gets_a_successor_and_another_one_when_that_goes_too() {
     let faults = FaultSet([Fault::Replace, Fault::Leave, Fault::Drain].into());
     let cfg = SimConfig { seconds: 6, faults, ..SimConfig::new(4_000) };
@@ -88,6 +112,7 @@ fn whoever_goes_already_gets_a_successor_and_another_one_when_that_goes_too() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_healthy_cluster_forms_in_one_election_and_needs_no_other() {
     let cfg = SimConfig { seconds: 12, faults: FaultSet::none(), ..SimConfig::new(5_000) };
     let sweep = sweep(&cfg, 20, cores(), false);
@@ -111,6 +136,7 @@ fn a_healthy_cluster_forms_in_one_election_and_needs_no_other() {
 
 /// Requests without a pause, from every node: that a group elects a second time, or a term grows, fails the run itself.
 #[test]
+#[ignore = "part of make test-long"]
 fn ten_minutes_of_load_need_no_election() {
     let cfg = SimConfig { seconds: 600, faults: FaultSet::none(), ..SimConfig::new(6_000) };
     let sweep = sweep(&cfg, 1, 1, false);

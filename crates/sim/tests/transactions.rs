@@ -17,6 +17,7 @@ fn check(cfg: &SimConfig, seeds: u64) -> Stats {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn transactions_and_groups_survive_every_fault() {
     let mut stats = check(&config(40_000), 40);
     for nodes in [1, 5] {

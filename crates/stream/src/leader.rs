@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::Wall;
-use base::limits::{PARTITION_INFLIGHT_BYTES_MAX, PARTITION_TRANSACTIONS_MAX};
+use base::limits::PARTITION_INFLIGHT_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
 use bytes::Bytes;
 use coordinator::Marker;
 
 use crate::batch::{self, BatchError, BatchHeader};
+use crate::limits::PARTITION_TRANSACTIONS_MAX;
 use crate::marker;
 use crate::pending_retries::PendingRetries;
 use crate::producer::{ProducerState, Verdict};

@@ -23,6 +23,7 @@ mod command;
 mod compression;
 mod index;
 mod leader;
+pub mod limits;
 pub mod marker;
 mod partition;
 mod pending_retries;

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::hash64;
-use base::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_KEPT};
+use base::limits::PARTITION_PRODUCERS_MAX;
 
 use minicbor::{Decode, Encode};
 
 use crate::batch::BatchHeader;
+use crate::limits::PRODUCER_BATCHES_KEPT;
 
 /// One producer's recent past in one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

@@ -6,12 +6,13 @@
 
 use std::collections::VecDeque;
 
-use base::limits::{FETCH_BATCHES_MAX, PARTITION_TAIL_BYTES};
+use base::limits::PARTITION_TAIL_BYTES;
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::batch::BatchError;
 use crate::index::{BatchIndex, Place};
+use crate::limits::FETCH_BATCHES_MAX;
 use crate::{AbortedTransaction, ArchivedRange, BatchHeader, CommittedBatch, TransactionIndex, Update, scan};
 
 /// One partition as its readers on this node see it.

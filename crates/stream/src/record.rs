@@ -5,10 +5,11 @@ use std::io::Read;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use base::limits::{BATCH_READ_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
+use base::limits::RECORD_BATCH_BYTES_MAX;
 
 use crate::batch::{self, BatchError, BatchHeader, Compression, HEADER_BYTES};
 use crate::compression;
+use crate::limits::BATCH_READ_BYTES_MAX;
 
 /// One record.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

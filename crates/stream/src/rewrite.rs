@@ -3,10 +3,10 @@
 
 use std::io::Read;
 
-use base::limits::REWRITTEN_BATCH_BYTES_MAX;
 use bytes::{Buf, Bytes};
 
 use crate::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
+use crate::limits::REWRITTEN_BATCH_BYTES_MAX;
 use crate::record::{get_nullable, get_varint, take, uncompressed};
 use crate::{Compression, compression};
 

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::PARTITION_TRANSACTIONS_MAX;
 use base::simulation::{Plant, planted};
 use coordinator::{Ended, Marker};
 
 use crate::StageError;
 use crate::batch::BatchHeader;
+use crate::limits::PARTITION_TRANSACTIONS_MAX;
 use crate::transactions::TransactionTable;
 
 /// See the module.

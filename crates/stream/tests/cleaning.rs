@@ -1,7 +1,5 @@
 //! What a round of compaction keeps. Transactions, replicas and crashes are the simulator's subject.
 
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
-
 use std::io::Write;
 
 use bytes::Bytes;

@@ -1,11 +1,11 @@
 //! The reader against a naive model that keeps every batch in a list.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
 
 use std::io::Write;
 
 use base::SplitMix64;
-use base::limits::{FETCH_BATCHES_MAX, PARTITION_TAIL_BYTES};
+use base::limits::PARTITION_TAIL_BYTES;
 use bytes::Bytes;
+use stream::limits::FETCH_BATCHES_MAX;
 use stream::{
     BatchError, BatchHeader, CommittedBatch, FetchPlan, Isolation, ListOffset, ListQuery, Reader, Record, Update,
     UpdateError, batch, check_records, encode_batch,

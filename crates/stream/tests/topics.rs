@@ -1,5 +1,4 @@
 //! Names, counts and configuration of topics.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
 
 use stream::topic::{
     Retention, TopicError, WriteRules, check_collision, check_config, check_name, check_partitions,

@@ -1,5 +1,4 @@
 //! Transactions in one partition: a story for each rule.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
 
 use base::Wall;
 use base::limits::PARTITION_PRODUCERS_MAX;

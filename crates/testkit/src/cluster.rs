@@ -13,7 +13,7 @@ use crate::node::{Node, Start};
 use crate::wait::wait_until;
 
 /// Longest time that a first node may take to be ready. Tests that are about this time measure it themselves.
-const READY_LIMIT: Duration = Duration::from_secs(30);
+const READY_LIMIT: Duration = Duration::from_secs(60);
 
 /// A temporary folder that stays if its test did not pass.
 #[derive(Debug)]

@@ -42,7 +42,7 @@ pub use http::{Answer, Api, Text, nobody_listened};
 pub use kcat::{Kcat, Record};
 pub use load::{Acknowledged, Given, Load, LoadPlan, Outcome, Produced, ReadBack, Watched, Written};
 pub use loop_disk::{Frozen, LoopDisk};
-pub use network::{Cuts, enter_own_network, in_own_network};
+pub use network::{Cuts, enter_own_network, in_own_network, rerun_in_own_network};
 pub use node::{Node, Start};
 pub use ports::{free_port, tcp_is_closed};
 pub use process::{Finished, Process, Signal, run};

@@ -44,6 +44,17 @@ pub fn enter_own_network(arguments: &[&str]) -> anyhow::Result<bool> {
     Ok(true)
 }
 
+/// [`enter_own_network`] for a test: runs the current test, and no other, in a network of its own.
+///
+/// # Errors
+/// As [`enter_own_network`], or if this is not the thread of a test.
+pub fn rerun_in_own_network() -> anyhow::Result<bool> {
+    // The test harness names each thread after its test.
+    let thread = std::thread::current();
+    let test = thread.name().filter(|name| name.contains("::")).context("this is not the thread of a test")?;
+    enter_own_network(&["--exact", test, "--include-ignored", "--nocapture"])
+}
+
 /// Who cannot reach whom, by rules of the packet filter. Only inside [`enter_own_network`].
 #[derive(Debug)]
 pub struct Cuts(());
@@ -131,7 +142,8 @@ fn drop_all(matches: impl IntoIterator<Item = String>) -> anyhow::Result<()> {
 
 fn nft(verb: &[&str], table: &[&str], rest: &[&str]) -> anyhow::Result<()> {
     let arguments = [verb, table, rest].concat();
-    let finished = run("nft", &arguments, Stdio::null(), NFT_LIMIT).context("is nftables installed? `make setup`")?;
+    let finished =
+        run("nft", &arguments, Stdio::null(), NFT_LIMIT).context("is nftables installed? `scripts/setup --tests`")?;
     ensure!(finished.status.success(), "`nft {}`: {}", arguments.join(" "), finished.text());
     Ok(())
 }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
 
 /// Below the range that the kernel gives to outgoing connections, so that none of those takes a node's port while the
 /// node is down.
-const FIRST: u32 = 12_000;
-const COUNT: u32 = 18_000;
+const PORTS: Range<u32> = 12_000..30_000;
 
 /// A port that no socket of this network uses, TCP or UDP, and that this process did not give out before.
 ///
@@ -30,17 +30,26 @@ pub fn free_port() -> anyhow::Result<u16> {
 /// If there is none left.
 pub fn free_row(length: u16) -> anyhow::Result<u16> {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
-    // Test processes that run at once begin at different places.
-    let start = std::process::id().wrapping_mul(2_654_435_761) % COUNT;
+    let ports = own_ports()?;
+    let count = ports.end - ports.start;
+    // Test processes that share a range begin at different places.
+    let start = std::process::id().wrapping_mul(2_654_435_761) % count;
     let used = used_ports()?;
-    for _ in 0..COUNT {
+    loop {
         let next = GIVEN.fetch_add(length.into(), Ordering::Relaxed);
-        let first = u16::try_from(FIRST + (start + next) % COUNT)?;
-        if used.range(first..first + length).next().is_none() {
+        ensure!(next + u32::from(length) <= count, "no {length} free ports in a row are left in {ports:?}");
+        let first = u16::try_from(ports.start + (start + next) % count)?;
+        if u32::from(first + length) <= ports.end && used.range(first..first + length).next().is_none() {
             return Ok(first);
         }
     }
-    bail!("no {length} free ports in a row from {FIRST} on")
+}
+
+/// The ports that this process may use. `cargo xtask test` gives each test a range of its own, as `FIRST..END`.
+fn own_ports() -> anyhow::Result<Range<u32>> {
+    let Ok(text) = std::env::var("TEST_PORTS") else { return Ok(PORTS) };
+    let parsed = text.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
+    parsed.filter(|ports| !ports.is_empty()).with_context(|| format!("TEST_PORTS is {text:?}, not FIRST..END"))
 }
 
 /// The local ports of all sockets in the network of this thread.

@@ -4,8 +4,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 
-/// Between two looks at a condition.
-const POLL: Duration = Duration::from_millis(20);
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// Pauses between two looks at a condition. A look often starts a process, so the pause grows with the time waited: a long
+/// wait leaves the cores to other tests, and a measured time is at most a tenth too long.
+fn pause(waited: Duration) {
+    std::thread::sleep((waited / 10).clamp(PAUSE_MIN, PAUSE_MAX));
+}
 
 /// Looks until `condition` gives a value, at most `limit` long, at least once.
 ///
@@ -23,7 +29,7 @@ pub fn wait_until<T>(
         match condition() {
             Ok(value) => return Ok(value),
             Err(seen) if late => bail!("after {limit:.1?} still not: {what}\nseen instead: {seen:#}"),
-            Err(_) => std::thread::sleep(POLL),
+            Err(_) => pause(start.elapsed()),
         }
     }
 }
@@ -35,8 +41,10 @@ pub fn wait_until<T>(
 pub fn holds_for(period: Duration, mut condition: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let start = Instant::now();
     while start.elapsed() < period {
+        let looked = Instant::now();
         condition()?;
-        std::thread::sleep(POLL);
+        // Looks stay frequent, because a lapse may be short, but they take at most half of the time.
+        std::thread::sleep(looked.elapsed().clamp(PAUSE_MIN, PAUSE_MAX));
     }
     Ok(())
 }

@@ -4,10 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::limits::{
-    HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, JOIN_DEADLINE, PEER_BULK_STREAMS, PEER_FRAME_BYTES_MAX,
-    PEER_STREAMS_MAX,
-};
 use base::{EndpointId, ErrorCode, NodeId};
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use runtime::{TaskContext, TaskResult};
@@ -18,6 +14,10 @@ use tokio::time::timeout;
 use wire::{Channel, Hello, HelloAck, JoinRequest, PeerFrame, Refusal};
 
 use crate::frame::FrameError;
+use crate::limits::{
+    HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, JOIN_DEADLINE, PEER_BULK_STREAMS, PEER_FRAME_BYTES_MAX,
+    PEER_STREAMS_MAX,
+};
 use crate::outgoing::{BULK_STREAM, CONTROL_STREAM, NUMBERED_STREAM};
 use crate::peer::Peer;
 use crate::processes::Process;

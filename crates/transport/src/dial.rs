@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::limits::{HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use base::{EndpointId, ErrorCode, SplitMix64};
 use iroh::endpoint::{Connection, ConnectionError};
 use iroh::{EndpointAddr, RelayUrl};
@@ -14,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use wire::{Channel, Hello, HelloAck, NodeAddress, Refusal};
 
+use crate::limits::{HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use crate::peer::{Peer, rtt};
 use crate::processes::Process;
 use crate::tcp::{self, Offer};

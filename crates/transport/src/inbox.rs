@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, OnceLock};
 
-use base::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX};
 use base::{EndpointId, Incarnation, NodeId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use wire::{Channel, HelloAck, JoinRequest, PeerMessage};
 
 use crate::Inboxes;
+use crate::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX};
 
 /// Bytes that one unit of the inbox's budget stands for.
 const UNIT_BYTES: usize = 1 << 10;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::ErrorCode;
-use base::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DEADLINE};
 use wire::{Hello, HelloAck, HelloPurpose, JoinAccepted, JoinRequest, PROTOCOL_VERSION, Refusal, TokenSeed};
 
 use crate::close;
 use crate::dial::{DialError, connect, endpoint_addr, say_hello};
 use crate::error::{JoinError, SeedFailure};
+use crate::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DEADLINE};
 use crate::transport::Shared;
 
 /// Beyond the cluster's own deadline, for the way there and back.

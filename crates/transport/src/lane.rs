@@ -10,9 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::hash64;
-use base::limits::{PEER_BULK_QUEUE_BYTES_MAX, PEER_BULK_STREAMS, PEER_CONTROL_QUEUE_BYTES_MAX, PEER_QUEUE_MAX};
 use tokio::sync::Notify;
 use wire::{Channel, PeerMessage};
+
+use crate::limits::{PEER_BULK_QUEUE_BYTES_MAX, PEER_BULK_STREAMS, PEER_CONTROL_QUEUE_BYTES_MAX, PEER_QUEUE_MAX};
 
 /// Messages are merged into one frame until they take this many bytes.
 const FRAME_BYTES_AIM: usize = 1 << 20;

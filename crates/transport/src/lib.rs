@@ -36,6 +36,7 @@ mod identity;
 mod inbox;
 mod join;
 mod lane;
+pub mod limits;
 mod link;
 mod log;
 mod metrics;

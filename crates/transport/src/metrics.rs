@@ -4,7 +4,7 @@ use base::NodeId;
 use runtime::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
 use wire::Channel;
 
-/// Dense around the interval, [`base::limits::GOSSIP_INTERVAL`], and 50 ms above it.
+/// Dense around the interval, [`engine::limits::GOSSIP_INTERVAL`], and 50 ms above it.
 const HEARTBEAT_GAP_BUCKETS_S: &[f64] =
     &[0.01, 0.05, 0.1, 0.12, 0.14, 0.15, 0.16, 0.17, 0.18, 0.19, 0.2, 0.25, 0.3, 0.5, 0.75, 1.0, 2.0, 5.0, 10.0];
 

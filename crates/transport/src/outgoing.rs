@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use base::limits::PEER_FRAME_BYTES_MAX;
 use iroh::endpoint::{Connection, SendStream};
 use wire::{Channel, PeerFrame, PeerMessage};
 
 use crate::frame::Body;
 use crate::lane::Frame;
+use crate::limits::PEER_FRAME_BYTES_MAX;
 use crate::peer::Peer;
 use crate::{close, frame};
 

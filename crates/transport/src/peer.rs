@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use base::limits::PEER_BULK_STREAMS;
 use base::{EndpointId, Incarnation, NodeId, Wall};
 use iroh::endpoint::Connection;
 use tokio::sync::Notify;
@@ -11,6 +10,7 @@ use wire::{Channel, NodeAddress, PeerMessage, Refusal};
 
 use crate::close;
 use crate::lane::Lanes;
+use crate::limits::PEER_BULK_STREAMS;
 use crate::metrics::PeerMetrics;
 use crate::processes::{Known, Process};
 use crate::tcp::Session;

@@ -7,9 +7,10 @@ use std::io;
 use std::time::Duration;
 
 use base::NodeId;
-use base::limits::{PEER_BULK_STREAMS, PEER_STREAMS_MAX};
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use tokio::io::Join;
+
+use crate::limits::{PEER_BULK_STREAMS, PEER_STREAMS_MAX};
 
 /// Below that of replication, which is 0.
 const PRIORITY: i32 = -1;

@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-use base::limits::{HANDSHAKES_MAX, STRANGERS_MAX};
 use base::{ClusterVersion, EndpointId, ErrorCode, Incarnation, NodeId, Wall};
 use iroh::endpoint::{
     AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig, Side, VarInt,
@@ -23,6 +22,7 @@ use wire::{Channel, JoinAccepted, JoinRequest, PeerMessage, Refusal, TokenSeed};
 
 use crate::error::{JoinError, TransportError};
 use crate::inbox::{Delivery, Inbox, Split};
+use crate::limits::{HANDSHAKES_MAX, STRANGERS_MAX};
 use crate::link::PeerLink;
 use crate::log::LogLimiter;
 use crate::metrics::NodeMetrics;

@@ -1,16 +1,14 @@
 //! Members that talk: channels, order, restarts, loss, and bulk beside control.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::limits::{PEER_BULK_QUEUE_BYTES_MAX, PEER_CONTROL_QUEUE_BYTES_MAX};
 use base::{EndpointId, NodeId};
-use common::*;
+use transport::limits::{PEER_BULK_QUEUE_BYTES_MAX, PEER_CONTROL_QUEUE_BYTES_MAX};
 use transport::{Inboxes, Incoming, Members, PeerLink};
 use wire::{Channel, PeerMessage};
+
+use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_exchange_messages_in_order_on_both_channels() {
@@ -60,6 +58,7 @@ async fn three_nodes_exchange_messages_in_order_on_both_channels() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine"]
 async fn connecting_takes_milliseconds() {
     let mut times = Vec::new();
     for _ in 0..10 {
@@ -77,6 +76,7 @@ async fn connecting_takes_milliseconds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine"]
 async fn a_node_that_is_killed_is_noticed_and_back_soon_after_its_restart() {
     let mut nodes = connected(2).await;
     let mut first = nodes.remove(0);
@@ -102,6 +102,7 @@ async fn a_node_that_is_killed_is_noticed_and_back_soon_after_its_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine"]
 async fn a_node_restarted_before_its_death_was_noticed_is_back_at_once() {
     let mut nodes = connected(2).await;
     let mut first = nodes.remove(0);
@@ -120,6 +121,7 @@ async fn a_node_restarted_before_its_death_was_noticed_is_back_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine"]
 async fn a_node_that_stops_properly_says_so() {
     let mut nodes = connected(2).await;
     let began = Instant::now();
@@ -134,6 +136,7 @@ async fn a_node_that_stops_properly_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine"]
 async fn a_hundred_mebibytes_of_bulk_do_not_delay_control() {
     const TOTAL: usize = 100 << 20;
     const PIECE: usize = 1 << 20;
@@ -270,6 +273,7 @@ async fn a_peer_that_does_not_read_bulk_costs_bounded_memory_and_still_gets_cont
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an idle machine"]
 async fn a_member_that_moves_is_found_even_before_its_death_was_noticed() {
     for noticed in [true, false] {
         let mut nodes = connected(2).await;

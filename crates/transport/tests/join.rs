@@ -1,14 +1,12 @@
 //! Asking for membership with a token.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::sync::Arc;
 
 use base::{ClusterId, ErrorCode, Incarnation, NodeId, ReplicaId};
-use common::*;
 use transport::{Incoming, JoinError, Members};
 use wire::{HelloAck, JoinAccepted, JoinRequest, Member, Refusal, TokenSeed};
+
+use crate::common::*;
 
 fn request(cluster: ClusterId) -> JoinRequest {
     let member = Member { name: "new".into(), ..Member::default() };

@@ -1,19 +1,17 @@
 //! Whoever does not belong here, or does not speak as a peer speaks.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::limits::{HELLO_FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, STRANGERS_MAX};
 use base::{ClusterId, ClusterVersion, ErrorCode, Incarnation, NodeId, RecoveryId, SplitMix64, VersionRange};
-use common::*;
 use iroh::endpoint::{Connection, ConnectionError};
 use runtime::{Registry, Supervisor};
 use tokio::runtime::Handle;
+use transport::limits::{HELLO_FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, STRANGERS_MAX};
 use transport::{Incoming, Local, Members, PeerLink, Transport, TransportConfig};
 use wire::{Channel, Hello, HelloAck, PROTOCOL_VERSION};
+
+use crate::common::*;
 
 /// Two nodes of which the second says that it is `claim`; both sides must tell the reason.
 async fn check_refused_on_both_sides(claim: Local, known: bool, code: ErrorCode, words: &str) {

@@ -1,17 +1,15 @@
 //! Which relays a node calls. Those here pass nothing on: they only hear what is asked of them.
-#![allow(clippy::unwrap_used)]
-
-mod common;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::NodeId;
-use common::*;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use transport::Members;
 use wire::NodeAddress;
+
+use crate::common::*;
 
 /// Asked of a node's own relay, to measure the way there.
 const PROBE: &str = "GET /ping ";

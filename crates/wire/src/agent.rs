@@ -10,10 +10,10 @@
 //! | "mag\x01" | length: u32 LE | CRC-32C of length and payload: u32 LE | payload: format byte, CBOR |
 //! ```
 
-use base::limits::AGENT_FRAME_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
 use crate::codec::{WireError, decode, encode};
+use crate::limits::AGENT_FRAME_BYTES_MAX;
 
 /// The agent protocol that this version speaks. Each side reports its own in the hello.
 pub const AGENT_PROTOCOL_VERSION: u32 = base::version::AGENT_PROTOCOL;

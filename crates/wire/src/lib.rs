@@ -14,6 +14,7 @@ mod codec;
 mod frame;
 mod hello;
 pub mod journal;
+pub mod limits;
 mod member;
 mod peer;
 mod raft;

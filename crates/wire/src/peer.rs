@@ -87,7 +87,7 @@ impl PeerMessage {
     }
 }
 
-/// Sent to every node on the control channel, every [`base::limits::GOSSIP_INTERVAL`].
+/// Sent to every node on the control channel, every [`engine::limits::GOSSIP_INTERVAL`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Gossip {
     /// The sending process.

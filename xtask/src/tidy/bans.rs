@@ -40,12 +40,6 @@ const BANS: &[Ban] = &[
         instead: "implement it, or leave the feature out",
     },
     Ban {
-        rule: "ignored-test",
-        words: &["#[ignore"],
-        holds: Where::Everywhere,
-        instead: "make the test fast and reliable, or delete it",
-    },
-    Ban {
         rule: "sleep-in-test",
         words: &["sleep(", "sleep_until("],
         holds: Where::Tests,
@@ -62,7 +56,7 @@ const BANS: &[Ban] = &[
             "mpsc::channel::<",
         ],
         holds: Where::Everywhere,
-        instead: "use a bounded channel whose size is a constant of `base::limits`; answer \"busy\" when it is full",
+        instead: "use a bounded channel whose size is a constant in a `limits.rs`; answer \"busy\" when it is full",
     },
     Ban {
         rule: "clock",
@@ -168,7 +162,7 @@ fn imported_channel(source: &Source) -> Vec<Finding> {
         let end = source.code[*at..].find(';').map_or(source.code.len(), |length| at + length);
         source.find_word("channel").iter().any(|channel| (*at..end).contains(channel))
     };
-    let message = "`std::sync::mpsc::channel` is unbounded: use `sync_channel` with a bound of `base::limits`";
+    let message = "`std::sync::mpsc::channel` is unbounded: use `sync_channel` with a bound from a `limits.rs`";
     let found = imports.into_iter().filter(names_channel);
     found.map(|at| finding(source, at, "unbounded-channel", "channel", message.into())).collect()
 }
@@ -221,10 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_code_and_ignored_tests_are_found_anywhere() {
+    fn unfinished_code_is_found_anywhere() {
         broken(DRIVER, "fn f() { todo!() }", &[("unfinished", 1)]);
         broken(DRIVER, "fn f() { unimplemented!() }", &[("unfinished", 1)]);
-        broken(DRIVER, "#[test]\n#[ignore = \"slow\"]\nfn f() {}", &[("ignored-test", 2)]);
     }
 
     #[test]

@@ -50,6 +50,9 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("xtask", 8),
 ];
 
+/// The crate without code that makes all commands compile the same variants of libraries. It is outside of the layers.
+pub const LIBRARIES: &str = "libraries";
+
 /// Layers up to this one are pure: no I/O, clock, randomness or tasks.
 pub const LAST_PURE: u8 = 4;
 
@@ -95,6 +98,8 @@ pub struct Packages {
     declared: BTreeMap<String, BTreeSet<String>>,
     /// The same, for tests alone.
     declared_dev: BTreeMap<String, BTreeSet<String>>,
+    /// The crates that declare [`LIBRARIES`], which the two lists above leave out.
+    sharing: BTreeSet<String>,
     /// Every package of the graph by name, with the names of its resolved normal dependencies.
     resolved: BTreeMap<String, BTreeSet<String>>,
     /// What every package that is not of the workspace says of its licence, by name.
@@ -129,11 +134,15 @@ impl Packages {
         for package in answer["packages"].as_array()? {
             let (id, name) = (package["id"].as_str()?, package["name"].as_str()?);
             names.insert(id, name);
-            if members.contains(id) {
+            if members.contains(id) && name != LIBRARIES {
                 let dependencies = package["dependencies"].as_array()?;
                 let declared = packages.declared.entry(name.into()).or_default();
                 let declared_dev = packages.declared_dev.entry(name.into()).or_default();
                 for dependency in dependencies {
+                    if dependency["name"] == LIBRARIES {
+                        packages.sharing.insert(name.to_owned());
+                        continue;
+                    }
                     let list = if dependency["kind"] == "dev" { &mut *declared_dev } else { &mut *declared };
                     list.insert(dependency["name"].as_str()?.to_owned());
                 }
@@ -161,6 +170,11 @@ impl Packages {
     /// Names of the workspace's crates.
     pub fn crates(&self) -> impl Iterator<Item = &str> {
         self.declared.keys().map(String::as_str)
+    }
+
+    /// Whether `krate` declares [`LIBRARIES`].
+    pub fn shares_libraries(&self, krate: &str) -> bool {
+        self.sharing.contains(krate)
     }
 
     /// Packages that are not of the workspace, each with the licence that it names.

@@ -5,6 +5,7 @@
 
 mod allow;
 mod bans;
+mod builds;
 mod documents;
 mod failures;
 mod layers;
@@ -19,6 +20,7 @@ use std::fmt;
 use std::path::Path;
 
 use anyhow::{Context, bail};
+pub use layers::{LAST_PURE, layer_of};
 use source::Source;
 
 /// One broken rule, at one place.
@@ -66,6 +68,7 @@ fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
         findings.extend(lengths::check(source));
     }
     findings.extend(tables::check(&sources));
+    findings.extend(builds::check(root, &sources, &metadata)?);
     let list = std::fs::read_to_string(root.join("deny.toml")).context("cannot read deny.toml")?;
     findings.extend(licences::check(&list, metadata.licences()));
     findings.extend(documents::check(root, &sources, &metadata)?);

@@ -1,6 +1,11 @@
 //! Coverage that means something: rare states of the protocol, counted where the code reaches them. A state that a
 //! night of runs never reached was not tested, whatever the line coverage says.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use super::ENABLED;
+
 super::table! {
     /// A rare state. Each variant stands where the code knows that it is in it.
     Mark {
@@ -433,39 +438,32 @@ super::table! {
     }
 }
 
-#[cfg(feature = "simulation")]
 thread_local! {
-    static REACHED: std::cell::RefCell<std::collections::BTreeMap<Mark, u64>> =
-        const { std::cell::RefCell::new(std::collections::BTreeMap::new()) };
+    static REACHED: RefCell<BTreeMap<Mark, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Counts that this state was reached, on this thread.
-#[cfg(feature = "simulation")]
-pub fn mark(mark: Mark) {
-    REACHED.with_borrow_mut(|reached| *reached.entry(mark).or_default() += 1);
-}
-
-/// Counts that this state was reached: nothing, in the product.
-#[cfg(not(feature = "simulation"))]
 #[inline(always)]
-pub const fn mark(_mark: Mark) {}
-
-/// Counts that this state was reached if `reached` says so: for a state that the product does not have to know.
-#[cfg(feature = "simulation")]
-pub fn mark_if(it: Mark, reached: impl FnOnce() -> bool) {
-    if reached() {
-        mark(it);
+pub fn mark(mark: Mark) {
+    if ENABLED {
+        count(mark);
     }
 }
 
-/// Counts that this state was reached if `reached` says so: in the product nothing, and nobody asks.
-#[cfg(not(feature = "simulation"))]
+/// Counts that this state was reached if `reached` says so. A release build does not call `reached`.
 #[inline(always)]
-pub fn mark_if(_it: Mark, _reached: impl FnOnce() -> bool) {}
+pub fn mark_if(mark: Mark, reached: impl FnOnce() -> bool) {
+    if ENABLED && reached() {
+        count(mark);
+    }
+}
 
-/// What was reached on this thread since the last call, with how often.
-#[cfg(feature = "simulation")]
+fn count(mark: Mark) {
+    REACHED.with_borrow_mut(|reached| *reached.entry(mark).or_default() += 1);
+}
+
+/// The states that were reached on this thread since the last call, with how often.
 #[must_use]
-pub fn take_marks() -> std::collections::BTreeMap<Mark, u64> {
+pub fn take_marks() -> BTreeMap<Mark, u64> {
     REACHED.take()
 }

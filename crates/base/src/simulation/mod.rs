@@ -1,20 +1,17 @@
-//! What only the simulator's build of the pure crates has: mistakes that can be planted, and marks that count rare
-//! states.
+//! Hooks for the simulator and for tests: mistakes that can be planted, and marks that count rare states.
 //!
-//! Both are calls in the code that they concern: `if planted(Plant::...)` and `mark(Mark::...)`. Without the feature
-//! `simulation` the first is the constant `false` and the second is empty, so that the product holds neither. With it,
-//! both speak of the thread they run on: a simulated world runs on one thread from its first moment to its last.
+//! Both are calls in the code that they concern: `if planted(Plant::...)` and `mark(Mark::...)`. They work only if this
+//! crate is compiled with debug assertions. In a release build the first is the constant `false` and the second is empty.
+//! Both apply to the current thread: a simulated cluster runs on one thread from its beginning to its end.
 
 mod mark;
 mod plant;
 
-pub use mark::{Mark, mark, mark_if};
-pub use plant::{Plant, planted};
+pub use mark::{Mark, mark, mark_if, take_marks};
+pub use plant::{Plant, plant, planted, with_plant};
 
-#[cfg(feature = "simulation")]
-pub use mark::take_marks;
-#[cfg(feature = "simulation")]
-pub use plant::{plant, with_plant};
+/// Whether this build has the hooks. A constant carries this crate's setting into the crates that inline the calls.
+const ENABLED: bool = cfg!(debug_assertions);
 
 /// Defines an enum of unit variants with the name and the meaning of each, and the list of all.
 macro_rules! table {

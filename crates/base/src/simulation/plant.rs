@@ -1,5 +1,9 @@
 //! Mistakes that can be planted in the product's own code, to prove that the checkers would find them.
 
+use std::cell::Cell;
+
+use super::ENABLED;
+
 super::table! {
     /// A broken rule. Each variant stands in the code that keeps the rule, and nowhere else.
     Plant {
@@ -258,34 +262,31 @@ super::table! {
     }
 }
 
-#[cfg(feature = "simulation")]
 thread_local! {
-    static PLANTED: std::cell::Cell<Option<Plant>> = const { std::cell::Cell::new(None) };
+    static PLANTED: Cell<Option<Plant>> = const { Cell::new(None) };
 }
 
-/// Whether the code that asks shall break its rule.
-#[cfg(feature = "simulation")]
+/// Whether the code that asks shall break its rule. In a release build it never does.
 #[must_use]
+#[inline(always)]
 pub fn planted(plant: Plant) -> bool {
+    ENABLED && is_planted(plant)
+}
+
+fn is_planted(plant: Plant) -> bool {
     PLANTED.get() == Some(plant)
 }
 
-/// Whether the code that asks shall break its rule: never, in the product.
-#[cfg(not(feature = "simulation"))]
-#[must_use]
-#[inline(always)]
-pub const fn planted(_plant: Plant) -> bool {
-    false
-}
-
 /// Plants a mistake on this thread in the place of the one before, or none.
-#[cfg(feature = "simulation")]
+///
+/// # Panics
+/// If a mistake is planted in a release build, where it would have no effect.
 pub fn plant(plant: Option<Plant>) {
+    assert!(ENABLED || plant.is_none(), "a release build has no planted mistakes: use the profile `dev` or `soak`");
     PLANTED.set(plant);
 }
 
 /// Runs `run` with a mistake planted, and without it afterwards, even if `run` panics.
-#[cfg(feature = "simulation")]
 pub fn with_plant<T>(it: Plant, run: impl FnOnce() -> T) -> T {
     struct Unplant;
     impl Drop for Unplant {

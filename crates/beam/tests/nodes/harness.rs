@@ -71,7 +71,7 @@ impl Host {
             let folder = TempDir::new().unwrap();
             std::fs::write(folder.path().join("shop.erl"), include_str!("shop.erl")).unwrap();
             let compiled = Command::new("erlc").arg("shop.erl").current_dir(&folder).status();
-            assert!(compiled.expect("Erlang is installed by `make setup`").success());
+            assert!(compiled.expect("Erlang is installed by `scripts/setup --tests`").success());
             std::fs::read(folder.path().join("shop.beam")).unwrap()
         });
         let folder = TempDir::new().unwrap();
@@ -109,7 +109,7 @@ impl Host {
     fn node(&self, command: &mut Command, name: &str) -> Node {
         command.current_dir(&self.folder).env("HOME", self.folder.path()).env("LC_ALL", "C.UTF-8");
         command.env("ERL_EPMD_PORT", self.epmd_port.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = Killed(command.spawn().expect("Erlang and Elixir are installed by `make setup`"));
+        let mut child = Killed(command.spawn().expect("Erlang and Elixir are installed by `scripts/setup --tests`"));
         let mut node = Node { name: name.into(), output: BufReader::new(child.0.stdout.take().unwrap()), child };
         assert_eq!(node.eval("is_alive()"), "true");
         node

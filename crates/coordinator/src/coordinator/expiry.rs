@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::{
-    OFFSETS_CHECK, OFFSETS_CHECK_PAUSE, OFFSETS_CHECK_STEP, OFFSETS_OF_UNKNOWN_TOPIC_KEPT, OFFSETS_RETENTION,
-};
+use base::limits::OFFSETS_RETENTION;
 use base::{Millis, Mono, Wall};
 
 use super::subscribed::Readers;
 use super::{Coordinator, Proposal, View};
+use crate::limits::{OFFSETS_CHECK, OFFSETS_CHECK_PAUSE, OFFSETS_CHECK_STEP, OFFSETS_OF_UNKNOWN_TOPIC_KEPT};
 use crate::{CommittedOffset, GroupsCommand, TopicOffsets, TopicPartitions};
 
 /// How far the check has come. It goes through all groups by name, and through the topics of each.

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::{GROUP_NEW_MEMBER_TIMEOUT, GROUP_WRITE_RETRY};
 use base::{Millis, Mono};
 use bytes::Bytes;
 
 use super::turn::{Then, Turn};
 use super::{MemberIds, Ticket};
+use crate::limits::{GROUP_NEW_MEMBER_TIMEOUT, GROUP_WRITE_RETRY};
 use crate::{Described, GroupError, GroupRecord, GroupState, Join, Joined, JoinedMember, MemberRecord, Protocol};
 
 #[derive(Debug)]

@@ -3,11 +3,12 @@
 use std::mem;
 
 use base::Mono;
-use base::limits::{GROUP_BYTES_MAX, GROUP_INITIAL_DELAY, GROUP_MEMBERS_MAX};
+use base::limits::{GROUP_INITIAL_DELAY, GROUP_MEMBERS_MAX};
 
 use super::Ticket;
 use super::group::{Group, Initial, Joining, LiveMember, Phase, metadata, millis, protocols_size};
 use super::turn::{Replacement, Then, Turn, Write};
+use crate::limits::GROUP_BYTES_MAX;
 use crate::subscription::{self, CONSUMER};
 use crate::{GroupError, GroupRecord, GroupsReply, Join};
 

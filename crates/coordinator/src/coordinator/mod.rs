@@ -20,12 +20,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use auth::acl::Subject;
-use base::limits::{
-    COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, GROUP_ID_BYTES_MAX, GROUP_SESSION_TIMEOUT_MAX,
-    GROUP_SESSION_TIMEOUT_MIN,
-};
+use base::limits::{GROUP_SESSION_TIMEOUT_MAX, GROUP_SESSION_TIMEOUT_MIN};
 use base::{Mono, Now, TopicId};
 
+use crate::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, GROUP_ID_BYTES_MAX};
 use crate::{GroupError, GroupKind, Groups, GroupsCommand, GroupsReply, GroupsRequest, Join, Listed};
 use consumer::{Draft, LiveConsumers};
 use expiry::Expiry;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::{GROUP_BYTES_MAX, GROUP_ID_BYTES_MAX};
-
 use super::subscribed::Readers;
 use super::transactional::{self, Waiting};
 use super::{Coordinator, Proposal, Ticket, View, consumer};
+use crate::limits::{GROUP_BYTES_MAX, GROUP_ID_BYTES_MAX};
 use crate::subscription::CONSUMER;
 use crate::{
     Commit, GroupError, GroupsCommand, GroupsReply, InTransaction, Member, TopicCommit, TopicOffsets, TopicPartitions,

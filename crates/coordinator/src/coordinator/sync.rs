@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::GROUP_BYTES_MAX;
 use bytes::Bytes;
 
 use super::Ticket;
 use super::group::{Group, Phase};
 use super::turn::{Then, Turn, Write};
+use crate::limits::GROUP_BYTES_MAX;
 use crate::{Assigned, GroupError, GroupsReply, Sync, Synced};
 
 impl Group {

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 
 use base::hash64;
-use base::limits::TRANSACTIONS_ENDED_KEPT;
 use base::simulation::{Plant, planted};
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 
 use super::Marker;
+use crate::limits::TRANSACTIONS_ENDED_KEPT;
 
 /// A producer's last transaction that ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderMap, header};
 use base::ErrorCode;
-use base::limits::{API_BODY_BYTES_MAX, API_BODY_TIMEOUT};
 use futures::{Stream, StreamExt};
 use ops::{OpError, Spec};
 use serde_json::Value;
@@ -14,7 +13,9 @@ use tokio::sync::Semaphore;
 
 use super::origin;
 use super::problem::{BODY_TOO_LARGE, BODY_TOO_SLOW, NOT_JSON, Problem};
-use crate::limits::{API_ANONYMOUS_BODY_BYTES_MAX, API_BODIES_BYTES_MAX, API_JSON_VALUES_MAX};
+use crate::limits::{
+    API_ANONYMOUS_BODY_BYTES_MAX, API_BODIES_BYTES_MAX, API_BODY_BYTES_MAX, API_BODY_TIMEOUT, API_JSON_VALUES_MAX,
+};
 
 /// How long the rest of a refused body is read and dropped. Most clients only look for an answer once they have sent it all.
 const DISCARD_FOR: Duration = Duration::from_secs(2);

@@ -3,9 +3,10 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::ErrorCode;
-use base::limits::API_HEAD_BYTES_MAX;
 use ops::OpError;
 use serde_json::json;
+
+use crate::limits::API_HEAD_BYTES_MAX;
 
 /// The HTTP status of a code.
 #[must_use]

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use base::Millis;
-use base::limits::{
-    API_CONNECTIONS_MAX, API_CONNECTIONS_RESERVED, API_HEAD_BYTES_MAX, API_HEADER_TIMEOUT, API_WAITS_MAX,
-};
+use base::limits::{API_CONNECTIONS_MAX, API_WAITS_MAX};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -23,6 +21,7 @@ use super::idle::{Activity, IdleConnections};
 use super::listener::{Accepted, Listener};
 use super::service::Mounted;
 use super::waits::Waits;
+use crate::limits::{API_CONNECTIONS_RESERVED, API_HEAD_BYTES_MAX, API_HEADER_TIMEOUT};
 
 /// Bounds of one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

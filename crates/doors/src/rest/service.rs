@@ -8,14 +8,15 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Query, Request};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base::limits::{API_BODY_BYTES_MAX, API_BODY_TIMEOUT, API_HEAD_BYTES_MAX, SERVICE_BODIES_BYTES_MAX};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use ops::{Credentials, OpError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::listener::Connection;
-use crate::limits::API_ANONYMOUS_BODY_BYTES_MAX;
+use crate::limits::{
+    API_ANONYMOUS_BODY_BYTES_MAX, API_BODY_BYTES_MAX, API_BODY_TIMEOUT, API_HEAD_BYTES_MAX, SERVICE_BODIES_BYTES_MAX,
+};
 
 /// One such interface.
 pub trait Service: Send + Sync {

@@ -15,7 +15,6 @@ mod transfers;
 use std::collections::BTreeMap;
 
 use backoff::Backoff;
-use base::limits::PREFERRED_LEADER_AFTER;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{GroupId, Millis, Mono, NodeId};
 use metadata::{NodeLifecycle, PartitionRecord, ReplicaRecord};
@@ -24,6 +23,7 @@ use transfers::Transfers;
 use wire::Membership;
 
 use super::membership::caught_up;
+use crate::limits::PREFERRED_LEADER_AFTER;
 use crate::view::{Action, View};
 
 /// Between two looks at the groups this node leads.

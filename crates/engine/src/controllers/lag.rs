@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::{LAGGING_REPLICAS_MAX, REPLICA_LAG_MAX};
+use base::limits::REPLICA_LAG_MAX;
 use base::{ClusterVersion, GroupId, Millis, Mono, NodeId};
 
+use crate::limits::LAGGING_REPLICAS_MAX;
 use crate::view::{Action, View};
 use crate::{Effect, EngineId};
 

@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::META_VOTERS_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{GroupId, Millis, Mono, ReplicaId};
 use metadata::{Command, NodeLifecycle, PartitionRecord};
@@ -16,6 +15,7 @@ use multiraft::{GroupStatus, ReplicaProgress};
 use wire::{Membership, MembershipChange, MembershipOp, MembershipStep};
 
 use super::handover;
+use crate::limits::META_VOTERS_MAX;
 use crate::origin::Internal;
 use crate::view::{Action, View};
 use crate::{Request, Target};

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::{OUTBOX_WINDOW, PRODUCER_ID_RESERVED_MAX};
+use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{Millis, Mono};
 use bytes::Bytes;
 use metadata::{Command, EVENTS_TOPIC, Metadata, OutboxEvent};
 use stream::{ProducerStamp, Record, encode_batch};
 
+use crate::limits::OUTBOX_WINDOW;
 use crate::origin::Internal;
 use crate::view::{Action, View};
 use crate::{Acks, Produce, Request, Target};

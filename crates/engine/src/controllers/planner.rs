@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::{REPLICAS_BUILDING_MAX, REPLICAS_MOVING_MAX};
+use base::limits::REPLICAS_BUILDING_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{Millis, Mono, NodeId};
 use metadata::{Command, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
 
 use super::membership::left_meta;
 use super::vm_planner::{plan_evictions, plan_vms};
+use crate::limits::REPLICAS_MOVING_MAX;
 use crate::view::{Action, View};
 
 /// Decisions per run, so that work per flush is bounded.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::{DISK_SPACE_TRUSTED_AFTER, NODE_UNREACHABLE_AFTER};
+use base::limits::NODE_UNREACHABLE_AFTER;
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, Incarnation, Millis, Mono, NodeId, ReplicaId};
 use imbl::OrdMap;
@@ -10,6 +10,7 @@ use metadata::{Metadata, NodeRecord};
 use wire::{Member, Members, Membership, RaftTiming};
 
 use super::cut_off::CutOff;
+use crate::limits::DISK_SPACE_TRUSTED_AFTER;
 use crate::{Effect, LeaderInfo};
 
 /// Between two looks at who is heard of.

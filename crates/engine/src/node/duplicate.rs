@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::DUPLICATE_AFTER;
 use base::{Incarnation, Mono, NodeId};
 
 use crate::Effect;
+use crate::limits::DUPLICATE_AFTER;
 use crate::view::{Action, View};
 
 /// What is known of another process.

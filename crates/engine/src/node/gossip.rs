@@ -1,12 +1,13 @@
 //! Node-level heartbeats: "I am here, and I lead these".
 
-use base::limits::{GOSSIP_INTERVAL, GOSSIP_LEADERS, GOSSIP_LEADERS_MAX, TICK};
+use base::limits::TICK;
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{ClusterVersion, GroupId, Millis, Mono, NodeId};
 use wire::{Channel, Gossip, LeaderClaim, Members, PeerMessage, RaftTiming};
 
 use crate::Effect;
 use crate::core::{NodeCore, Stage};
+use crate::limits::{GOSSIP_INTERVAL, GOSSIP_LEADERS, GOSSIP_LEADERS_MAX};
 
 /// Gossip leaves up to so much before its time, rather than with the next tick of an idle node.
 const EARLY: Millis = Millis(TICK.0 / 4);

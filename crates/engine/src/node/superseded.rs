@@ -1,10 +1,11 @@
 //! The cluster was recovered without this node, says a member of its newer incarnation. A node that has a leader goes on: its
 //! majority is there, and somebody recovered what was none. One without a leader has nothing to wait for, and says so.
 
-use base::limits::{NODE_UNREACHABLE_AFTER, SUPERSEDED_AFTER};
+use base::limits::NODE_UNREACHABLE_AFTER;
 use base::simulation::{Mark, mark};
 use base::{GroupId, Mono, NodeId};
 
+use crate::limits::SUPERSEDED_AFTER;
 use crate::view::{Action, View};
 
 /// What is known of a newer incarnation.

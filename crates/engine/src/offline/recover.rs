@@ -4,7 +4,6 @@
 //! What it finds is written into a new journal, under new ids and in terms that nobody can have reached; the old journal
 //! is only read.
 
-use base::limits::RECOVERY_TERMS_SKIPPED;
 use base::simulation::{Mark, mark, mark_if};
 use base::{GroupId, RecoveryId, ReplicaId, Wall};
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use wire::{Entry, EntryKind, HardState, Membership, MembershipChange, Membership
 
 use super::sync_journal::{Journals, SyncJournal};
 use super::{Hands, OfflineError, Remains, Survivor};
+use crate::limits::RECOVERY_TERMS_SKIPPED;
 use crate::replicas::checkpoint_from;
 
 /// Writes the journal with which the survivor goes on as the only member; durable on return. `store` names the new data,

@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{Cuts, Segment};
-use base::limits::{COMPACTION_BYTES_PER_MS, COMPACTION_HOLD_MAX, COMPACTION_PIECE_BYTES};
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{GroupId, Millis, Mono, Now, Wall};
 use bytes::Bytes;
@@ -23,6 +22,7 @@ use super::group::{Group, Machine};
 use super::journal_io::ReadFor;
 use super::spans::Span;
 use super::{News, Replicas};
+use crate::limits::{COMPACTION_BYTES_PER_MS, COMPACTION_HOLD_MAX, COMPACTION_PIECE_BYTES};
 use crate::node::directory::{Peers, node_of};
 use crate::work::Piece;
 use crate::{Effect, Work};

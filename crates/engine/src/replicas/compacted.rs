@@ -1,12 +1,12 @@
 //! How far a replica is compacted, and when the next round is due.
 
 use base::Wall;
-use base::limits::TOMBSTONE_HORIZONS_MAX;
 use minicbor::{Decode, Encode};
 use stream::Cleaning;
 use stream::topic::Compaction;
 
 use super::spans::Span;
+use crate::limits::TOMBSTONE_HORIZONS_MAX;
 
 /// What belongs to the compacted segments of a replica, and goes with them to another one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]

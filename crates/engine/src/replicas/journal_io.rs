@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::LOG_READS_FOR_OTHERS_MAX;
 use base::simulation::{Mark, mark};
 use base::{GroupId, NodeId, Now};
 use journal::{CheckpointPart, Output, ReadError};
@@ -10,6 +9,7 @@ use wire::{Entry, RecordsPull};
 
 use super::raft_io::Step;
 use super::{News, Replicas};
+use crate::limits::LOG_READS_FOR_OTHERS_MAX;
 use crate::origin::Origin;
 use crate::{Effect, Reply};
 

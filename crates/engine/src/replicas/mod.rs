@@ -27,7 +27,6 @@ mod stats;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use archive::Archive;
-use base::limits::CACHED_SEGMENTS_MAX;
 use base::{ClusterId, GroupId, Millis, NodeId, Now, ReplicaId, VersionRange};
 use bytes::Bytes;
 use coordinator::Marker;
@@ -50,6 +49,7 @@ use self::pulls::Pulls;
 use self::raft_io::Step;
 use self::retention::RetentionClock;
 pub(crate) use self::stats::Stats;
+use crate::limits::CACHED_SEGMENTS_MAX;
 pub(crate) use crate::machines::coordinators::Asked;
 use crate::machines::{StateBudget, Tables};
 use crate::origin::Origin;

@@ -7,11 +7,12 @@
 use std::collections::VecDeque;
 
 use base::Mono;
-use base::limits::{ARCHIVE_AFTER_SEGMENTS, ARCHIVE_BACKLOG_SEGMENTS_MAX, PRODUCE_DELAY_MAX};
+use base::limits::ARCHIVE_AFTER_SEGMENTS;
 use wire::{Entry, EntryKind};
 
 use super::Answer;
 use crate::Reply;
+use crate::limits::{ARCHIVE_BACKLOG_SEGMENTS_MAX, PRODUCE_DELAY_MAX};
 
 /// Each group may add this part of a segment to the backlog: a file of the archive costs several syncs, however small it is.
 const GROUP_SHARE: u64 = 64;

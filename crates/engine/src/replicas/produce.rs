@@ -1,6 +1,6 @@
 //! Produce and log reads: the data path of a partition through its replica.
 
-use base::limits::{LOG_READ_BYTES_MAX, LOG_READS_FOR_OTHERS_MAX, PARTITION_INFLIGHT_BYTES_MAX};
+use base::limits::{LOG_READ_BYTES_MAX, PARTITION_INFLIGHT_BYTES_MAX};
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{ErrorCode, GroupId, Now, Wall};
 use coordinator::Marker;
@@ -13,6 +13,7 @@ use super::Replicas;
 use super::group::{Awaited, Group, Waiter};
 use super::journal_io::ReadFor;
 use crate::errors::{busy, error};
+use crate::limits::LOG_READS_FOR_OTHERS_MAX;
 use crate::origin::Origin;
 use crate::{Acks, Produce, ReadLog, Reply, RequestError};
 

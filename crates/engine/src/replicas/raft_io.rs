@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use base::limits::EARLY_VOTES_MAX;
 use base::simulation::{Mark, mark, mark_if};
 use base::{GroupId, NodeId, Now};
 use journal::{GroupAppend, Round};
@@ -12,6 +11,7 @@ use wire::{Entry, Membership, RaftMessage, RaftMessageKind};
 use super::group::{Group, Machine};
 use super::journal_io::ReadFor;
 use super::{News, Replicas, RoleNews};
+use crate::limits::EARLY_VOTES_MAX;
 
 /// What is still to be done, one after the other.
 pub(super) enum Step {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::PRODUCER_IDLE_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ClusterVersion, ErrorCode, GroupId, Millis, Mono, Now, Wall};
 use metadata::Metadata;
@@ -17,6 +16,7 @@ use super::group::{Awaited, Group, Machine, Waiter};
 use super::spans::{Span, Spans};
 use crate::RequestError;
 use crate::errors::error;
+use crate::limits::PRODUCER_IDLE_MAX;
 use crate::origin::Origin;
 
 /// From this `retention.ms` on, the age of records is checked only ...

@@ -17,7 +17,7 @@ mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::{DRIVER_QUESTIONS_MAX, REQUEST_DEADLINE_MAX, REQUESTS_PENDING_MAX, STEP_DOWN_HOLD};
+use base::limits::{DRIVER_QUESTIONS_MAX, REQUEST_DEADLINE_MAX, REQUESTS_PENDING_MAX};
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{ClusterVersion, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, RequestId};
 use metadata::{Command, CommandEnvelope, CommandOrigin, CommandResult};
@@ -32,12 +32,13 @@ use self::shared::SharedReads;
 use self::transactions::{Unverified, is_marker_written};
 use crate::core::{NodeCore, Stage};
 use crate::errors::{busy, error};
+use crate::limits::STEP_DOWN_HOLD;
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
 use crate::replicas::Asked;
 use crate::{Effect, EngineId, Event, Reply, Request, RequestError, Target};
 
-/// Who was silent for this long has no replicas born on it: some rounds of gossip ([`base::limits::GOSSIP_INTERVAL`]).
+/// Who was silent for this long has no replicas born on it: some rounds of gossip ([`crate::limits::GOSSIP_INTERVAL`]).
 const BIRTH_SILENCE: Millis = Millis(500);
 
 /// Who is to be told in the end.
@@ -364,7 +365,7 @@ impl NodeCore {
         let silent = if body.creates_partitions() { self.silent_nodes() } else { Vec::new() };
         let envelope = CommandEnvelope { silent, ..CommandEnvelope::new(command, self.now.wall, body) };
         let data = wire::encode(&envelope);
-        if data.len() > base::limits::COMMAND_BYTES_MAX {
+        if data.len() > crate::limits::COMMAND_BYTES_MAX {
             let message = format!("the request has {} bytes, which is too large", data.len());
             return reply(self, error(ErrorCode::TooLarge, message));
         }
@@ -658,7 +659,7 @@ impl NodeCore {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use base::limits::READ_POINTS_MAX;
+    use crate::limits::READ_POINTS_MAX;
     use base::{ClusterId, Now, Wall};
     use wire::{Member, PeerMessage};
 

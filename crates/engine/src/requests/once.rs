@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::FORWARDS_REMEMBERED_MAX;
+use crate::limits::FORWARDS_REMEMBERED_MAX;
 
 /// Requests of one node that were carried out here and must not be again, by their ids, which the node counts up. A
 /// request so late that this many younger ones overtook it is taken for a repeat: its node hears nothing, and reports an

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::{READ_POINTS_MAX, READ_ROUNDS_MAX};
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{ErrorCode, GroupId, LeaseId, Mono};
 use bytes::Bytes;
@@ -15,6 +14,7 @@ use multiraft::ProposeError;
 
 use crate::core::NodeCore;
 use crate::errors::{busy, error};
+use crate::limits::{READ_POINTS_MAX, READ_ROUNDS_MAX};
 use crate::origin::Origin;
 use crate::{Reply, RequestError};
 

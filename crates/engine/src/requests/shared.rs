@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::READ_ROUNDS_MAX;
 use base::simulation::{Plant, planted};
 
 use super::Wait;
 use crate::Reply;
 use crate::core::NodeCore;
+use crate::limits::READ_ROUNDS_MAX;
 
 /// Who waits for whose read point.
 #[derive(Default)]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::{PARTITION_INFLIGHT_BYTES_MAX, TRANSACTION_MARKER_RETRY, TRANSACTION_VERIFY_WAIT};
+use base::limits::{PARTITION_INFLIGHT_BYTES_MAX, TRANSACTION_MARKER_RETRY};
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId};
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use stream::BatchHeader;
 use super::{Client, Internal};
 use crate::core::NodeCore;
 use crate::errors::{busy, error};
+use crate::limits::TRANSACTION_VERIFY_WAIT;
 use crate::origin::Origin;
 use crate::replicas::{Asked, NotTaken};
 use crate::{Produce, Reply, Request, RequestError, Target, Transactional};

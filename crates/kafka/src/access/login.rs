@@ -140,7 +140,7 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(crate) async fn wait(&self, broker: &impl Broker) {
+    pub(crate) async fn wait(&self, broker: &dyn Broker) {
         let arrived = Clock.now().mono;
         let mut last_asked = self.last_asked.lock().await;
         if *last_asked <= arrived {

@@ -20,7 +20,6 @@ use runtime::Clock;
 use super::mechanisms::{Mechanism, parse_bearer, parse_plain};
 use super::report::shown;
 use super::{Login, NotAdmitted};
-use crate::Broker;
 use crate::dispatch::{Context, Outcome};
 use crate::limits::{KAFKA_LOGIN_BYTES_MAX, KAFKA_LOGIN_FAILURE_DELAY};
 use crate::listener::Shared;
@@ -38,8 +37,8 @@ struct Session {
 }
 
 /// The SASL state of one connection.
-pub(crate) struct Sasl<'a, B> {
-    shared: &'a Shared<B>,
+pub(crate) struct Sasl<'a> {
+    shared: &'a Shared,
     login: &'a Login,
     stage: Stage,
     /// After handshake version 0, messages come without Kafka's headers.
@@ -49,8 +48,8 @@ pub(crate) struct Sasl<'a, B> {
     session: Option<Session>,
 }
 
-impl<'a, B: Broker> Sasl<'a, B> {
-    pub(crate) fn new(shared: &'a Shared<B>, login: &'a Login) -> Self {
+impl<'a> Sasl<'a> {
+    pub(crate) fn new(shared: &'a Shared, login: &'a Login) -> Self {
         Sasl { shared, login, stage: Stage::Idle, bare: false, claimed: None, session: None }
     }
 
@@ -77,7 +76,7 @@ impl<'a, B: Broker> Sasl<'a, B> {
     }
 
     pub(crate) async fn handshake(&mut self, context: Context, request: SaslHandshakeRequest) -> Outcome {
-        self.shared.catch_up.wait(&self.shared.broker).await;
+        self.shared.catch_up.wait(&*self.shared.broker).await;
         let enabled = self.shared.broker.metadata().access.decoy_seed.is_some();
         let offered: Vec<_> = Mechanism::offered(self.login.encrypted).filter(|_| enabled).collect();
         let names = offered.iter().map(|it| it.name().into()).collect();

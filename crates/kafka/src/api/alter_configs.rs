@@ -15,7 +15,6 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::{Command, Metadata, TopicRecord};
 use stream::topic::{self, TopicError, ValueType};
 
-use crate::Broker;
 use crate::api::admin::broker_configs;
 use crate::api::create_topics::{Failure, command_result};
 use crate::api::describe_configs::{BROKER, TOPIC, authorize};
@@ -45,7 +44,7 @@ struct Operation {
 }
 
 /// Replaces all settings.
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: AlterConfigsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: AlterConfigsRequest) -> Outcome {
     let alterations = request.resources.into_iter().map(|resource| {
         let set = |config: alter_configs_request::AlterableConfig| Operation {
             key: config.name,
@@ -67,8 +66,8 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
 }
 
 /// Changes only what is named.
-pub(crate) async fn answer_incremental<B: Broker>(
-    call: Arc<Call<B>>,
+pub(crate) async fn answer_incremental(
+    call: Arc<Call>,
     context: Context,
     request: IncrementalAlterConfigsRequest,
 ) -> Outcome {
@@ -93,8 +92,8 @@ pub(crate) async fn answer_incremental<B: Broker>(
 }
 
 /// Each alteration with its error code, 0 for none, and the reason.
-async fn alter_all<B: Broker>(
-    call: &Arc<Call<B>>,
+async fn alter_all(
+    call: &Arc<Call>,
     alterations: Vec<Alteration>,
     validate_only: bool,
 ) -> Vec<(Alteration, i16, Option<StrBytes>)> {
@@ -119,7 +118,7 @@ async fn alter_all<B: Broker>(
     told.collect()
 }
 
-async fn alter<B: Broker>(call: &Arc<Call<B>>, alteration: &Alteration, validate_only: bool) -> Result<(), Failure> {
+async fn alter(call: &Arc<Call>, alteration: &Alteration, validate_only: bool) -> Result<(), Failure> {
     authorize(&call.caller, alteration.resource_type, &alteration.name)?;
     let metadata = call.broker.metadata();
     let command = match alteration.resource_type {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::limits::{REQUEST_DEADLINE_DEFAULT, TOPIC_READY_WAIT};
+use base::limits::REQUEST_DEADLINE_DEFAULT;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
@@ -15,9 +15,9 @@ use metadata::{Command, QuotaEntity, QuotaKind, QuotaName, Quotas};
 
 use super::admin::catch_up;
 use super::create_topics::{Failure, command_result};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::TOPIC_READY_WAIT;
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -37,11 +37,7 @@ fn invalid(message: impl Into<String>) -> Failure {
     (ResponseError::InvalidRequest, message.into())
 }
 
-pub(crate) async fn describe<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: DescribeClientQuotasRequest,
-) -> Outcome {
+pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeClientQuotasRequest) -> Outcome {
     // A change may just have been made through another node. Without a majority, what this one knows will do.
     let _ = catch_up(&call, TOPIC_READY_WAIT).await;
     let response = DescribeClientQuotasResponse::default();
@@ -104,11 +100,7 @@ fn entry((entity, quotas): (&QuotaEntity, &Quotas)) -> described::EntryData {
     described::EntryData::default().with_entity(names.collect()).with_values(values.collect())
 }
 
-pub(crate) async fn alter<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: AlterClientQuotasRequest,
-) -> Outcome {
+pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterClientQuotasRequest) -> Outcome {
     let mut entries = Vec::new();
     for entry in request.entries {
         let failure = match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| command(&entry)) {

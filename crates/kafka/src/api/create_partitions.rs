@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::acl::ResourceType;
-use base::limits::TOPIC_READY_WAIT;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -15,15 +14,11 @@ use metadata::{Command, Metadata};
 
 use super::admin::{invalid_assignment, node_ids};
 use super::create_topics::{Failure, command_result, deadline};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::TOPIC_READY_WAIT;
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: CreatePartitionsRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: CreatePartitionsRequest) -> Outcome {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
@@ -44,8 +39,8 @@ pub(crate) async fn answer<B: Broker>(
     context.answer(CreatePartitionsResponse::default().with_results(join_all(results).await))
 }
 
-async fn add<B: Broker>(
-    call: &Arc<Call<B>>,
+async fn add(
+    call: &Arc<Call>,
     request: &CreatePartitionsRequest,
     topic: &CreatePartitionsTopic,
 ) -> Result<(), Failure> {

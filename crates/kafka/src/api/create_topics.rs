@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::acl::{AclOperation, ResourceType};
-use base::limits::{REQUEST_DEADLINE_DEFAULT, REQUEST_DEADLINE_MAX, TOPIC_READY_WAIT};
+use base::limits::{REQUEST_DEADLINE_DEFAULT, REQUEST_DEADLINE_MAX};
 use base::{ErrorCode, GroupId, Millis, NodeId, TopicId};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
@@ -24,8 +24,9 @@ use super::describe_configs::SOURCE_DEFAULT;
 use crate::access::changes;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::errors;
+use crate::limits::TOPIC_READY_WAIT;
 use crate::topics::{Uuid, View};
-use crate::{Broker, errors};
 
 /// Set on the topic itself (Kafka's `ConfigSource.TOPIC_CONFIG`).
 pub(crate) const SOURCE_TOPIC: i8 = 1;
@@ -45,11 +46,7 @@ pub(crate) struct NewTopic {
 /// Why a request about a topic fails.
 pub(crate) type Failure = (ResponseError, String);
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    mut request: CreateTopicsRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, mut request: CreateTopicsRequest) -> Outcome {
     for topic in request.topics.iter_mut().filter(|it| it.num_partitions == -1 && it.assignments.is_empty()) {
         topic.num_partitions = call.config.default_partitions.cast_signed();
     }
@@ -171,11 +168,7 @@ fn assignments(topic: &CreatableTopic, view: &View) -> Result<Vec<Vec<NodeId>>, 
 }
 
 /// Creates one topic.
-pub(crate) async fn create<B: Broker>(
-    call: &Arc<Call<B>>,
-    topic: NewTopic,
-    deadline: Millis,
-) -> Result<TopicId, Failure> {
+pub(crate) async fn create(call: &Arc<Call>, topic: NewTopic, deadline: Millis) -> Result<TopicId, Failure> {
     let topic_id = new_topic_id().map_err(|error| (ResponseError::UnknownServerError, error))?;
     let NewTopic { name, partitions, replication_factor, assignments, config } = topic;
     let command = match assignments.is_empty() {
@@ -189,8 +182,8 @@ pub(crate) async fn create<B: Broker>(
 }
 
 /// Has `__meta` apply a command, and waits until this node knows the outcome: what a client asks next is answered here.
-pub(crate) async fn command_result<B: Broker>(
-    call: &Arc<Call<B>>,
+pub(crate) async fn command_result(
+    call: &Arc<Call>,
     command: Command,
     deadline: Millis,
 ) -> Result<CommandResult, Failure> {
@@ -202,7 +195,7 @@ pub(crate) async fn command_result<B: Broker>(
     result
 }
 
-async fn propose<B: Broker>(call: &Call<B>, command: Command, deadline: Millis) -> Result<CommandResult, Failure> {
+async fn propose(call: &Call, command: Command, deadline: Millis) -> Result<CommandResult, Failure> {
     let request = Request::Command(command);
     match call.broker.request(Target::Leader(GroupId::META), deadline, request).await {
         Ok(Reply::Command { result: CommandResult::Refused { code, message }, .. }) => {

@@ -12,14 +12,13 @@ use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 
-use crate::Broker;
 use crate::api::create_topics::deadline;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::topics::TopicRef;
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: DeleteRecordsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DeleteRecordsRequest) -> Outcome {
     let deadline = deadline(request.timeout_ms);
     let topics = request.topics.into_iter().map(|topic| {
         let call = call.clone();
@@ -32,8 +31,8 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     context.answer(DeleteRecordsResponse::default().with_topics(join_all(topics).await))
 }
 
-async fn delete<B: Broker>(
-    call: &Call<B>,
+async fn delete(
+    call: &Call,
     topic: &TopicRef,
     partition: &DeleteRecordsPartition,
     deadline: Millis,
@@ -46,8 +45,8 @@ async fn delete<B: Broker>(
     }
 }
 
-async fn start_at<B: Broker>(
-    call: &Call<B>,
+async fn start_at(
+    call: &Call,
     topic: &TopicRef,
     partition: &DeleteRecordsPartition,
     deadline: Millis,

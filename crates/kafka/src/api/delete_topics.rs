@@ -10,14 +10,13 @@ use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use metadata::Command;
 
-use crate::Broker;
 use crate::access::NOT_AUTHORIZED;
 use crate::api::create_topics::{command_result, deadline};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, Uuid};
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: DeleteTopicsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DeleteTopicsRequest) -> Outcome {
     let deadline = deadline(request.timeout_ms);
     let by_state = request.topics.iter().map(|topic| TopicRef::either(topic.name.as_ref(), topic.topic_id));
     let by_name = request.topic_names.iter().map(|name| TopicRef::Name(name.0.clone()));
@@ -26,7 +25,7 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     context.answer(DeleteTopicsResponse::default().with_responses(responses))
 }
 
-async fn delete<B: Broker>(call: &Arc<Call<B>>, wanted: TopicRef, deadline: Millis) -> DeletableTopicResult {
+async fn delete(call: &Arc<Call>, wanted: TopicRef, deadline: Millis) -> DeletableTopicResult {
     let found = call.view(true).topic(&wanted).map(|topic| (topic.name.clone(), topic.topic_id));
     let (name, topic_id) = match &wanted {
         TopicRef::Name(name) => (Some(name.clone()), found.as_ref().map_or(Uuid::nil(), |f| Uuid::from_bytes(f.1.0))),

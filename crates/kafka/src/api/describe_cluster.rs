@@ -7,7 +7,6 @@ use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeCluster
 use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::controller;
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
@@ -15,7 +14,7 @@ use crate::dispatch::{Context, Outcome};
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: &DescribeClusterRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, context: Context, request: &DescribeClusterRequest) -> Outcome {
     let response = DescribeClusterResponse::default();
     if request.endpoint_type != BROKERS {
         let error = match request.endpoint_type {

@@ -12,7 +12,6 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use stream::topic::{self, Effect, Setting, ValueType};
 
-use crate::Broker;
 use crate::access::{Caller, listener_name};
 use crate::api::admin::{broker_configs, features};
 use crate::api::create_topics::{Failure, SOURCE_TOPIC};
@@ -34,7 +33,7 @@ pub(super) const SOURCE_DEFAULT: i8 = 5;
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE_LOGGER: i8 = 6;
 
-pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: &DescribeConfigsRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, context: Context, request: &DescribeConfigsRequest) -> Outcome {
     let view = call.view(false);
     // An answer is much longer than its question: who repeats one gets one answer.
     let mut asked = BTreeSet::new();
@@ -142,11 +141,7 @@ const LIMITS: [(&str, ValueType, u64); 9] = [
 
 /// What tools look for before they create topics or show a cluster. A node is configured when it starts, so that all but its
 /// throttles is read-only.
-fn of_broker<B: Broker>(
-    call: &Call<B>,
-    view: &View,
-    name: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+fn of_broker(call: &Call, view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
     let node = broker_configs::named(&view.metadata, name)?;
     let dynamic = broker_configs::describe(&view.metadata, node);
     let Some(broker) = node.map(|node| view.broker(node)) else { return Ok(dynamic) };

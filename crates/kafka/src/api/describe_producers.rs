@@ -13,14 +13,10 @@ use stream::ActiveProducer;
 
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::errors;
 use crate::topics::TopicRef;
-use crate::{Broker, errors};
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: DescribeProducersRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeProducersRequest) -> Outcome {
     // Each partition once: otherwise a short request could ask for a response of any size.
     let mut wanted: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
@@ -43,7 +39,7 @@ pub(crate) async fn answer<B: Broker>(
     context.answer(DescribeProducersResponse::default().with_topics(topics))
 }
 
-pub(super) async fn producers<B: Broker>(call: &Call<B>, group: GroupId) -> Result<Vec<ActiveProducer>, ResponseError> {
+pub(super) async fn producers(call: &Call, group: GroupId) -> Result<Vec<ActiveProducer>, ResponseError> {
     match call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::Producers { group }).await {
         Ok(Reply::Producers(producers)) => Ok(producers),
         Ok(_) => Err(ResponseError::UnknownServerError),

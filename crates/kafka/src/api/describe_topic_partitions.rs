@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use auth::acl::ResourceType;
-use base::limits::KAFKA_DESCRIBED_PARTITIONS_MAX;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition as Partition, DescribeTopicPartitionsResponseTopic as Topic,
@@ -13,12 +12,12 @@ use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPart
 use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::find;
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::KAFKA_DESCRIBED_PARTITIONS_MAX;
 use crate::topics::TopicRef;
 
-pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: &DescribeTopicPartitionsRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, context: Context, request: &DescribeTopicPartitionsRequest) -> Outcome {
     let view = call.view(false);
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();

@@ -9,9 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::limits::{
-    FETCH_BYTES_MAX, FETCH_READS_MAX, FETCH_WAIT_MAX, RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT,
-};
+use base::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MAX, RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
 use base::{ErrorCode, GroupId, NodeId};
 use bytes::Bytes;
 use engine::{ReadLog, Reply, Request, RequestError, Target};
@@ -33,9 +31,10 @@ use self::racks::Served;
 use crate::call::Call;
 use crate::client::{Client, ConnectionState};
 use crate::dispatch::{Context, Outcome};
+use crate::limits::FETCH_READS_MAX;
 use crate::memory::Lease;
 use crate::topics::{TopicRef, View, partition_of};
-use crate::{Broker, PartitionReader, errors};
+use crate::{PartitionReader, errors};
 
 /// Since when topics are named by id.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -86,12 +85,7 @@ fn bytes_max(request: &FetchRequest) -> usize {
     usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX)
 }
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    client: Client,
-    mut request: FetchRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mut request: FetchRequest) -> Outcome {
     let (by_id, connection) = (context.version >= TOPIC_IDS_SINCE, &client.connection);
     let session = connection.sessions().expand(&mut request, by_id, call.sessions.lease(connection.host));
     let session = match session {
@@ -160,8 +154,8 @@ async fn reserve(lease: &mut Lease, asked: &[RequestedPartition], bytes_max: usi
 }
 
 /// Of each partition's records, the response has only the first batch: [`splice`] puts all in.
-fn respond<B: Broker>(
-    call: &Call<B>,
+fn respond(
+    call: &Call,
     context: Context,
     request: &FetchRequest,
     asked: &[RequestedPartition],
@@ -192,7 +186,7 @@ fn respond<B: Broker>(
     response
 }
 
-fn asked<B: Broker>(call: &Call<B>, view: &View, request: &FetchRequest, version: i16) -> Vec<RequestedPartition> {
+fn asked(call: &Call, view: &View, request: &FetchRequest, version: i16) -> Vec<RequestedPartition> {
     let isolation = isolation(request.isolation_level);
     let mut out = Vec::new();
     for (at, topic) in request.topics.iter().enumerate() {
@@ -283,8 +277,8 @@ async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
 /// Reads all partitions, in the order asked, within `budget` bytes. The first that has records gives one batch at
 /// least, so that a batch larger than what the client allows does not stop it for good (KIP-74). Without a budget, no
 /// records are read.
-async fn read<B: Broker>(
-    call: &Call<B>,
+async fn read(
+    call: &Call,
     connection: &ConnectionState,
     asked: &[RequestedPartition],
     budget: Option<usize>,
@@ -343,8 +337,8 @@ async fn read<B: Broker>(
 }
 
 /// As [`carry_out`], with [`read_ahead`].
-async fn read_on<B: Broker>(
-    call: &Call<B>,
+async fn read_on(
+    call: &Call,
     connection: &ConnectionState,
     one: &RequestedPartition,
     group: GroupId,
@@ -374,8 +368,8 @@ async fn read_on<B: Broker>(
     Ok(batches)
 }
 
-pub(super) async fn carry_out<B: Broker>(
-    call: &Call<B>,
+pub(super) async fn carry_out(
+    call: &Call,
     group: GroupId,
     reader: &PartitionReader,
     plan: FetchPlan,
@@ -428,8 +422,8 @@ fn size(batches: &[Bytes]) -> usize {
     batches.iter().map(Bytes::len).sum()
 }
 
-fn describe<B: Broker>(
-    call: &Call<B>,
+fn describe(
+    call: &Call,
     view: &View,
     version: i16,
     asked: &RequestedPartition,

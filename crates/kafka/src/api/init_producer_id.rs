@@ -5,18 +5,17 @@
 
 use std::sync::Arc;
 
-use base::limits::PRODUCER_ID_WAIT;
 use coordinator::{Init, Producer, TransactionsReply, TransactionsRequest};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use tracing::error;
 
-use crate::Broker;
 use crate::api::transactions;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::PRODUCER_ID_WAIT;
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: InitProducerIdRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: InitProducerIdRequest) -> Outcome {
     let given = match &request.transactional_id {
         Some(id) => of_transactional(&call, id, &request).await,
         None => new_id(&call, &request).await.map(|id| Producer { id, epoch: 0 }),
@@ -33,11 +32,7 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     context.answer(response)
 }
 
-async fn of_transactional<B: Broker>(
-    call: &Call<B>,
-    id: &str,
-    request: &InitProducerIdRequest,
-) -> Result<Producer, ResponseError> {
+async fn of_transactional(call: &Call, id: &str, request: &InitProducerIdRequest) -> Result<Producer, ResponseError> {
     let known = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let producer = Some(known).filter(|known| known.id >= 0);
     let init = Init { id: id.to_owned(), timeout_ms: request.transaction_timeout_ms, producer };
@@ -47,7 +42,7 @@ async fn of_transactional<B: Broker>(
     }
 }
 
-async fn new_id<B: Broker>(call: &Call<B>, request: &InitProducerIdRequest) -> Result<i64, ResponseError> {
+async fn new_id(call: &Call, request: &InitProducerIdRequest) -> Result<i64, ResponseError> {
     if !call.caller.rights.writes_somewhere() {
         call.caller.authorize_cluster()?;
     }

@@ -15,11 +15,11 @@ use stream::{Isolation, ListQuery};
 use crate::api::fetch::isolation;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::errors;
 use crate::offset_lookup::{FoundOffset, OffsetLookupError, find_offset};
 use crate::topics::{TopicRef, View};
-use crate::{Broker, errors};
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: ListOffsetsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListOffsetsRequest) -> Outcome {
     let view = call.view(false);
     let isolation = isolation(request.isolation_level);
     let topics = request.topics.into_iter().map(|topic| {
@@ -38,8 +38,8 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
 /// Since when the answer has room for a leader epoch.
 const LEADER_EPOCHS_SINCE: i16 = 4;
 
-async fn lookup<B: Broker>(
-    call: &Call<B>,
+async fn lookup(
+    call: &Call,
     view: &View,
     topic: &TopicRef,
     partition: &ListOffsetsPartition,
@@ -61,8 +61,8 @@ async fn lookup<B: Broker>(
     if version >= LEADER_EPOCHS_SINCE { response.with_leader_epoch(found.leader_epoch) } else { response }
 }
 
-async fn find<B: Broker>(
-    call: &Call<B>,
+async fn find(
+    call: &Call,
     group: GroupId,
     partition: &ListOffsetsPartition,
     (version, isolation): (i16, Isolation),
@@ -79,7 +79,7 @@ async fn find<B: Broker>(
         _ => return Err(ResponseError::UnsupportedVersion),
     };
     let client_epoch = Some(partition.current_leader_epoch).filter(|epoch| *epoch >= 0);
-    let found = find_offset(&call.broker, group, query, client_epoch).await;
+    let found = find_offset(&*call.broker, group, query, client_epoch).await;
     let found = found.map_err(|failed| match failed {
         OffsetLookupError::NotLeader => ResponseError::NotLeaderOrFollower,
         OffsetLookupError::FencedEpoch => ResponseError::FencedLeaderEpoch,

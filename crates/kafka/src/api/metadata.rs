@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use base::limits::TOPIC_READY_WAIT;
 use base::{GroupId, NodeId};
 use engine::{Request, Target};
 use futures::future::join_all;
@@ -17,11 +16,11 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::{PartitionRecord, TopicRecord};
 use tracing::info;
 
-use crate::Broker;
 use crate::api::admin::broker_ids;
 use crate::api::create_topics::{self, NewTopic};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::TOPIC_READY_WAIT;
 use crate::topics::{TopicRef, Uuid, View, broker_id};
 
 const WRITE: i32 = 1 << AclOperation::Write as i32;
@@ -30,7 +29,7 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// Since when a topic in the answer may have no name, because it was asked for by an unknown id.
 const NULL_NAMES_SINCE: i16 = 12;
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: MetadataRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: MetadataRequest) -> Outcome {
     let wanted = wanted(&request, context.version);
     // Until version 4 clients could not say, and meant yes.
     let creates = call.config.auto_create_topics && (request.allow_auto_topic_creation || context.version < 4);
@@ -71,7 +70,7 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
 }
 
 /// The leader of `__meta` if it is up, or -1.
-pub(super) fn controller<B: Broker>(call: &Call<B>) -> BrokerId {
+pub(super) fn controller(call: &Call) -> BrokerId {
     let leader = call.broker.leader(GroupId::META).filter(|(node, _)| call.broker.is_up(*node));
     BrokerId(leader.and_then(|(node, _)| broker_id(node)).unwrap_or(-1))
 }
@@ -84,7 +83,7 @@ fn wanted(request: &MetadataRequest, version: i16) -> Option<Vec<TopicRef>> {
 
 /// Creates the topics that do not exist, and waits a moment for their leaders. After a failure the
 /// answer has the topic as unknown, or without a leader, and clients ask again.
-async fn create_missing<B: Broker>(call: &Arc<Call<B>>, wanted: &Option<Vec<TopicRef>>) {
+async fn create_missing(call: &Arc<Call>, wanted: &Option<Vec<TopicRef>>) {
     let view = call.view(false);
     let mut missing: BTreeSet<&str> = wanted
         .iter()
@@ -122,8 +121,8 @@ async fn create_missing<B: Broker>(call: &Arc<Call<B>>, wanted: &Option<Vec<Topi
 
 /// What is said of one topic. If it does not exist although `creates` says that it should have been made, a name that
 /// clients may not give to a topic is refused for good. Any other topic may still come, as consoles do: clients ask again.
-pub(super) fn find<B: Broker>(
-    call: &Call<B>,
+pub(super) fn find(
+    call: &Call,
     view: &View,
     wanted: &TopicRef,
     operations: bool,
@@ -150,7 +149,7 @@ pub(super) fn find<B: Broker>(
     }
 }
 
-fn describe<B: Broker>(call: &Call<B>, view: &View, topic: &TopicRecord, operations: bool) -> MetadataResponseTopic {
+fn describe(call: &Call, view: &View, topic: &TopicRecord, operations: bool) -> MetadataResponseTopic {
     let partitions = topic.partitions.iter().enumerate().map(|(index, group)| partition(call, view, index, *group));
     let operations =
         if operations { call.caller.operations(ResourceType::Topic, &topic.name) } else { OPERATIONS_UNKNOWN };
@@ -162,7 +161,7 @@ fn describe<B: Broker>(call: &Call<B>, view: &View, topic: &TopicRecord, operati
         .with_topic_authorized_operations(operations)
 }
 
-fn partition<B: Broker>(call: &Call<B>, view: &View, index: usize, group: GroupId) -> MetadataResponsePartition {
+fn partition(call: &Call, view: &View, index: usize, group: GroupId) -> MetadataResponsePartition {
     let record = view.metadata.partitions.get(&group);
     let nodes = record.map(PartitionRecord::nodes).unwrap_or_default();
     let in_sync = nodes.iter().filter(|node| record.is_some_and(|record| is_in_sync(call, record, **node)));
@@ -180,7 +179,7 @@ fn partition<B: Broker>(call: &Call<B>, view: &View, index: usize, group: GroupI
 }
 
 /// Whether a node's replica leads, or votes and keeps up with the leader.
-pub(crate) fn is_in_sync<B: Broker>(call: &Call<B>, partition: &PartitionRecord, node: NodeId) -> bool {
+pub(crate) fn is_in_sync(call: &Call, partition: &PartitionRecord, node: NodeId) -> bool {
     let (broker, group) = (&call.broker, partition.group);
     let votes = partition.replicas.iter().any(|replica| replica.node == node && replica.voter);
     let leads = || broker.leader(group).is_some_and(|(leader, _)| leader == node);

@@ -12,16 +12,11 @@ use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoch
 use stream::{BatchHeader, Isolation};
 
 use super::fetch::carry_out;
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::topics::TopicRef;
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: OffsetForLeaderEpochRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: OffsetForLeaderEpochRequest) -> Outcome {
     let mut topics = Vec::new();
     for topic in request.topics {
         let (name, mut partitions) = (TopicRef::Name(topic.topic.0.clone()), Vec::new());
@@ -43,8 +38,8 @@ pub(crate) async fn answer<B: Broker>(
 }
 
 /// The first offset of a later epoch, or the high watermark. `None`: there has been no such epoch.
-async fn end_offset<B: Broker>(
-    call: &Call<B>,
+async fn end_offset(
+    call: &Call,
     topic: &TopicRef,
     asked: &OffsetForLeaderPartition,
 ) -> Result<Option<i64>, ResponseError> {

@@ -26,9 +26,9 @@ use crate::access::NOT_AUTHORIZED;
 use crate::api::create_topics::{Failure, deadline};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::errors;
 use crate::slow_checks::TURN;
 use crate::topics::{TopicRef, View, partition_of};
-use crate::{Broker, errors};
 
 /// Since when topics are named by id.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -49,8 +49,8 @@ struct Done {
 
 /// Checks everything and hands it to the engine before it returns, so that the requests of a connection keep their
 /// order; partitions do not wait for each other.
-pub(crate) async fn start<B: Broker>(
-    call: Arc<Call<B>>,
+pub(crate) async fn start(
+    call: Arc<Call>,
     context: Context,
     throttle_ms: impl FnOnce() -> i32 + Send + 'static,
     request: ProduceRequest,
@@ -137,8 +137,8 @@ fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Fai
     }
 }
 
-fn one<B: Broker>(
-    call: &Call<B>,
+fn one(
+    call: &Call,
     view: &View,
     topic: &TopicRecord,
     data: PartitionProduceData,
@@ -215,8 +215,8 @@ fn outcome(reply: Result<Reply, RequestError>) -> Result<(i64, i64), (ResponseEr
     }
 }
 
-fn describe<B: Broker>(
-    call: &Call<B>,
+fn describe(
+    call: &Call,
     view: &View,
     version: i16,
     done: Done,

@@ -70,7 +70,8 @@ impl Cases {
 
     async fn topics(&mut self) {
         let (describe, id) = (&[(Topic, Describe)], uuid::Uuid::from_bytes(self.node.topic_id("t").0));
-        let (mut write, mut read) = (produce("t", -1, vec![(0, common::batch(&["a"]))]), fetch("t", &[(0, 0)], 0, 0));
+        let (mut write, mut read) =
+            (produce("t", -1, vec![(0, crate::common::batch(&["a"]))]), fetch("t", &[(0, 0)], 0, 0));
         (write.topic_data[0].topic_id, read.topics[0].topic_id) = (id, id);
         for version in [12, 13] {
             self.check(version, &[(Topic, Write)], write.clone()).await;

@@ -106,7 +106,7 @@ async fn slow_and_large_requests_before_a_login_are_cut_off() {
         let mut client = Client::connect(address).await;
         client.stream.write_all(bytes).await.unwrap();
         let mut sink = tokio::io::sink();
-        let closed = tokio::time::timeout(common::PATIENCE, tokio::io::copy(&mut client.stream, &mut sink));
+        let closed = tokio::time::timeout(crate::common::PATIENCE, tokio::io::copy(&mut client.stream, &mut sink));
         assert!(closed.await.is_ok(), "{bytes:?}");
     }
 }

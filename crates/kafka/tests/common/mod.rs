@@ -1,7 +1,5 @@
 //! A node without a cluster: the real metadata, the real partitions and readers, committed as soon as proposed (or when
 //! a test says so), behind the real listener on a real socket. And a client that speaks raw frames.
-#![allow(dead_code, clippy::unwrap_used)] // Each test binary uses its part; a failure is its message.
-
 pub mod log;
 pub mod requests;
 mod security;
@@ -116,7 +114,7 @@ impl Node {
         let node = Node(Arc::new(inner));
         let mut config = ListenerConfig::new("127.0.0.1:0".parse().unwrap());
         change(&mut config);
-        let listener = Listener::bind(config, node.clone(), &runtime::Registry::new()).await.unwrap();
+        let listener = Listener::bind(config, Arc::new(node.clone()), &runtime::Registry::new()).await.unwrap();
         let address = listener.local_addr().unwrap();
         node.form(address);
         tokio::spawn(listener.run(runtime::IoThreads::start().unwrap(), CancellationToken::new()));
@@ -443,13 +441,8 @@ impl Replica {
     }
 }
 
-impl Broker for Node {
-    fn request(
-        &self,
-        target: Target,
-        _deadline: Millis,
-        request: Request,
-    ) -> impl Future<Output = Outcome> + Send + 'static {
+impl Node {
+    fn carry_out(&self, target: Target, request: Request) -> BoxFuture<'static, Outcome> {
         if let Some(code) = self.state().refuse {
             return done(Err(failure(code)));
         }
@@ -497,6 +490,18 @@ impl Broker for Node {
             }
             (target, request) => done(Ok(self.administer(target, request))),
         }
+    }
+}
+
+impl Broker for Node {
+    fn request(&self, target: Target, _deadline: Millis, request: Request) -> kafka::PendingReply {
+        let (reply, pending) = kafka::PendingReply::channel();
+        let mut outcome = self.carry_out(target, request);
+        match (&mut outcome).now_or_never() {
+            Some(outcome) => drop(reply.send(outcome)),
+            None => drop(tokio::spawn(async move { reply.send(outcome.await) })),
+        }
+        pending
     }
 
     fn metadata(&self) -> Arc<Metadata> {

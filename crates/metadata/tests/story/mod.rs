@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each crate that includes this uses a part of it")]
 
-mod beam;
+pub mod beam;
 
 use std::collections::BTreeSet;
 
@@ -50,15 +50,24 @@ pub fn recovered(state: &Metadata) -> Metadata {
 /// What comes with version 3: a replica is damaged, on a node that joined later, a topic gets other settings, and there are
 /// consumer groups.
 pub fn later(state: &Metadata) -> Metadata {
-    fn apply(state: &mut Metadata, command: Command) -> CommandResult {
+    tell_later(state, |_, _, _| {})
+}
+
+/// Applies the story of version 3; `heard` gets each command with its result, and the state after it.
+pub fn tell_later(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResult, &Metadata)) -> Metadata {
+    let mut apply = |state: &mut Metadata, command: Command| {
         let index = state.applied + 1;
-        state.apply(index, &CommandEnvelope::new(None, Wall(BEGIN + 1_000 * (index as i64 - 1)), command))
-    }
+        let wall = Wall(BEGIN + 1_000 * (index as i64 - 1));
+        let result = state.apply(index, &CommandEnvelope::new(None, wall, command.clone()));
+        heard(&command, &result, state);
+        result
+    };
     let mut state = state.clone();
     state.cluster_version = ClusterVersion::V3;
     let token = Command::CreateToken { secret_hash: token_hash(&SECRET), expires: Wall(i64::MAX), uses: 1 };
     if let CommandResult::TokenCreated { token_id } = apply(&mut state, token) {
-        let member = Member { versions: VersionRange::BINARY, ..member(7) };
+        let versions = VersionRange { min: ClusterVersion::V1, max: ClusterVersion::V3 };
+        let member = Member { versions, ..member(7) };
         apply(&mut state, Command::AdmitNode { token_id, secret: SECRET, member });
     }
     let (name, topic_id, config) = ("copied".to_owned(), TopicId([4; 16]), Vec::new());
@@ -139,7 +148,7 @@ fn of_a_volume() -> Vec<(compute::VolumeChange, Option<(base::ErrorCode, String)
 fn member(number: u8) -> Member {
     let address = NodeAddress { endpoint: EndpointId([number; 32]), ..NodeAddress::default() };
     let node = NodeId(u64::from(number));
-    let versions = VersionRange { max: ClusterVersion::RELEASED, ..VersionRange::BINARY };
+    let versions = VersionRange { max: ClusterVersion::V2, ..VersionRange::BINARY };
     Member { node, name: format!("node{number}"), address, versions, ..Member::default() }
 }
 

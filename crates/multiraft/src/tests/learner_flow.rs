@@ -1,10 +1,10 @@
 //! Learners are fed no faster than they acknowledge.
 
-use base::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX};
 use wire::MembershipOp;
 
 use super::GROUP;
 use super::cluster::{Cluster, step};
+use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX};
 
 const ENTRY_BYTES: usize = 400_000;
 

@@ -263,7 +263,7 @@ fn a_dropped_proposal_leaves_no_trace() {
         cluster.raft(leader).propose(proposal)
     };
     let taken = (0..100).take_while(|_| propose(&mut cluster).is_ok()).count();
-    assert_eq!(taken as u64, base::limits::RAFT_UNCOMMITTED_BYTES_MAX >> 20);
+    assert_eq!(taken as u64, crate::limits::RAFT_UNCOMMITTED_BYTES_MAX >> 20);
     let last = cluster.status(leader).unwrap().last_index;
     assert_eq!(propose(&mut cluster), Err(ProposeError::Busy));
     assert_eq!(cluster.change(leader, &[step(MembershipOp::AddLearner, 9)]), Err(ProposeError::Busy));

@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 use base::{ClusterVersion, Millis, VersionRange, limits};
 use wire::JoinToken;
 
+use crate::limits::HEARTBEATS_PER_ELECTION_MIN;
+
 pub use file::ConfigError;
 pub use settings::{Group, SETTINGS, Setting, setting};
 pub use values::{Peer, parse_duration, parse_listen, parse_path};
@@ -189,7 +191,7 @@ impl Config {
     /// Whether enough heartbeats fit into an election timeout.
     fn check_pace(&self) -> Result<(), String> {
         let (interval, timeout) = (self.heartbeat_interval.0, self.election_timeout.0);
-        let least = interval * limits::HEARTBEATS_PER_ELECTION_MIN;
+        let least = interval * HEARTBEATS_PER_ELECTION_MIN;
         if timeout >= least {
             return Ok(());
         }

@@ -571,7 +571,7 @@ pub static SETTINGS: &[Setting] = &[
         group: Group::Cluster,
         help: "Milliseconds without a leader before an election; the same on all nodes",
         range: || {
-            format!("{}, at least {} heartbeats", values::ELECTIONS.range(), base::limits::HEARTBEATS_PER_ELECTION_MIN)
+            format!("{}, at least {} heartbeats", values::ELECTIONS.range(), crate::limits::HEARTBEATS_PER_ELECTION_MIN)
         },
         example: "1000",
         default: "",

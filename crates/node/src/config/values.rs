@@ -7,6 +7,7 @@ use base::{ClusterVersion, Millis, VersionRange, limits};
 use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN};
 
 use super::settings::example;
+use crate::limits::{ELECTION_TIMEOUT_TOLD_MAX, HEARTBEAT_INTERVAL_MAX};
 
 /// Where other members may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +32,8 @@ pub(super) struct Ticks {
     most: Millis,
 }
 
-pub(super) const HEARTBEATS: Ticks = Ticks { least: limits::TICK, most: limits::HEARTBEAT_INTERVAL_MAX };
-pub(super) const ELECTIONS: Ticks =
-    Ticks { least: limits::ELECTION_TIMEOUT_MIN, most: limits::ELECTION_TIMEOUT_TOLD_MAX };
+pub(super) const HEARTBEATS: Ticks = Ticks { least: limits::TICK, most: HEARTBEAT_INTERVAL_MAX };
+pub(super) const ELECTIONS: Ticks = Ticks { least: limits::ELECTION_TIMEOUT_MIN, most: ELECTION_TIMEOUT_TOLD_MAX };
 
 impl Ticks {
     pub fn range(self) -> String {

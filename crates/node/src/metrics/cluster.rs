@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use base::limits::METRICS_GROUPS_MAX;
 use base::{ClusterVersion, Millis};
 use futures::future::join_all;
 use metadata::{NodeLifecycle, NodeRecord};
@@ -14,6 +13,7 @@ use operations::{GetMetrics, Hosts};
 use runtime::{Clock, Exposition, Kind};
 
 use super::Scraper;
+use crate::limits::METRICS_GROUPS_MAX;
 
 /// Well within the 10 s that Prometheus waits by default.
 const NODES_WITHIN: Millis = Millis(4_000);

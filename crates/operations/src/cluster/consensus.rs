@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::{CONSENSUS_GROUPS_LISTED_MAX, HEARTBEAT_LATE_AFTER};
 use base::{Distribution, GroupId, Millis};
 use engine::{ConsensusStats, GroupConsensus, Reply, Request};
 use metadata::Metadata;
@@ -14,6 +13,7 @@ use serde_json::Value;
 use crate::Ports;
 use crate::common::{NodeAnswer, ask_every, count, node_name};
 use crate::group::replicas::group_name;
+use crate::limits::{CONSENSUS_GROUPS_LISTED_MAX, HEARTBEAT_LATE_AFTER};
 
 /// Groups of a new cluster reach this term, and stay there unless leaders fail.
 const TERM_EXPECTED_MAX: u64 = 2;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{KeyView, LIMITS, view};
 use crate::Ports;
 use crate::common::{READ_ERRORS, page, read};
+use crate::limits::KV_LIST_MAX;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -19,7 +20,7 @@ struct Input {
     after: Option<String>,
     /// How many keys to return at most.
     #[serde(default = "limit")]
-    #[schemars(range(min = 1, max = 10_000))]
+    #[schemars(range(min = 1, max = KV_LIST_MAX))]
     limit: u32,
     /// Leave out the values.
     #[serde(default)]

@@ -34,7 +34,7 @@ fn one() -> u32 {
 }
 
 fn day() -> u32 {
-    u32::try_from(base::limits::JOIN_TOKEN_TTL_DEFAULT.0 / 60_000).unwrap_or(u32::MAX)
+    u32::try_from(crate::limits::JOIN_TOKEN_TTL_DEFAULT.0 / 60_000).unwrap_or(u32::MAX)
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::{SCHEMA_BYTES_MAX, SCHEMA_CHECK_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use metadata::schemas::{Digest, Format, Reference, Schema};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::Call;
 use crate::formats::digest;
+use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_CHECK_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use crate::{Check, Checked, Code, Error, Source};
 
 #[derive(Deserialize)]

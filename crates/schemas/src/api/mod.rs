@@ -8,11 +8,11 @@ mod rights;
 mod settings;
 mod view;
 
-use base::limits::SUBJECT_NAME_BYTES_MAX;
 use metadata::CommandResult;
 use metadata::schemas::{Change, Format, Mode, NUMBER_MAX, Store, Subject, Version};
 use serde_json::{Value, json};
 
+use crate::limits::SUBJECT_NAME_BYTES_MAX;
 use crate::{Check, Checked, Code, Error, Request};
 
 /// Runs a [`Check`].

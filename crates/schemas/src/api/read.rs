@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::{SCHEMA_ENTRY_BYTES, SCHEMA_LIST_BYTES_MAX};
+use base::limits::SCHEMA_ENTRY_BYTES;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use metadata::schemas::{Subject, Version};
 use serde_json::{Value, json};
 
 use super::view::attached;
 use super::{Call, no_such_path, no_such_schema, version_number};
+use crate::limits::SCHEMA_LIST_BYTES_MAX;
 use crate::{Code, Error};
 
 impl Call<'_> {

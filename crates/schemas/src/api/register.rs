@@ -1,11 +1,11 @@
 //! Requests that carry a schema: registering it, looking it up, testing its compatibility.
 
-use base::limits::SUBJECT_VERSIONS_MAX;
 use metadata::schemas::{Change, Level, Mode, NUMBER_MAX, Schema, Version};
 use serde_json::{Value, json};
 
 use super::candidate::{Candidate, check_total};
 use super::{Call, Plan, check_name, no_such_schema, version_number};
+use crate::limits::SUBJECT_VERSIONS_MAX;
 use crate::{Check, Code, Error};
 
 impl Call<'_> {

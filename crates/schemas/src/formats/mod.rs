@@ -7,11 +7,12 @@ mod avro;
 mod json;
 mod protobuf;
 
-use base::limits::{SCHEMA_MESSAGE_CHARS_MAX, SCHEMA_MESSAGES_MAX};
 use bytes::Bytes;
 use metadata::schemas::{Digest, Format};
 use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};
+
+use crate::limits::{SCHEMA_MESSAGE_CHARS_MAX, SCHEMA_MESSAGES_MAX};
 
 /// A schema with everything that it refers to.
 #[derive(Clone, Debug, Encode, Decode)]

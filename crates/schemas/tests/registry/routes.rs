@@ -1,8 +1,9 @@
 //! The REST interface, as scripts of requests and answers.
 
-use base::limits::{SCHEMA_BYTES_MAX, SCHEMA_REFERENCES_MAX, SCHEMA_REGISTRY_BYTES_MAX};
 use metadata::CommandResult;
+use metadata::limits::SCHEMA_REGISTRY_BYTES_MAX;
 use metadata::schemas::{Change, Store};
+use schemas::limits::{SCHEMA_BYTES_MAX, SCHEMA_REFERENCES_MAX};
 use serde_json::{Value, json};
 
 use crate::{call, plan};

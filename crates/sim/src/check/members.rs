@@ -17,8 +17,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::limits::META_VOTERS_MAX;
 use base::{GroupId, NodeId, ReplicaId};
+use engine::limits::META_VOTERS_MAX;
 use metadata::{Metadata, NodeLifecycle, NodeRecord};
 use wire::{Entry, EntryKind, Membership, MembershipChange, MembershipOp, SnapshotMeta};
 

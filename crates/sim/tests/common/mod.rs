@@ -1,5 +1,4 @@
 //! One node's core on a disk that does everything at once. Whoever else there is, the test plays.
-#![allow(dead_code, reason = "each test file uses its part")]
 
 use base::{ClusterId, GroupId, Incarnation, Millis, NodeId, Now, RequestId, limits};
 use compute::VmAction;

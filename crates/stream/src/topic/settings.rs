@@ -1,6 +1,6 @@
 //! Topic settings: their names, types and defaults, the values that muster accepts, and what it does with them.
 
-use base::limits::{THROTTLED_REPLICAS_BYTES_MAX, TOPIC_SETTING_BYTES_MAX};
+use base::limits::TOPIC_SETTING_BYTES_MAX;
 
 use super::compaction::{CLEANUP_POLICY, COMPACT, DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LAG_MAX_MS, LAG_MIN_MS};
 use super::throttle::{self, ThrottleSide};
@@ -8,6 +8,7 @@ use super::{
     APPEND_TIME, COMPRESSION_TYPE, MAX_MESSAGE_BYTES, MIN_INSYNC_REPLICAS, RETENTION_BYTES, RETENTION_MS,
     SEGMENT_BYTES, SEGMENT_MS, TIMESTAMP_AFTER, TIMESTAMP_BEFORE, TIMESTAMP_TYPE, TopicError, UNCLEAN_ELECTION,
 };
+use crate::limits::THROTTLED_REPLICAS_BYTES_MAX;
 
 /// What Kafka calls the type of a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use coordinator::Phase;
 use stream::BatchHeader;
 
-use crate::client::Outcome;
-use crate::coordinators::{GROUP, TOPIC};
-use crate::partition::{PartitionNode, read, value};
-use crate::world::World;
+use super::client::Outcome;
+use super::coordinators::{GROUP, TOPIC};
+use super::partition::{PartitionNode, read, value};
+use super::world::World;
 
 /// Says what is wrong, or how many transactions were committed.
 pub fn check(world: &World) -> Result<usize, String> {

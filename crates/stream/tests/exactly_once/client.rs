@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, VecDeque};
 use base::GroupId;
 use coordinator::{End, InPartitions, Init, Producer, TransactionsReply, TransactionsRequest};
 
-use crate::partition::Write;
-use crate::world::{Asker, Event, GROUPS, OffsetsCommit, PARTITIONS, Way, World, reply_of};
+use super::partition::Write;
+use super::world::{Asker, Event, GROUPS, OffsetsCommit, PARTITIONS, Way, World, reply_of};
 
 /// Counts the requests of a producer. It knows answers to the last one only.
 pub type Step = u64;

@@ -11,8 +11,8 @@ use coordinator::{
     TransactionsRequest, TransactionsView, View,
 };
 
-use crate::client::Reply;
-use crate::world::{Asker, Event, GROUPS, OffsetsCommit, TRANSACTIONS, Way, World, reply_of};
+use super::client::Reply;
+use super::world::{Asker, Event, GROUPS, OffsetsCommit, TRANSACTIONS, Way, World, reply_of};
 
 pub struct TransactionsNode {
     pub transactions: Transactions,

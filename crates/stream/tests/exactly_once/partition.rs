@@ -11,8 +11,8 @@ use stream::{
 };
 use wire::EntryKind;
 
-use crate::client::{Reply, Step};
-use crate::world::{Asker, Event, Way, World, reply_of};
+use super::client::{Reply, Step};
+use super::world::{Asker, Event, Way, World, reply_of};
 
 /// A batch of one record.
 #[derive(Clone, Debug)]

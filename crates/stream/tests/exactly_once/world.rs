@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use base::{GroupId, Millis, Mono, Now, SplitMix64, Wall};
 use coordinator::{InTransaction, Marker, Producer, TransactionError, TransactionsReply, TransactionsRequest};
 
-use crate::client::{Client, Reply, Step};
-use crate::coordinators::{GroupsNode, TransactionsNode};
-use crate::partition::{PartitionNode, Write};
+use super::client::{Client, Reply, Step};
+use super::coordinators::{GroupsNode, TransactionsNode};
+use super::partition::{PartitionNode, Write};
 
 pub const PARTITIONS: usize = 3;
 /// The group of replicas that coordinates the consumer groups.

@@ -31,7 +31,7 @@ impl Setup {
             command
         };
         std::fs::write(folder.join("bench.erl"), include_str!("bench.erl"))?;
-        ensure!(otp("erlc").arg("bench.erl").status().context("no erlc: run make setup")?.success());
+        ensure!(otp("erlc").arg("bench.erl").status().context("no erlc: run scripts/setup --tests")?.success());
         let _epmd = Process::start(otp("epmd").args(["-address", "127.0.0.1"]), "epmd", folder)?;
         wait_until(PATIENCE, "EPMD listens", || {
             (!tcp_is_closed(([127, 0, 0, 1], epmd_port).into())).then_some(()).context("a closed port")

@@ -3,7 +3,7 @@
 //! and nobody is elected but where the node led.
 //!
 //! So many replicas are made at once in the whole cluster, and each has so much under way (64, 4 MiB:
-//! `REPLICAS_BUILDING_MAX`, `RAFT_LEARNER_INFLIGHT_MAX` in crates/base/src/limits.rs). That bounds what waits in queues, not
+//! `REPLICAS_BUILDING_MAX` in `base`, `RAFT_LEARNER_INFLIGHT_MAX` in `multiraft`). That bounds what waits in queues, not
 //! how fast it goes: the rate is shown, and what it leaves to others is judged.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use testkit::{Cluster, Folder, Node, Start, free_port, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_caught_up, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_caught_up, wait_tolerant, wait_voters};
 
 /// From now on it listens on other ports.
 fn moves(node: &mut Node) -> anyhow::Result<()> {
@@ -35,8 +35,8 @@ fn wait_known(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_node_that_moved_is_found_by_one_that_was_down_meanwhile() {
-    let _machine = machine_shared();
     Folder::scenario("moved", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         cluster.kcat().produce("t", [(&b"k"[..], &b"before"[..])], &[], &[])?;
@@ -66,8 +66,8 @@ fn a_node_that_moved_is_found_by_one_that_was_down_meanwhile() {
 
 /// None of them is where the tables have it, until an operator says where one is.
 #[test]
+#[ignore = "part of make test-long"]
 fn nodes_that_all_moved_at_once_find_each_other_with_a_hint() {
-    let _machine = machine_shared();
     Folder::scenario("moved-all", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         cluster.kcat().produce("t", [(&b"k"[..], &b"before"[..])], &[], &[])?;
@@ -96,7 +96,6 @@ fn nodes_that_all_moved_at_once_find_each_other_with_a_hint() {
 
 #[test]
 fn a_node_that_moved_while_all_others_were_down_finds_them() {
-    let _machine = machine_shared();
     Folder::scenario("moved-alone", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

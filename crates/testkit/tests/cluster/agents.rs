@@ -5,14 +5,14 @@ use serde_json::{Map, Value, json};
 use testkit::{Cluster, Folder, Node, Process, muster_binary};
 
 use crate::stock_clients::client::python;
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 /// A tool, its arguments, a JSON pointer into its result, and what is expected there.
 type Call = (&'static str, Value, &'static str, Value);
 
 #[test]
+#[ignore = "part of make test-long"]
 fn agents_get_what_is_allowed_and_permitted() {
-    let _machine = machine_shared();
     Folder::scenario("mcp", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];

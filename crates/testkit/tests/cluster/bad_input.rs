@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use testkit::{Cluster, Folder, Node, wait_until};
 
 use crate::kafka::{drain, ensure_answers};
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 /// Pieces of garbage sent to each port.
 const PIECES: usize = 200;
@@ -21,7 +21,6 @@ const QUIET_S: u64 = 30;
 
 #[test]
 fn garbage_on_any_port_closes_its_connection_and_nothing_else() {
-    let _machine = machine_shared();
     Folder::scenario("garbage", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;
         let node = &mut cluster.nodes[0];
@@ -61,7 +60,6 @@ fn garbage_on_any_port_closes_its_connection_and_nothing_else() {
 
 #[test]
 fn garbage_on_the_peer_port_harms_nobody_and_the_log_tells_of_it_once() {
-    let _machine = machine_shared();
     Folder::scenario("peer-garbage", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;
         let node = &cluster.nodes[0];
@@ -141,7 +139,6 @@ fn ensure_negotiates(socket: &UdpSocket, address: SocketAddr) -> anyhow::Result<
 
 #[test]
 fn mistyped_words_are_refused_with_the_nearest_right_ones() {
-    let _machine = machine_shared();
     Folder::scenario("words", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];

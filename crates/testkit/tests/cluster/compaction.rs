@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_caught_up, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_caught_up, wait_tolerant, wait_voters};
 
 const TOPIC: &str = "table";
 
@@ -76,7 +76,6 @@ fn wait_small(node: &Node) -> anyhow::Result<()> {
 
 #[test]
 fn a_replica_that_missed_a_tombstone_does_not_keep_the_key() {
-    let _machine = machine_shared();
     Folder::scenario("compaction", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

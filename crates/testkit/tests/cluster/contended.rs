@@ -10,7 +10,7 @@ use linear::{History, Key, KeyOp, KeyTold, Nanos, Verdict, judge};
 use serde_json::json;
 use testkit::{Answer, Api, Cluster, Folder, Start, nobody_listened, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant};
+use crate::support::{PATIENCE, wait_tolerant};
 
 /// Few, so that clients meet at each of them.
 const KEYS: usize = 3;
@@ -59,7 +59,6 @@ struct Contest {
 
 #[test]
 fn what_clients_are_told_of_contended_keys_fits_one_copy_while_leaders_die() {
-    let _machine = machine_shared();
     Folder::scenario("contended", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
-use crate::support::{PATIENCE, borrowed, ensure_exactly, machine_shared, numbered, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, borrowed, ensure_exactly, numbered, wait_tolerant, wait_voters};
 
 /// Copies what a backup would: directories and files.
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
@@ -49,7 +49,6 @@ fn names(node: &Node) -> anyhow::Result<Vec<String>> {
 
 #[test]
 fn a_copy_of_a_running_nodes_data_is_refused_and_ends_and_nothing_is_lost() {
-    let _machine = machine_shared();
     Folder::scenario("copied", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let records = numbered("value", 0..200);
@@ -95,8 +94,8 @@ fn a_copy_of_a_running_nodes_data_is_refused_and_ends_and_nothing_is_lost() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_copy_older_than_the_nodes_last_start_is_refused_though_the_node_is_gone() {
-    let _machine = machine_shared();
     Folder::scenario("restored", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

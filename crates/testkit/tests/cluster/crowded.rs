@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use testkit::{Cluster, Folder, wait_until};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 /// So many watches, waits for locks and the like a node serves at once, ...
 const WAITS_MAX: usize = 768;
@@ -17,7 +17,6 @@ const CONNECTIONS_MAX: usize = 1_024;
 
 #[test]
 fn watchers_leave_room_for_calls_and_a_full_api_still_answers_probes() {
-    let _machine = machine_shared();
     Folder::scenario("crowded", |folder| {
         // The other ends of all those connections are open here.
         let maximum = getrlimit(Resource::Nofile).maximum;

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
-use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, machine_shared, numbered, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, numbered, wait_tolerant, wait_voters};
 
 /// Large records that push others out of a node's memory.
 const LATER: usize = 200;
@@ -18,7 +18,6 @@ const MARKED: usize = 20;
 
 #[test]
 fn a_damaged_record_keeps_the_node_from_starting_and_is_named() {
-    let _machine = machine_shared();
     Folder::scenario("corrupt", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -68,7 +67,6 @@ fn a_damaged_record_keeps_the_node_from_starting_and_is_named() {
 
 #[test]
 fn damage_that_is_found_while_a_node_runs_ends_it_and_is_named() {
-    let _machine = machine_shared();
     Folder::scenario("corrupt-running", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -102,7 +100,6 @@ fn damage_that_is_found_while_a_node_runs_ends_it_and_is_named() {
 
 #[test]
 fn a_torn_last_write_is_cut_off() {
-    let _machine = machine_shared();
     Folder::scenario("torn", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -182,8 +179,8 @@ fn damage_archive(node: &Node, marked: &[u8]) -> anyhow::Result<PathBuf> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn damage_in_the_archive_of_the_only_replica_costs_some_records_and_is_reported() {
-    let _machine = machine_shared();
     Folder::scenario("corrupt-archive", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -225,8 +222,8 @@ fn damage_in_the_archive_of_the_only_replica_costs_some_records_and_is_reported(
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_replica_with_damage_in_its_archive_is_built_anew_from_the_others() {
-    let _machine = machine_shared();
     Folder::scenario("corrupt-replica", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -269,7 +266,6 @@ fn damage_log(node: &mut Node, marked: &[u8]) -> anyhow::Result<()> {
 
 #[test]
 fn a_damaged_batch_in_the_only_log_costs_that_batch() {
-    let _machine = machine_shared();
     Folder::scenario("corrupt-batch", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let marked = b"a value that is easy to find in a file";
@@ -296,8 +292,8 @@ fn a_damaged_batch_in_the_only_log_costs_that_batch() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_replica_with_a_damaged_batch_in_its_log_is_rebuilt() {
-    let _machine = machine_shared();
     Folder::scenario("corrupt-log-replica", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
-use crate::support::{PATIENCE, ensure_all_read, machine_shared, produce_to_each, wait_tolerant, wait_vm, wait_voters};
+use crate::support::{PATIENCE, ensure_all_read, produce_to_each, wait_tolerant, wait_vm, wait_voters};
 
 /// A VM is stopped and another one started, perhaps on an emulated CPU; its image is made on the way.
 const MOVED_LIMIT: Duration = Duration::from_secs(120);
@@ -20,7 +20,6 @@ const PARTITIONS: usize = 4;
 
 #[test]
 fn the_leader_leaves_under_load_and_nothing_is_lost() {
-    let _machine = machine_shared();
     Folder::scenario("leave", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -114,8 +113,8 @@ fn ensure_loaded(cluster: &Cluster, count: usize) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn the_leader_is_replaced_under_load_and_its_successor_has_all_that_it_had() {
-    let _machine = machine_shared();
     Folder::scenario("replace-leader", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -186,8 +185,8 @@ fn member(by: &Node, name: &str) -> anyhow::Result<Option<Value>> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_dead_node_is_removed_and_its_machine_comes_back_only_as_another_node() {
-    let _machine = machine_shared();
     Folder::scenario("remove", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -240,7 +239,6 @@ fn a_dead_node_is_removed_and_its_machine_comes_back_only_as_another_node() {
 
 #[test]
 fn a_drained_node_gives_up_leaderships_and_vms_and_takes_nothing_until_it_resumes() {
-    let _machine = machine_shared();
     Folder::scenario("drain", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -289,8 +287,8 @@ fn a_drained_node_gives_up_leaderships_and_vms_and_takes_nothing_until_it_resume
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_new_node_takes_the_place_of_a_dead_one() {
-    let _machine = machine_shared();
     Folder::scenario("replace", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -314,8 +312,8 @@ fn a_new_node_takes_the_place_of_a_dead_one() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn what_a_lost_node_held_is_made_anew_elsewhere_and_it_comes_back_as_a_member() {
-    let _machine = machine_shared();
     Folder::scenario("lost", |folder| {
         let mut cluster = Cluster::prepare(folder, 4)?;
         for node in &mut cluster.nodes {

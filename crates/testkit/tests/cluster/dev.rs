@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use testkit::{Enclave, Folder, Network, Node, Process, muster_binary, wait_until};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 /// The default addresses.
 const API: &str = "127.0.0.1:7400";
@@ -20,8 +20,8 @@ static PORTS_OF_THE_HOST: Mutex<()> = Mutex::new(());
 const DEMO_LIMIT: Duration = Duration::from_secs(180);
 
 #[test]
+#[ignore = "part of make test-long"]
 fn dev_starts_three_nodes_on_the_default_ports_and_starts_them_again() {
-    let _machine = machine_shared();
     Folder::scenario("dev", |folder| {
         let data_dir = folder.path().join("data").display().to_string();
         let start = || {
@@ -45,7 +45,6 @@ fn dev_starts_three_nodes_on_the_default_ports_and_starts_them_again() {
 
 #[test]
 fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
-    let _machine = machine_shared();
     let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo", |folder| {
         // On the host's network: the image's kernel is downloaded. So not on the default ports, which may be taken.
@@ -69,8 +68,8 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn the_demo_finds_a_hypervisor_that_was_installed_since_it_ran_last() {
-    let _machine = machine_shared();
     let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo-again", |folder| {
         let ports = Node::first_of_dev(folder.path())?;

@@ -4,9 +4,7 @@ use anyhow::ensure;
 use testkit::{Cluster, Folder, Shell, Start};
 
 use crate::recover::recover;
-use crate::support::{
-    PATIENCE, ensure_all_read, machine_shared, produce_to_each, scrape, wait_caught_up, wait_tolerant, wait_voters,
-};
+use crate::support::{PATIENCE, ensure_all_read, produce_to_each, scrape, wait_caught_up, wait_tolerant, wait_voters};
 
 const PARTITIONS: usize = 6;
 
@@ -16,7 +14,6 @@ fn engines(count: usize) -> Vec<String> {
 
 #[test]
 fn every_engine_keeps_its_records_through_kills_and_a_recovery() {
-    let _machine = machine_shared();
     Folder::scenario("engines", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         cluster.nodes.iter_mut().zip([3, 2, 1]).for_each(|(node, count)| node.arguments = engines(count));

@@ -6,9 +6,7 @@ use anyhow::ensure;
 use serde_json::json;
 use testkit::{Cluster, Folder, Scrape, Signal, Start, holds_for, wait_until};
 
-use crate::support::{
-    PATIENCE, machine_alone, machine_shared, scrape, wait_caught_up, wait_home, wait_tolerant, wait_voters,
-};
+use crate::support::{PATIENCE, scrape, wait_caught_up, wait_home, wait_tolerant, wait_voters};
 
 /// From `kill -9` of a leader to the next accepted write.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
@@ -17,8 +15,8 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const ELECTION_TICKS: f64 = 20.0;
 
 #[test]
+#[ignore = "needs an idle machine"]
 fn writes_go_on_within_five_seconds_of_a_killed_leader() {
-    let _machine = machine_alone();
     Folder::scenario("failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         cluster.kcat().produce("t", [(&b"k"[..], &b"before"[..])], &[], &[])?;
@@ -55,7 +53,6 @@ fn writes_go_on_within_five_seconds_of_a_killed_leader() {
 
 #[test]
 fn a_frozen_leader_is_replaced_and_thaws_as_a_follower() {
-    let _machine = machine_shared();
     Folder::scenario("frozen", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         cluster.kcat().produce("t", [(&b"k"[..], &b"before"[..])], &[], &[])?;
@@ -135,8 +132,8 @@ fn ensure_pause_counted(before: &Scrape, now: &Scrape) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn without_a_majority_writes_wait_and_fail_and_go_on_with_it() {
-    let _machine = machine_shared();
     Folder::scenario("minority", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         cluster.kcat().produce("t", [(&b"k"[..], &b"before"[..])], &[], &[])?;

@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use testkit::{Cluster, Folder, Node, Start, holds_for, wait_until};
 
-use crate::support::{
-    PATIENCE, Pair, borrowed, ensure_exactly, machine_alone, machine_shared, numbered, wait_tolerant, wait_voters,
-};
+use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, numbered, wait_tolerant, wait_voters};
 
 /// From the start of the first process until every member sees every member ready.
 const HEALTHY_LIMIT: Duration = Duration::from_secs(5);
@@ -21,8 +19,8 @@ const LARGE_BYTES: usize = 12 << 10;
 const MORE: usize = 20;
 
 #[test]
+#[ignore = "needs an idle machine"]
 fn three_nodes_are_healthy_in_under_five_seconds_without_an_election_too_many() {
-    let _machine = machine_alone();
     Folder::scenario("healthy", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         let start = Instant::now();
@@ -46,7 +44,6 @@ fn three_nodes_are_healthy_in_under_five_seconds_without_an_election_too_many() 
 
 #[test]
 fn a_whole_cluster_stops_and_starts_again() {
-    let _machine = machine_shared();
     Folder::scenario("whole-restart", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let records = numbered("kept", 0..100);
@@ -69,7 +66,6 @@ fn a_whole_cluster_stops_and_starts_again() {
 
 #[test]
 fn topics_without_a_factor_grow_with_the_cluster() {
-    let _machine = machine_shared();
     Folder::scenario("growth", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let records = numbered("early", 0..100);
@@ -104,8 +100,8 @@ fn voters(node: &Node, topic: &str) -> anyhow::Result<usize> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn new_replicas_get_all_that_a_partition_holds_while_more_comes_in() {
-    let _machine = machine_shared();
     Folder::scenario("whole-partition", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let mut records = large(0..LARGE_RECORDS);

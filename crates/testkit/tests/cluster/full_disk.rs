@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, SmallDisk, Start, holds_for, wait_until};
 
-use crate::support::{PATIENCE, borrowed, ensure_exactly, machine_shared, numbered, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, borrowed, ensure_exactly, numbered, wait_tolerant, wait_voters};
 
 /// Room for a few segments of the journal.
 const DISK_MIB: u32 = 384;
@@ -15,7 +15,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
 fn a_full_disk_refuses_writes_and_nothing_else() {
-    let _machine = machine_shared();
     Folder::scenario("full-disk", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), DISK_MIB)?;
         let mut cluster = Cluster::prepare(folder, 1)?;
@@ -56,7 +55,6 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
 
 #[test]
 fn everything_can_be_deleted_on_a_full_disk() {
-    let _machine = machine_shared();
     Folder::scenario("full-delete", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), DISK_MIB)?;
         let mut cluster = Cluster::prepare(folder, 1)?;
@@ -80,8 +78,8 @@ fn everything_can_be_deleted_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn everything_can_be_deleted_with_three_full_disks() {
-    let _machine = machine_shared();
     Folder::scenario("full-three", |folder| {
         let (mut cluster, disks) = on_small_disks(folder)?;
         let waste = (0..5).map(|round| Waste::make(&cluster.nodes[0], round)).collect::<anyhow::Result<Vec<_>>>()?;
@@ -191,8 +189,8 @@ fn on_small_disks(folder: &Folder) -> anyhow::Result<(Cluster, Vec<SmallDisk>)> 
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn leadership_leaves_a_full_disk_for_one_with_space_and_stays_where_most_are_full() {
-    let _machine = machine_shared();
     Folder::scenario("full-leader", |folder| {
         let (cluster, disks) = on_small_disks(folder)?;
         let records = numbered("kept", 0..1_000);

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Process, Signal, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, produce_to_each, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, produce_to_each, wait_tolerant, wait_voters};
 
 const TOPIC: &str = "shared";
 const PARTITIONS: usize = 6;
@@ -54,7 +54,6 @@ fn ensure_shared(cluster: &Cluster, members: &mut [&mut Process], what: &str) ->
 
 #[test]
 fn members_come_and_go() {
-    let _machine = machine_shared();
     Folder::scenario("groups", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -89,8 +88,8 @@ fn committed(committer: &mut Process) -> anyhow::Result<(i64, i64)> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn commits_survive_the_death_of_coordinators() {
-    let _machine = machine_shared();
     Folder::scenario("commits", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

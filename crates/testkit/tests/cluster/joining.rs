@@ -8,14 +8,14 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Finished, Folder, Node, Start, free_port, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant};
+use crate::support::{PATIENCE, wait_tolerant};
 
 /// A token made for a minute has expired after this at the latest.
 const EXPIRY_LIMIT: Duration = Duration::from_secs(70);
 
 #[test]
+#[ignore = "part of make test-long"]
 fn tokens_that_are_used_up_revoked_damaged_or_expired_admit_nobody() {
-    let machine = machine_shared();
     Folder::scenario("tokens", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let expiring = cluster.nodes[0].api().post("/v1/tokens", &json!({ "expires_in_minutes": 1 }))?.ok()?;
@@ -41,14 +41,11 @@ fn tokens_that_are_used_up_revoked_damaged_or_expired_admit_nobody() {
         refused(&cluster, &stranger, &fresh[..fresh.len() - 3], &[MISTYPED])?;
         refused(&cluster, &stranger, "not-a-token", &["muster token create"])?;
 
-        // Nothing happens here for most of a minute: others may have the machine alone.
-        drop(machine);
         wait_until(EXPIRY_LIMIT, "a minute has passed", || {
             let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
             ensure!(now_ms > u128::from(expires_ms), "it is {now_ms}, the token expires at {expires_ms}");
             Ok(())
         })?;
-        let _machine = machine_shared();
         refused(&cluster, &stranger, &expiring, &["expired"])?;
         // After all that the door is still open for who may enter.
         cluster.add()?.start(&Start::Join(fresh))?;
@@ -59,8 +56,8 @@ fn tokens_that_are_used_up_revoked_damaged_or_expired_admit_nobody() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn who_asks_to_join_while_nobody_leads_is_admitted_by_the_next_leader() {
-    let _machine = machine_shared();
     Folder::scenario("join-without-leader", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -80,7 +77,6 @@ fn who_asks_to_join_while_nobody_leads_is_admitted_by_the_next_leader() {
 
 #[test]
 fn a_node_stays_in_its_cluster() {
-    let _machine = machine_shared();
     Folder::scenario("foreign", |folder| {
         let mut ours = Cluster::start(folder, 2)?;
         let mut theirs = Node::new("theirs", folder.path())?;
@@ -105,8 +101,8 @@ fn a_node_stays_in_its_cluster() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_node_that_lost_its_data_and_kept_its_key_is_refused_until_it_is_given_up() {
-    let _machine = machine_shared();
     Folder::scenario("impostor", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -148,8 +144,8 @@ fn a_node_that_lost_its_data_and_kept_its_key_is_refused_until_it_is_given_up() 
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_host_that_is_told_of_its_cluster_forms_no_other_one_when_all_its_data_is_gone() {
-    let _machine = machine_shared();
     Folder::scenario("wiped-founder", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;
         let used = cluster.token(1)?;
@@ -193,7 +189,6 @@ fn a_host_that_is_told_of_its_cluster_forms_no_other_one_when_all_its_data_is_go
 
 #[test]
 fn a_first_start_that_failed_is_simply_repeated() {
-    let _machine = machine_shared();
     Folder::scenario("first-start", |folder| {
         let mut node = Node::new("node1", folder.path())?;
         let taken = UdpSocket::bind(node.peer).context("the port is free")?;
@@ -210,7 +205,6 @@ fn a_first_start_that_failed_is_simply_repeated() {
 
 #[test]
 fn a_configuration_file_with_a_token_makes_a_member_and_later_starts_with_it_no_second_one() {
-    let _machine = machine_shared();
     Folder::scenario("join-by-file", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let token = cluster.token(1)?;
@@ -242,7 +236,6 @@ fn a_configuration_file_with_a_token_makes_a_member_and_later_starts_with_it_no_
 
 #[test]
 fn two_nodes_that_want_one_name_get_two_and_an_order_by_name_reaches_who_has_it() {
-    let _machine = machine_shared();
     Folder::scenario("one-name", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         // As hosts that were made from one image, or two nodes on one host, that take its name.

@@ -7,11 +7,10 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 use testkit::{Cluster, Finished, Folder, Process, Start, muster_binary, wait_until};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 #[test]
 fn whatever_starts_processes_tells_programs_what_it_came_to() {
-    let _machine = machine_shared();
     Folder::scenario("json-output", |folder| {
         let mut node = Cluster::prepare(folder, 1)?.nodes.remove(0);
         node.arguments = vec!["--output".into(), "json".into()];
@@ -37,7 +36,6 @@ fn whatever_starts_processes_tells_programs_what_it_came_to() {
 
 #[test]
 fn misuse_is_told_as_the_command_line_wants_it() {
-    let _machine = machine_shared();
     Folder::scenario("json-misuse", |folder| {
         for (words, expect) in [
             (&["vn", "list", "--output", "json"][..], "'vm'"),

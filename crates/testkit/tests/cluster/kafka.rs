@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use testkit::{Cluster, Folder, Kcat};
 
-use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, machine_shared, wait_voters};
+use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, wait_voters};
 
 /// Records in each round.
 const RECORDS: usize = 100_000;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_hundred_thousand_records_come_back_byte_for_byte_through_any_node() {
-    let _machine = machine_shared();
     Folder::scenario("records", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let records = odd_records(RECORDS);
@@ -40,7 +40,6 @@ fn a_hundred_thousand_records_come_back_byte_for_byte_through_any_node() {
 
 #[test]
 fn offsets_and_acknowledgements_are_as_kafka_has_them() {
-    let _machine = machine_shared();
     Folder::scenario("offsets", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let kcat = cluster.nodes[0].kcat();
@@ -69,7 +68,6 @@ fn offsets_and_acknowledgements_are_as_kafka_has_them() {
 
 #[test]
 fn a_short_request_that_claims_billions_of_elements_is_refused_and_harms_nobody() {
-    let _machine = machine_shared();
     Folder::scenario("counts", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];

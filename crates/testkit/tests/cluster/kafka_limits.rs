@@ -8,12 +8,11 @@ use rustix::process::{Resource, getrlimit};
 use testkit::raw_kafka::{ask, frame, idle_connections};
 use testkit::{Cluster, Folder, Node, resident_mib, wait_until};
 
-use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, machine_shared, scrape};
+use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, scrape};
 
 const MIB: f64 = (1 << 20) as f64;
 
 fn with_node(name: &str, test: impl FnOnce(&Node, u32) -> anyhow::Result<()>) {
-    let _machine = machine_shared();
     Folder::scenario(name, |folder| {
         let cluster = Cluster::start(folder, 1)?;
         test(&cluster.nodes[0], cluster.nodes[0].pid().context("it does not run")?)
@@ -47,6 +46,7 @@ fn wait_for_release(node: &Node) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn ten_thousand_idle_connections_take_little_memory() {
     with_node("idle-connections", |node, pid| {
         let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);

@@ -7,11 +7,10 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Process, Signal, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant};
+use crate::support::{PATIENCE, wait_tolerant};
 
 #[test]
 fn keys_are_the_same_through_every_node_and_outlive_their_leader() {
-    let _machine = machine_shared();
     Folder::scenario("kv", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -79,8 +78,8 @@ fn binary_values_go_through_files(folder: &Folder, from: &Node, to: &Node) -> an
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_key_with_a_time_goes_and_one_whose_lease_is_kept_stays_over_a_change_of_leaders() {
-    let _machine = machine_shared();
     Folder::scenario("leases", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -119,8 +118,8 @@ fn a_key_with_a_time_goes_and_one_whose_lease_is_kept_stays_over_a_change_of_lea
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_call_that_is_repeated_through_another_node_is_carried_out_once() {
-    let _machine = machine_shared();
     Folder::scenario("repeated", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -179,7 +178,6 @@ fn repeated(first: &Value, again: &Value) -> anyhow::Result<()> {
 
 #[test]
 fn a_lock_has_one_holder_and_goes_to_whoever_waits_longest() {
-    let _machine = machine_shared();
     Folder::scenario("locks", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let [one, two, three] = [&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[2]];
@@ -212,7 +210,6 @@ fn a_lock_has_one_holder_and_goes_to_whoever_waits_longest() {
 
 #[test]
 fn a_waiter_that_is_killed_leaves_the_queue_and_a_retry_under_its_key_gets_the_lock() {
-    let _machine = machine_shared();
     Folder::scenario("lock-waiters", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let [one, two, three] = [&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[2]];
@@ -247,8 +244,8 @@ fn a_waiter_that_is_killed_leaves_the_queue_and_a_retry_under_its_key_gets_the_l
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_node_that_stops_waits_for_none_of_those_who_wait_and_tells_each_of_them() {
-    let _machine = machine_shared();
     Folder::scenario("stopping", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -281,8 +278,8 @@ fn a_node_that_stops_waits_for_none_of_those_who_wait_and_tells_each_of_them() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn locks_outlive_a_killed_leader_and_go_on_only_when_they_are_released_or_their_lease_is_over() {
-    let _machine = machine_shared();
     Folder::scenario("lock-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -292,15 +289,16 @@ fn locks_outlive_a_killed_leader_and_go_on_only_when_they_are_released_or_their_
             node.cli_json(&["lock", "acquire", lock, "--ttl-s", ttl, "--timeout-s", "0"])
         };
         let wait = |node: &Node, lock: &str| {
-            let words = ["lock", "acquire", lock, "--ttl-s", "10", "--timeout-s", "60", "-o", "json"];
+            let words = ["lock", "acquire", lock, "--ttl-s", "60", "--timeout-s", "600", "-o", "json"];
             node.cli_start(&format!("waits-{lock}"), &words)
         };
         // Of one lock the holder renews its lease; that of the other one is left to its time.
         let kept = acquire(&cluster.nodes[one], "kept", "10")?;
         let mut keeper = cluster.nodes[one].cli_start("keeper", &["lease", "keep", &kept["lease"].to_string()])?;
         let mut next_of_kept = wait(&cluster.nodes[two], "kept")?;
-        let left_at = Instant::now();
-        let left = acquire(&cluster.nodes[one], "left", "3")?;
+        let left = acquire(&cluster.nodes[one], "left", "10")?;
+        let left_lease = left["lease"].to_string();
+        let mut early_keeper = cluster.nodes[one].cli_start("early-keeper", &["lease", "keep", &left_lease])?;
         let mut next_of_left = wait(&cluster.nodes[two], "left")?;
         for lock in ["kept", "left"] {
             wait_until(PATIENCE, &format!("somebody waits for {lock}"), || {
@@ -308,6 +306,10 @@ fn locks_outlive_a_killed_leader_and_go_on_only_when_they_are_released_or_their_
                 Ok(())
             })?;
         }
+        // The lease is renewed for the last time only now, however long the waiters took to start.
+        early_keeper.kill()?;
+        let left_at = Instant::now();
+        said(&cluster.nodes[one], &["lease", "keep", &left_lease, "--once"])?;
 
         cluster.nodes[leader].kill()?;
         let (node, waiter) = (&cluster.nodes[one], &mut next_of_left);
@@ -318,10 +320,10 @@ fn locks_outlive_a_killed_leader_and_go_on_only_when_they_are_released_or_their_
         });
         held?;
         let (ended, after) = passed.map_err(|_| anyhow::anyhow!("the one that waits panicked"))??;
-        ensure!(after >= Duration::from_secs(3), "a lease of 3 s was over after {after:?}");
+        ensure!(after >= Duration::from_secs(10), "a lease of 10 s was over after {after:?}");
         let next: Value = serde_json::from_slice(&ended.stdout).with_context(|| ended.text())?;
         ensure!(next["token"].as_u64() > left["token"].as_u64(), "{next} after {left}");
-        let late = node.cli(&["lease", "keep", &left["lease"].to_string(), "--once"])?;
+        let late = node.cli(&["lease", "keep", &left_lease, "--once"])?;
         ensure!(late.text().contains("there is no lease"), "who held it before may go on: {}", late.text());
 
         next_of_kept.ensure_running()?;

@@ -8,13 +8,13 @@ use data_encoding::BASE64;
 use serde_json::Value;
 use testkit::{Cluster, Finished, Folder, Node, Signal, muster_binary, run, wait_until};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn what_was_put_comes_back_byte_for_byte() {
-    let _machine = machine_shared();
     Folder::scenario("kv-bytes", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let [one, two, three] = [&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[2]];

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Node, SmallDisk, Start, wait_until};
 
-use crate::support::{PATIENCE, borrowed, ensure_exactly, machine_shared, scrape};
+use crate::support::{PATIENCE, borrowed, ensure_exactly, scrape};
 
 pub const MIB: u64 = 1 << 20;
 /// Two segments of the log, a spare one and the open one, and a checkpoint with what watchers of keys may still ask for.
@@ -19,7 +19,6 @@ const FREED: Duration = Duration::from_secs(60);
 
 #[test]
 fn deleted_topics_and_overwritten_keys_leave_the_disk() {
-    let _machine = machine_shared();
     Folder::scenario("log-space", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
@@ -48,8 +47,8 @@ fn deleted_topics_and_overwritten_keys_leave_the_disk() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn large_topics_leave_the_log_and_are_read_from_the_archive() {
-    let _machine = machine_shared();
     Folder::scenario("archive", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -75,9 +74,9 @@ fn large_topics_leave_the_log_and_are_read_from_the_archive() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn an_old_log_migrates_on_a_nearly_full_disk_and_across_kills() {
     const PARTITIONS: usize = 8;
-    let _machine = machine_shared();
     Folder::scenario("migration", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), 1_024)?;
         let mut cluster = Cluster::prepare(folder, 1)?;

@@ -8,9 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Kcat, Node, Start, wait_until};
 
-use crate::support::{
-    PATIENCE, borrowed, ensure_measured, hypervisor_argument, machine_shared, numbered, wait_caught_up, wait_voters,
-};
+use crate::support::{PATIENCE, borrowed, ensure_measured, hypervisor_argument, numbered, wait_caught_up, wait_voters};
 
 /// From the order to the guest's greeting: the image is made on the way, and the CPU may be emulated.
 const GREETING_LIMIT: Duration = Duration::from_secs(120);
@@ -19,7 +17,6 @@ const RUN: usize = 50;
 
 #[test]
 fn a_vm_greets_through_kafka_and_no_acknowledged_record_is_lost_with_the_leader() {
-    let _machine = machine_shared();
     Folder::scenario("main-job", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         cluster.nodes[1].api().post("/v1/vms", &json!({ "name": "web1" }))?.ok()?;

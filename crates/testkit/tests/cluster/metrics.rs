@@ -6,11 +6,10 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Scrape, holds_for, wait_until};
 
-use crate::support::{PATIENCE, borrowed, machine_shared, numbered, scrape, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, borrowed, numbered, scrape, wait_tolerant, wait_voters};
 
 #[test]
 fn nodes_tell_their_metrics_in_a_text_that_scrapers_take() {
-    let _machine = machine_shared();
     Folder::scenario("metrics", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let node = &cluster.nodes[0];
@@ -132,8 +131,8 @@ fn ensure_grown(before: &Scrape, now: &Scrape) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn status_consensus_tells_elections_and_heartbeats_and_who_does_not_answer() {
-    let _machine = machine_shared();
     Folder::scenario("consensus", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -4,13 +4,12 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Kcat, Start, Trickle, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 const TOPIC: &str = "once";
 
 #[test]
 fn idempotent_writes_survive_the_death_of_leaders() {
-    let _machine = machine_shared();
     Folder::scenario("idempotent", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -69,7 +68,6 @@ fn last_offset(kcat: &Kcat) -> anyhow::Result<i64> {
 /// Kafka refuses such names, and tools rely on it. It must not matter how a topic is created.
 #[test]
 fn names_that_differ_only_in_dots_and_underscores_collide() {
-    let _machine = machine_shared();
     Folder::scenario("names", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];

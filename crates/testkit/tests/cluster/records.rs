@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Process, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 /// What `muster topic consume` prints, a record each.
 fn consume(node: &Node, arguments: &[&str]) -> anyhow::Result<Vec<Value>> {
@@ -31,7 +31,6 @@ fn three_nodes(folder: &Folder) -> anyhow::Result<Cluster> {
 
 #[test]
 fn records_are_written_and_read_through_any_node() {
-    let _machine = machine_shared();
     Folder::scenario("records", |folder| {
         let cluster = three_nodes(folder)?;
         let [one, two, three] = &cluster.nodes[..] else { unreachable!("three nodes") };
@@ -87,8 +86,8 @@ fn records_are_written_and_read_through_any_node() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn consumer_groups_are_shown_moved_and_deleted() {
-    let _machine = machine_shared();
     Folder::scenario("group-commands", |folder| {
         let cluster = three_nodes(folder)?;
         let [one, two, three] = &cluster.nodes[..] else { unreachable!("three nodes") };

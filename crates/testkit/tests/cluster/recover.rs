@@ -10,8 +10,7 @@ use testkit::{Cluster, Finished, Folder, Node, Start, muster_binary, wait_until}
 
 use crate::kv::{put, said};
 use crate::support::{
-    PATIENCE, borrowed, ensure_exactly, machine_shared, numbered, produce_to_each, wait_caught_up, wait_tolerant,
-    wait_voters,
+    PATIENCE, borrowed, ensure_exactly, numbered, produce_to_each, wait_caught_up, wait_tolerant, wait_voters,
 };
 
 pub fn recover(data_dir: &Path, arguments: &[&str]) -> anyhow::Result<Finished> {
@@ -36,7 +35,6 @@ fn refused(finished: &Finished, why: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_survivor_of_a_lost_majority_becomes_the_cluster_with_all_that_it_had() {
-    let _machine = machine_shared();
     Folder::scenario("recover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let records = numbered("value", 0..200);

@@ -1,10 +1,10 @@
 //! What a release stored is read and written by this muster, and nodes of both run in one cluster.
 //!
-//! `fixtures/release-57b4f19` is a small data directory of the first release. Larger ones, and the released binaries
-//! themselves, are too big for the repository: tests that need them look into `../shared/released` beside the checkout, and
-//! say so when it is not there.
+//! `fixtures/` has a small data directory of each release. Larger ones, and the released binaries themselves, are too big for
+//! the repository: tests that need them look into `../shared/released` beside the checkout, and are skipped without it.
 
-use std::io::Write;
+mod stored_0_2;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -14,21 +14,17 @@ use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Load, LoadPlan, Node, Process, Record, Start, muster_binary, run, wait_until};
 
 use crate::replication_paths::wait_paths;
-use crate::support::{PATIENCE, borrowed, ensure_exactly, machine_shared, numbered, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, borrowed, ensure_exactly, numbered, wait_tolerant, wait_voters};
 use crate::transactions::COPIER;
 
-const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/release-57b4f19/data.tar.xz");
 const CODECS: [&str; 4] = ["gzip", "snappy", "lz4", "zstd"];
 /// Opening every data directory that is kept elsewhere.
 const CHECK_LIMIT: Duration = Duration::from_secs(600);
 
 #[test]
 fn data_of_the_first_release_is_whole_and_writable() {
-    let _machine = machine_shared();
     Folder::scenario("released", |folder| {
-        let unpack = ["-xJf", FIXTURE, "-C", &folder.path().display().to_string()];
-        let unpacked = run("tar", &unpack, Stdio::null(), PATIENCE)?;
-        ensure!(unpacked.status.success(), "tar: {}", unpacked.text());
+        unpack_fixture("release-57b4f19", folder)?;
         let mut node = Node::new("node1", folder.path())?;
         node.data_dir = folder.path().join("data");
         node.start(&Start::Up)?;
@@ -48,6 +44,14 @@ fn data_of_the_first_release_is_whole_and_writable() {
         ensure_records(&node, &["after"])?;
         ensure_vm(&node)
     });
+}
+
+fn unpack_fixture(name: &str, folder: &Folder) -> anyhow::Result<()> {
+    let archive = format!("{}/fixtures/{name}/data.tar.xz", env!("CARGO_MANIFEST_DIR"));
+    let unpacked =
+        run("tar", &["-xJf", &archive, "-C", &folder.path().display().to_string()], Stdio::null(), PATIENCE)?;
+    ensure!(unpacked.status.success(), "tar: {}", unpacked.text());
+    Ok(())
 }
 
 /// The keys of the release, and in `app/21` what came later.
@@ -119,33 +123,74 @@ fn ensure_vm(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The folder with what releases wrote, if it is there. Otherwise it is said on standard error, past the test's own output,
-/// which nobody sees when a test passes.
-pub fn kept_elsewhere(test: &str) -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/released");
-    if folder.join("check").is_file() {
-        return Some(folder);
-    }
-    let _ = writeln!(std::io::stderr(), "left out: {test}: there is no ../shared/released beside the checkout");
-    None
+/// A released binary.
+#[derive(Clone, Copy)]
+pub struct Release {
+    commit: &'static str,
+    cluster_version: u64,
+    /// How newer nodes send bulk data to it.
+    bulk_path: &'static str,
 }
 
-#[test]
-fn released_data_kept_beside_the_checkout_is_whole() -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    let Some(released) = kept_elsewhere("opening the data directories of releases") else { return Ok(()) };
+pub const RELEASE_0_1: Release = Release { commit: "57b4f19", cluster_version: 2, bulk_path: "quic" };
+const RELEASE_0_2: Release = Release { commit: "106c85a", cluster_version: 3, bulk_path: "tcp" };
+/// The cluster version of the binary under test.
+const NEWEST: u64 = 3;
+
+impl Release {
+    /// Unpacks its binary into `folder`.
+    pub fn unpack(self, folder: &Folder) -> anyhow::Result<PathBuf> {
+        let program = folder.path().join("muster-released");
+        let packed = releases()?.join(self.commit).join("muster.zst").display().to_string();
+        let unpacked = run("zstd", &["-dq", &packed, "-o", &program.display().to_string()], Stdio::null(), PATIENCE)?;
+        ensure!(unpacked.status.success(), "zstd: {}", unpacked.text());
+        run("chmod", &["+x", &program.display().to_string()], Stdio::null(), PATIENCE)?;
+        Ok(program)
+    }
+}
+
+/// The folder with the binaries and data of releases.
+fn releases() -> anyhow::Result<PathBuf> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/released");
+    ensure!(folder.is_dir(), "this test needs {}", folder.display());
+    Ok(folder)
+}
+
+/// Runs one of the checks in that folder on the binary under test.
+fn run_check(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let muster = muster_binary()?.display().to_string();
-    let checked = run(released.join("check"), &[&muster], Stdio::null(), CHECK_LIMIT)?;
+    let checked = run(releases()?.join(program), &[arguments, &[&muster]].concat(), Stdio::null(), CHECK_LIMIT)?;
     ensure!(checked.status.success() && checked.text().contains("ok "), "{}", checked.text());
     Ok(())
 }
 
 #[test]
+#[ignore = "needs ../shared/released"]
+fn released_data_kept_beside_the_checkout_is_whole() -> anyhow::Result<()> {
+    run_check("check", &[])
+}
+
+#[test]
+#[ignore = "needs ../shared/released"]
+fn data_and_backups_of_0_2_beside_the_checkout_are_whole() -> anyhow::Result<()> {
+    run_check("stored", &["check"])
+}
+
+#[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
 fn a_rolling_upgrade_from_the_release_can_be_taken_back_and_repeated() {
-    let _machine = machine_shared();
-    let Some(released) = kept_elsewhere("a rolling upgrade from the released binary") else { return };
+    upgrade_and_go_back(RELEASE_0_1);
+}
+
+#[test]
+#[ignore = "needs ../shared/released"]
+fn a_rolling_upgrade_from_0_2_can_be_taken_back_and_repeated() {
+    upgrade_and_go_back(RELEASE_0_2);
+}
+
+fn upgrade_and_go_back(release: Release) {
     Folder::scenario("mixed", |folder| {
-        let program = unpack_binary(&released, folder)?;
+        let program = release.unpack(folder)?;
         let mut cluster = Cluster::prepare(folder, 3)?;
         cluster.nodes.iter_mut().for_each(|node| node.program = Some(program.clone()));
         cluster.form()?;
@@ -153,44 +198,35 @@ fn a_rolling_upgrade_from_the_release_can_be_taken_back_and_repeated() {
         wait_tolerant(&cluster.nodes[0])?;
         // With the version held, the release can be started again at any time.
         let held = cluster.nodes[0].cli_json(&["cluster", "hold"])?;
-        ensure!(held["held_at"] == 2, "{held}");
+        ensure!(held["held_at"] == release.cluster_version, "{held}");
         let load = Load::start(&cluster, LoadPlan { deadline: Duration::from_secs(30), ..LoadPlan::moderate() })?;
         wait_voters(&cluster.nodes[0], "load", 3)?;
         for program in [None, Some(program), None] {
             for at in 0..3 {
                 replace(&mut cluster, at, program.clone())?;
+                wait_version(&cluster, (release.cluster_version, json!(release.cluster_version)))?;
                 if at == 1 && program.is_none() {
                     let nodes = &cluster.nodes;
-                    wait_paths(&nodes[0], &[(&nodes[1], "tcp"), (&nodes[2], "quic")])?;
+                    wait_paths(&nodes[0], &[(&nodes[1], "tcp"), (&nodes[2], release.bulk_path)])?;
                 }
             }
         }
         cluster.nodes[0].cli_json(&["cluster", "release"])?;
-        wait_version(&cluster, (3, Value::Null))?;
+        wait_version(&cluster, (NEWEST, Value::Null))?;
         let outcome = load.stop()?;
         ensure!(outcome.failures().is_empty(), "{:?}", outcome.failures());
         outcome.verify(&cluster)
     });
 }
 
-pub fn unpack_binary(released: &Path, folder: &Folder) -> anyhow::Result<PathBuf> {
-    let program = folder.path().join("muster-released");
-    let packed = released.join("57b4f19/muster.zst").display().to_string();
-    let unpacked = run("zstd", &["-dq", &packed, "-o", &program.display().to_string()], Stdio::null(), PATIENCE)?;
-    ensure!(unpacked.status.success(), "zstd: {}", unpacked.text());
-    run("chmod", &["+x", &program.display().to_string()], Stdio::null(), PATIENCE)?;
-    Ok(program)
-}
-
-/// The release lets clients create topics with the names of Kafka's internal ones. They stay ordinary topics.
+/// Release 0.1.0 lets clients create topics with the names of Kafka's internal ones. They stay ordinary topics.
 #[test]
+#[ignore = "needs ../shared/released"]
 fn topics_with_kafkas_internal_names_keep_their_records() {
     const TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
-    let _machine = machine_shared();
-    let Some(released) = kept_elsewhere("upgrading topics with Kafka's internal names") else { return };
     Folder::scenario("internal-names", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
-        cluster.nodes[0].program = Some(unpack_binary(&released, folder)?);
+        cluster.nodes[0].program = Some(RELEASE_0_1.unpack(folder)?);
         cluster.form()?;
         let (node, records) = (&mut cluster.nodes[0], numbered("released", 0..10));
         for topic in TOPICS {
@@ -200,7 +236,7 @@ fn topics_with_kafkas_internal_names_keep_their_records() {
         node.stop()?;
         node.program = None;
         node.start(&Start::Up)?;
-        wait_version(&cluster, (3, Value::Null))?;
+        wait_version(&cluster, (NEWEST, Value::Null))?;
 
         // A group reads one of them, and commits its offsets in transactions.
         let node = &cluster.nodes[0];
@@ -228,8 +264,7 @@ fn replace(cluster: &mut Cluster, at: usize, program: Option<PathBuf>) -> anyhow
     cluster.nodes[at].program = program;
     cluster.nodes[at].start(&Start::Up)?;
     cluster.wait_ready(PATIENCE)?;
-    wait_tolerant(&cluster.nodes[(at + 1) % 3])?;
-    wait_version(cluster, (2, json!(2)))
+    wait_tolerant(&cluster.nodes[(at + 1) % 3])
 }
 
 fn wait_version(cluster: &Cluster, (active, held_at): (u64, Value)) -> anyhow::Result<()> {

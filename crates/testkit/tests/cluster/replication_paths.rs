@@ -4,9 +4,9 @@ use std::net::TcpListener;
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
-use testkit::{Cluster, Cuts, Folder, Node, enter_own_network, wait_until};
+use testkit::{Cluster, Cuts, Folder, Node, rerun_in_own_network, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, scrape, wait_tolerant};
+use crate::support::{PATIENCE, scrape, wait_tolerant};
 
 /// Waits until `muster node peers` shows these paths from `from`; returns that node's view.
 pub fn wait_paths(from: &Node, paths: &[(&Node, &str)]) -> anyhow::Result<Value> {
@@ -41,8 +41,7 @@ fn wait_sent(node: &Node, over_tcp: bool) -> anyhow::Result<()> {
 
 #[test]
 fn quic_takes_over_while_tcp_is_dropped() -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    if enter_own_network(&["--exact", "replication_paths::quic_takes_over_while_tcp_is_dropped", "--nocapture"])? {
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario("tcp-dropped", |folder| {
@@ -74,7 +73,6 @@ fn quic_takes_over_while_tcp_is_dropped() -> anyhow::Result<()> {
 
 #[test]
 fn nodes_without_tcp_take_part_over_quic() {
-    let _machine = machine_shared();
     Folder::scenario("tcp-off", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         cluster.nodes[1].arguments = vec!["--peer-tcp".into(), "false".into()];

@@ -7,7 +7,7 @@ use serde_json::json;
 use testkit::{Cluster, Folder, Node, Record, Start, run, wait_until};
 
 use crate::log_space::{MIB, log_bytes, wait_idle};
-use crate::support::{PATIENCE, Pair, borrowed, machine_shared, wait_caught_up, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, Pair, borrowed, wait_caught_up, wait_tolerant, wait_voters};
 
 const RECORD_BYTES: usize = 900_000;
 
@@ -44,8 +44,8 @@ fn log_begins(node: &Node) -> anyhow::Result<u64> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn records_beyond_the_bounds_of_their_topic_leave_the_disk() {
-    let _machine = machine_shared();
     Folder::scenario("retention", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -84,7 +84,7 @@ fn records_beyond_the_bounds_of_their_topic_leave_the_disk() {
     });
 }
 
-/// With the client for Python that `make setup` installs: sets the retention of a topic, and shows what it is then.
+/// With the client for Python that `scripts/setup --tests` installs: sets the retention of a topic, and shows what it is then.
 const SET_RETENTION: &str = r#"
 import sys
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
@@ -100,7 +100,6 @@ for response in admin.describe_configs(topic({"retention.ms": None})):
 /// As topics are that come from an older release.
 #[test]
 fn a_topic_that_keeps_everything_gets_a_retention() {
-    let _machine = machine_shared();
     Folder::scenario("retention-changed", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -142,8 +141,8 @@ fn a_topic_that_keeps_everything_gets_a_retention() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_replica_that_missed_deleted_records_goes_on_with_those_that_are_kept() {
-    let _machine = machine_shared();
     Folder::scenario("retention-behind", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

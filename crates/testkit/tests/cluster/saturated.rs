@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Load, LoadPlan, wait_until};
 
-use crate::support::{PATIENCE, machine_alone, wait_home, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_home, wait_tolerant, wait_voters};
 
 const LOADED: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "part of make test-long, needs an idle machine"]
 fn a_cluster_without_a_core_to_spare_elects_nobody() {
-    let _machine = machine_alone();
     Folder::scenario("saturated", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use testkit::{Api, Cluster, Folder, Process, Start, free_port, wait_until};
 
 use crate::stock_clients::client::python;
-use crate::support::{machine_shared, wait_tolerant, wait_voters};
+use crate::support::{wait_tolerant, wait_voters};
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -34,7 +34,6 @@ fn api(address: SocketAddr) -> Api {
 
 #[test]
 fn stock_serializers_work_while_nodes_fail() {
-    let _machine = machine_shared();
     Folder::scenario("schema-serializers", |folder| {
         let (mut cluster, mut registries) = start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -99,7 +98,6 @@ fn only_one_of_rivals_registers(registries: &[SocketAddr], subject: &str) -> any
 
 #[test]
 fn bad_input_is_refused_and_the_node_goes_on() {
-    let _machine = machine_shared();
     Folder::scenario("schema-bad-input", |folder| {
         let (mut cluster, registries) = start(folder, 1)?;
         let register = |kind: &str, schema: &str| {

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_alone, machine_shared, scrape, wait_tolerant};
+use crate::support::{PATIENCE, scrape, wait_tolerant};
 
 /// Not the defaults, 150 ms and 1 s: with those the last moment for an election is 2 s after the leader was heard last, and
 /// the first one with these is later.
@@ -36,8 +36,8 @@ fn warnings(node: &Node) -> anyhow::Result<Value> {
 }
 
 #[test]
+#[ignore = "part of make test-long, needs an idle machine"]
 fn a_killed_leader_is_replaced_within_the_election_timeout_that_was_set_and_not_before() {
-    let _machine = machine_alone();
     Folder::scenario("pace", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         cluster.nodes.iter_mut().for_each(|node| node.arguments = raft_timing(INTERVAL, TIMEOUT));
@@ -70,7 +70,6 @@ fn a_killed_leader_is_replaced_within_the_election_timeout_that_was_set_and_not_
 
 #[test]
 fn a_node_that_does_not_keep_the_pace_of_the_others_is_named_until_it_does() {
-    let _machine = machine_shared();
     Folder::scenario("uneven-pace", |folder| {
         let mut cluster = Cluster::prepare(folder, 2)?;
         cluster.nodes[1].arguments = raft_timing(Duration::from_millis(300), Duration::from_secs(2));
@@ -122,7 +121,6 @@ fn wait_relay(cluster: &Cluster, relay: &Value) -> anyhow::Result<()> {
 
 #[test]
 fn a_node_with_a_relay_calls_it_and_the_others_know_of_it() {
-    let _machine = machine_shared();
     Folder::scenario("relay", |folder| {
         let relay = TcpListener::bind("127.0.0.1:0")?;
         relay.set_nonblocking(true)?;

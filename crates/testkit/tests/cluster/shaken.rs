@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{
-    Api, Cluster, Cuts, Folder, Kcat, Load, LoadPlan, Node, Outcome, Start, Trickle, enter_own_network, wait_until,
+    Api, Cluster, Cuts, Folder, Kcat, Load, LoadPlan, Node, Outcome, Start, Trickle, rerun_in_own_network, wait_until,
 };
 
-use crate::support::{PATIENCE, machine_alone, machine_shared, wait_home, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_home, wait_tolerant, wait_voters};
 
 /// Without an accepted key or record while a leader hands over; a machine that does other things takes its own time.
 const HANDOVER_MAX: Duration = Duration::from_millis(500);
@@ -24,8 +24,8 @@ const TOPIC: &str = "minority";
 const PARTITIONS: u32 = 6;
 
 #[test]
+#[ignore = "needs an idle machine"]
 fn nothing_acknowledged_is_lost_while_leaders_die_hand_over_and_restart() {
-    let _machine = machine_alone();
     Folder::scenario("shaken", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -82,8 +82,8 @@ fn make_topic(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long, needs an idle machine"]
 fn a_leader_that_is_stopped_hands_over_first() {
-    let _machine = machine_alone();
     Folder::scenario("stopped", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -119,10 +119,9 @@ fn a_leader_that_is_stopped_hands_over_first() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_leader_that_is_cut_off_accepts_nothing_and_says_why() -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    let test = "shaken::a_leader_that_is_cut_off_accepts_nothing_and_says_why";
-    if enter_own_network(&["--exact", test, "--nocapture"])? {
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario("cut", |folder| {
@@ -199,8 +198,8 @@ fn accepted_soon(outcome: &Outcome, moments: &[Instant]) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn leaders_go_back_to_their_first_replicas() {
-    let _machine = machine_shared();
     Folder::scenario("home", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let topic = json!({ "name": "many", "partitions": 30, "replication_factor": 3 });

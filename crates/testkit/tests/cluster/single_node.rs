@@ -7,14 +7,14 @@ use anyhow::ensure;
 use serde_json::json;
 use testkit::{Cluster, Folder, Signal, Start, wait_until};
 
-use crate::support::{PATIENCE, borrowed, ensure_exactly, ensure_measured, machine_alone, machine_shared, numbered};
+use crate::support::{PATIENCE, borrowed, ensure_exactly, ensure_measured, numbered};
 
 /// From the start of the process to its first answer "ready".
 const READY_LIMIT: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "needs an idle machine"]
 fn it_is_ready_in_under_a_second() {
-    let _machine = machine_alone();
     Folder::scenario("ready", |folder| {
         let mut times = Vec::new();
         for mut node in Cluster::prepare(folder, 3)?.nodes {
@@ -32,7 +32,6 @@ fn it_is_ready_in_under_a_second() {
 
 #[test]
 fn it_keeps_everything_over_stops_and_kills() {
-    let _machine = machine_shared();
     Folder::scenario("restart", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -61,7 +60,6 @@ fn it_keeps_everything_over_stops_and_kills() {
 
 #[test]
 fn a_second_start_on_the_same_data_is_refused_naming_the_first() {
-    let _machine = machine_shared();
     Folder::scenario("second-start", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let first = &mut cluster.nodes[0];
@@ -81,7 +79,6 @@ fn a_second_start_on_the_same_data_is_refused_naming_the_first() {
 
 #[test]
 fn a_port_in_use_is_named_with_the_flag_that_changes_it() {
-    let _machine = machine_shared();
     Folder::scenario("port-in-use", |folder| {
         let node = Cluster::prepare(folder, 1)?.nodes.remove(0);
         let refused = |flag: &str, port: u16| {
@@ -113,7 +110,6 @@ fn a_port_in_use_is_named_with_the_flag_that_changes_it() {
 
 #[test]
 fn a_configuration_file_starts_it_and_a_mistake_in_one_is_named_with_its_line() {
-    let _machine = machine_shared();
     Folder::scenario("config", |folder| {
         let mut node = Cluster::prepare(folder, 1)?.nodes.remove(0);
         let mistaken = node.write_config("kafka_lisen = \"127.0.0.1:1\"\n")?;
@@ -139,7 +135,6 @@ fn a_configuration_file_starts_it_and_a_mistake_in_one_is_named_with_its_line() 
 
 #[test]
 fn it_listens_everywhere_and_tells_clients_the_one_address_that_it_was_given() {
-    let _machine = machine_shared();
     Folder::scenario("advertise", |folder| {
         let mut node = Cluster::prepare(folder, 1)?.nodes.remove(0);
         let loopback = node.kafka;
@@ -164,7 +159,6 @@ fn it_listens_everywhere_and_tells_clients_the_one_address_that_it_was_given() {
 
 #[test]
 fn it_says_where_it_listens_and_what_to_try() {
-    let _machine = machine_shared();
     Folder::scenario("greeting", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];

@@ -6,9 +6,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Api, Cluster, Folder, LoopDisk, Node, holds_for, wait_until};
 
-use crate::support::{
-    PATIENCE, Pair, borrowed, machine_shared, numbered, wait_caught_up, wait_home, wait_tolerant, wait_voters,
-};
+use crate::support::{PATIENCE, Pair, borrowed, numbered, wait_caught_up, wait_home, wait_tolerant, wait_voters};
 
 /// Room for a few segments of the journal.
 const DISK_MIB: u64 = 512;
@@ -30,7 +28,6 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 #[test]
 fn leadership_leaves_a_disk_that_hangs_without_an_election_too_many_and_comes_back_when_it_moves() {
-    let _machine = machine_shared();
     Folder::scenario("stuck-disk", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         let mut disks = Vec::new();

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -14,18 +13,6 @@ use testkit::{Cluster, Kcat, Node, Record, Scrape, wait_until};
 
 /// Long enough for anything that has no limit of its own.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-
-static MACHINE: RwLock<()> = RwLock::new(());
-
-/// Held by a test that measures a time, so that no other test takes the machine from it.
-pub fn machine_alone() -> RwLockWriteGuard<'static, ()> {
-    MACHINE.write().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Held by every other test.
-pub fn machine_shared() -> RwLockReadGuard<'static, ()> {
-    MACHINE.read().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// What a node counts, at this moment.
 pub fn scrape(node: &Node) -> anyhow::Result<Scrape> {

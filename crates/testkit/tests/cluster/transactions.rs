@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Process, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 const PARTITIONS: usize = 3;
 const RECORDS: usize = 600;
@@ -24,7 +24,6 @@ fn committed(cluster: &Cluster, topic: &str) -> anyhow::Result<BTreeMap<String, 
 
 #[test]
 fn records_are_copied_exactly_once_while_nodes_die() {
-    let _machine = machine_shared();
     Folder::scenario("transactions", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant};
+use crate::support::{PATIENCE, wait_tolerant};
 
 /// As an older muster, which this binary can act as.
 const OLDER: [&str; 2] = ["--cluster-version-max", "1"];
@@ -30,7 +30,6 @@ fn wait_active(node: &Node, active: u64) -> anyhow::Result<()> {
 
 #[test]
 fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from_then_on() {
-    let _machine = machine_shared();
     Folder::scenario("upgrade", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         cluster.nodes.iter_mut().for_each(|node| set_older(node, true));

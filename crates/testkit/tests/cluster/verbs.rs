@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Finished, Folder, Node, Process, Signal, Start, free_port, wait_until};
 
-use crate::support::{PATIENCE, hypervisor_argument, machine_shared};
+use crate::support::{PATIENCE, hypervisor_argument};
 
 /// SIGINT, as a process's status tells it.
 const INTERRUPTED: i32 = 2;
@@ -14,8 +14,8 @@ const INTERRUPTED: i32 = 2;
 const GUEST_OVERHEAD_MIB: u64 = 40;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_vm_lives_from_create_to_delete_by_commands_and_its_console_is_followed() {
-    let _machine = machine_shared();
     Folder::scenario("verbs", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;
         let (asked, host) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -216,7 +216,6 @@ fn ensure_cut_off(ended: &Finished) -> anyhow::Result<()> {
 
 #[test]
 fn tokens_are_made_listed_and_revoked_by_commands() {
-    let _machine = machine_shared();
     Folder::scenario("token-verbs", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
@@ -262,7 +261,6 @@ fn tokens_are_made_listed_and_revoked_by_commands() {
 
 #[test]
 fn commands_that_fail_say_what_to_do_and_end_with_1_or_if_misused_with_2() {
-    let _machine = machine_shared();
     Folder::scenario("failures", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         // No guest is needed: without a hypervisor a VM waits.

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::{Cluster, Folder, Node, Process, Signal, muster_binary, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_vm};
+use crate::support::{PATIENCE, wait_vm};
 
 /// From the order to a running guest: the image may have to be built, and the CPU may be emulated.
 const RUNNING_LIMIT: Duration = Duration::from_secs(120);
@@ -28,8 +28,8 @@ fn greetings(node: &Node, name: &str) -> anyhow::Result<(usize, String)> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_vm_can_be_replaced_at_once_and_has_a_console_of_its_own() {
-    let _machine = machine_shared();
     Folder::scenario("replaced-vm", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
@@ -65,7 +65,6 @@ fn a_vm_can_be_replaced_at_once_and_has_a_console_of_its_own() {
 
 #[test]
 fn a_followed_console_ends_with_its_reader() {
-    let _machine = machine_shared();
     Folder::scenario("closed-pipe", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
@@ -87,8 +86,8 @@ fn a_followed_console_ends_with_its_reader() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_development_cluster_leaves_no_vm_behind() {
-    let _machine = machine_shared();
     Folder::scenario("dev-vms", |folder| {
         let data_dir = folder.path().join("data");
         let first = Node::first_of_dev(&data_dir)?;

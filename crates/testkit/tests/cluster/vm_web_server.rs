@@ -5,7 +5,7 @@ use std::process::Stdio;
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Node, Start, free_port, guest_image, run, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant};
+use crate::support::{PATIENCE, wait_tolerant};
 
 /// Adds a line to the page at each start.
 const PROGRAM: &str = "echo $GREETING >>/srv/index.html; exec httpd -f -h /srv";
@@ -22,8 +22,8 @@ fn muster(node: &Node, arguments: &[&str]) -> anyhow::Result<testkit::Finished> 
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_web_server_answers_while_its_daemon_is_killed() {
-    let _machine = machine_shared();
     Folder::scenario("web-server", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let (port, root) = (free_port()?, guest_image::busybox(folder.path()));

@@ -8,14 +8,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Record, Start, wait_until};
 
-use crate::support::{PATIENCE, hypervisor_argument, machine_shared, wait_vm};
+use crate::support::{PATIENCE, hypervisor_argument, wait_vm};
 
 /// From the order to the agent's hello: the image is made on the way, and the CPU may be emulated.
 const RUNNING_LIMIT: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_vm_runs_survives_its_hypervisor_stops_and_goes() {
-    let _machine = machine_shared();
     Folder::scenario("vm", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
@@ -74,7 +73,6 @@ fn a_vm_runs_survives_its_hypervisor_stops_and_goes() {
 
 #[test]
 fn a_kernel_that_cannot_boot_is_refused_at_the_start() {
-    let _machine = machine_shared();
     Folder::scenario("no-kernel", |folder| {
         let mut node = Node::new("n1", folder.path())?;
         let text = folder.path().join("text");
@@ -93,7 +91,6 @@ fn a_kernel_that_cannot_boot_is_refused_at_the_start() {
 
 #[test]
 fn a_hypervisor_that_is_installed_later_is_used_without_a_restart() {
-    let _machine = machine_shared();
     Folder::scenario("no-qemu", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         let programs = folder.path().join("programs");
@@ -130,8 +127,8 @@ fn a_hypervisor_that_is_installed_later_is_used_without_a_restart() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_kernel_that_is_named_is_what_vms_boot_and_none_is_fetched() {
-    let _machine = machine_shared();
     Folder::scenario("kernel", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let fetched = booted_kernel(&cluster.nodes[0], "fetched")?;

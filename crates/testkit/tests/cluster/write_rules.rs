@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use testkit::{Cluster, Folder, Kcat, Signal, Start, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_caught_up, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_caught_up, wait_tolerant, wait_voters};
 
 const TOPIC: &str = "orders";
 const MIB: usize = 1 << 20;
@@ -37,7 +37,6 @@ fn ensure_refused(outcome: anyhow::Result<()>, reason: &str) -> anyhow::Result<(
 
 #[test]
 fn min_insync_replicas_can_ask_for_every_replica() {
-    let _machine = machine_shared();
     Folder::scenario("in-sync", |folder| {
         let mut cluster = cluster_with(folder, "min.insync.replicas=3")?;
         let frozen = follower(&cluster)?;
@@ -60,8 +59,8 @@ fn min_insync_replicas_can_ask_for_every_replica() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn large_batches_are_replicated_and_recovered() {
-    let _machine = machine_shared();
     Folder::scenario("large-batches", |folder| {
         let mut cluster = cluster_with(folder, "max.message.bytes=104857600")?;
         let (kcat, behind) = (cluster.kcat(), follower(&cluster)?);
@@ -84,7 +83,6 @@ fn large_batches_are_replicated_and_recovered() {
 
 #[test]
 fn creating_topics_on_first_use_can_be_turned_off() {
-    let _machine = machine_shared();
     Folder::scenario("no-auto-create", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         cluster.nodes[0].arguments = ["--kafka-auto-create-topics", "false"].map(str::to_owned).into();
@@ -97,7 +95,6 @@ fn creating_topics_on_first_use_can_be_turned_off() {
 
 #[test]
 fn new_topics_have_the_default_number_of_partitions() {
-    let _machine = machine_shared();
     Folder::scenario("default-partitions", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         cluster.nodes[0].arguments = ["--kafka-default-partitions", "4"].map(str::to_owned).into();

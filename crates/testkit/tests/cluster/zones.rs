@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Start, wait_until};
 
-use crate::support::{PATIENCE, ensure_all_read, machine_shared, produce_to_each};
+use crate::support::{PATIENCE, ensure_all_read, produce_to_each};
 
 /// Of each node, in the order of their start: half of the first four are in one, and three of the first five.
 const ZONES: [&str; 6] = ["a", "a", "b", "c", "a", "d"];
@@ -14,7 +14,6 @@ const WITNESS: usize = 2;
 
 #[test]
 fn a_zone_with_half_of_the_nodes_dies_and_every_group_goes_on() {
-    let _machine = machine_shared();
     Folder::scenario("zones", |folder| {
         let mut cluster = Cluster::prepare(folder, 4)?;
         for (node, zone) in cluster.nodes.iter_mut().zip(ZONES) {

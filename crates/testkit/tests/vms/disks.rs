@@ -61,6 +61,7 @@ pub fn ensure_clean(node: &Node, volume: &str) -> Result<()> {
 const IDLE: &str = "trap exit TERM; tail -f /dev/null & wait";
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_volume_is_copied_and_grown_under_its_writer() {
     Folder::scenario("volumes", |folder| {
         let cluster = Cluster::start(folder, 2)?;
@@ -116,6 +117,7 @@ fn a_volume_is_copied_and_grown_under_its_writer() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_kept_root_survives_grows_and_is_throttled() {
     Folder::scenario("kept-root", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -137,6 +139,7 @@ fn a_kept_root_survives_grows_and_is_throttled() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_killed_node_and_a_full_disk_lose_nothing() {
     Folder::scenario("volume-faults", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

@@ -14,6 +14,7 @@ pub fn runs_elsewhere(node: &Node, vm: &str, from: &str) -> anyhow::Result<Value
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn the_vms_of_a_dead_host_run_elsewhere_in_time() {
     Folder::scenario("failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -40,6 +41,7 @@ fn the_vms_of_a_dead_host_run_elsewhere_in_time() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn tied_vms_stay_when_others_fail_over_or_are_drained() {
     Folder::scenario("tied", |folder| {
         // They begin on a single node, without leases.
@@ -80,6 +82,7 @@ fn tied_vms_stay_when_others_fail_over_or_are_drained() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn every_node_gets_the_kernel_before_a_failover() {
     Folder::scenario("standby", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

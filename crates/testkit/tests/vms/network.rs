@@ -21,6 +21,7 @@ const SERVERS: &str = "nc -ll -p 7 -e cat & nc -ll -p 19 -e dd if=/dev/zero bs=6
                        exec nc -ll -p 23 -e sh";
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn guests_reach_what_they_may_and_nothing_else() -> Result<()> {
     isolated("egress", |folder| {
         let (far, asked) = surroundings(folder)?;
@@ -102,6 +103,7 @@ fn check_guards(guest: &Guest) -> Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn names_outlast_restarts_and_follow_a_failover() -> Result<()> {
     isolated("names", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

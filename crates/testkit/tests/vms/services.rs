@@ -25,6 +25,7 @@ fn wait_record(node: &Node, topic: &str, parts: &[&str]) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_service_is_restarted_updated_and_checked() {
     Folder::scenario("service", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -52,6 +53,7 @@ fn a_service_is_restarted_updated_and_checked() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_vm_and_its_console_go_with_their_owner() {
     Folder::scenario("owner", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use testkit::{Cluster, Folder, Node, enter_own_network, in_own_network, run, wait_until};
+use testkit::{Folder, Node, rerun_in_own_network, run, wait_until};
 
 pub const PATIENCE: Duration = Duration::from_secs(120);
 /// Given to the loopback device of the test's own network, because guests cannot reach 127.0.0.1.
@@ -21,15 +21,8 @@ pub fn scenario(name: &str, body: impl FnOnce(&Folder, &Witness) -> anyhow::Resu
 
 /// Runs the current test in a network of its own.
 pub fn isolated(name: &str, body: impl FnOnce(&Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    if !in_own_network() {
-        // The guests' kernel cannot be downloaded from inside.
-        Folder::scenario("kernel", |folder| {
-            succeed(&Cluster::start(folder, 1)?.nodes[0], &["vm", "create", "first", "--egress", "none", "--wait"])
-                .map(drop)
-        });
-    }
-    let thread = std::thread::current();
-    if !enter_own_network(&["--exact", thread.name().context("the test has no name")?, "--nocapture"])? {
+    testkit::guest_image::fetch_kernel();
+    if !rerun_in_own_network()? {
         Folder::scenario(name, body);
     }
     Ok(())

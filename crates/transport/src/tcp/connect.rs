@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use base::limits::HELLO_FRAME_BYTES_MAX;
 use iroh::TransportAddr;
 use iroh::endpoint::Connection;
 use tokio::net::{TcpSocket, TcpStream};
@@ -13,6 +12,7 @@ use wire::HelloAck;
 
 use super::{Attach, Offer};
 use crate::frame;
+use crate::limits::HELLO_FRAME_BYTES_MAX;
 use crate::peer::Peer;
 use crate::transport::Shared;
 

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::limits::{HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX};
 use base::{EndpointId, ErrorCode};
 use runtime::{TaskContext, TaskFailure, TaskResult};
 use tokio::io::BufReader;
@@ -18,6 +17,7 @@ use wire::{Hello, HelloAck, Refusal};
 
 use super::{Attach, Session, tls};
 use crate::frame;
+use crate::limits::{HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX};
 use crate::roster::Verdict;
 use crate::transport::Shared;
 

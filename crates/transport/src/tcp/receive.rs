@@ -5,7 +5,6 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use base::limits::{PEER_BULK_STREAMS, PEER_FRAME_BYTES_MAX};
 use iroh::endpoint::{Connection, RecvStream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
@@ -18,6 +17,7 @@ use super::listen::Accepted;
 use super::{RECEIPT_BYTES, RECEIPT_INTERVAL};
 use crate::accept::deliver;
 use crate::frame::{self, FrameError};
+use crate::limits::{PEER_BULK_STREAMS, PEER_FRAME_BYTES_MAX};
 use crate::peer::Peer;
 use crate::transport::Shared;
 

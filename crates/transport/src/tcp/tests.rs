@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use base::NodeId;
-use base::limits::{HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use common::*;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -19,6 +18,7 @@ use wire::{Channel, ForwardReply, Hello, HelloAck, PeerMessage};
 
 use super::connect::Connected;
 use super::{Attach, Offer, SILENCE_MAX, Tls};
+use crate::limits::{HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use crate::{self as transport, Incoming, Members, PeerLink, frame};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -198,7 +198,7 @@ async fn a_full_inbox_is_not_taken_for_a_dead_connection() {
         let mut traffic = Traffic::default();
         // One frame after the other, until one waits for room.
         while metric(&second, "muster_peer_frames_received_total{peer=\"1\",channel=\"bulk\"}")
-            <= base::limits::INBOX_FRAMES_MAX as u64
+            <= crate::limits::INBOX_FRAMES_MAX as u64
         {
             traffic.send(&first, 100);
             until(String::new, || (first.status(2).queued_bytes == 0).then_some(())).await;

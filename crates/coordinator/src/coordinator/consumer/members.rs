@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use base::Now;
-use base::limits::{GROUP_BYTES_MAX, GROUP_ID_BYTES_MAX, GROUP_MEMBERS_MAX, GROUP_PATTERNS_MAX};
+use base::limits::GROUP_MEMBERS_MAX;
 
 use super::LiveConsumers;
 use super::draft::{Asked, Draft, Request};
 use super::reconcile::without;
 use crate::assignor::Assignor;
 use crate::coordinator::Ticket;
+use crate::limits::{GROUP_BYTES_MAX, GROUP_ID_BYTES_MAX, GROUP_PATTERNS_MAX};
 use crate::pattern::Pattern;
 use crate::state::LEAVE_GROUP;
 use crate::{

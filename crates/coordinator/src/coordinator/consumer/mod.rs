@@ -23,10 +23,10 @@ mod topics;
 use std::mem;
 
 use base::Mono;
-use base::limits::GROUP_WRITE_RETRY;
 
 use super::group::Group;
 use super::{Coordinator, Proposal, Ticket, View};
+use crate::limits::GROUP_WRITE_RETRY;
 use crate::{ConsumerGroup, ConsumerHeartbeat, GroupError, GroupsCommand, GroupsReply};
 pub(super) use describe::{described, emptied, listed};
 pub(super) use draft::Draft;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::acl::Subject;
-use base::limits::CONSUMER_TOPICS_PAUSE;
 use base::{Mono, TopicId, hash64};
 
 use crate::ConsumerGroup;
 use crate::coordinator::{Topics, View};
+use crate::limits::CONSUMER_TOPICS_PAUSE;
 use crate::pattern::Pattern;
 
 /// What was last seen of the cluster's topics.

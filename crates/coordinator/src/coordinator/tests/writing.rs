@@ -1,8 +1,7 @@
 //! What happens while the log is slow, takes no more, or gets another leader.
 
-use base::limits::{COORDINATOR_REQUESTS_MAX, GROUP_BYTES_MAX};
-
 use super::*;
+use crate::limits::{COORDINATOR_REQUESTS_MAX, GROUP_BYTES_MAX};
 use crate::{GroupRecord, MemberRecord};
 
 #[test]

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use base::GroupId;
-use base::limits::{TRANSACTION_MARKER_RETRY, TRANSACTION_RETRY};
+use base::limits::TRANSACTION_MARKER_RETRY;
 use base::simulation::{Plant, planted};
 
 use super::init::new_producer;
 use super::partitions::is_not;
 use super::{Busy, TransactionAction, TransactionCoordinator, TransactionsView, Writing};
+use crate::limits::TRANSACTION_RETRY;
 use crate::{
     End, InTransaction, Marker, Phase, Producer, Ticket, TransactionError, TransactionRecord, TransactionsCommand,
     TransactionsReply,

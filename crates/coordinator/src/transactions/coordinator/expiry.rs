@@ -2,11 +2,10 @@
 
 use base::Mono;
 use base::Wall;
-use base::limits::{
-    TRANSACTIONAL_ID_RETENTION, TRANSACTIONAL_IDS_CHECK, TRANSACTIONAL_IDS_CHECK_PAUSE, TRANSACTIONAL_IDS_CHECK_STEP,
-};
+use base::limits::TRANSACTIONAL_ID_RETENTION;
 
 use super::{Busy, TransactionCoordinator, TransactionsView};
+use crate::limits::{TRANSACTIONAL_IDS_CHECK, TRANSACTIONAL_IDS_CHECK_PAUSE, TRANSACTIONAL_IDS_CHECK_STEP};
 use crate::{Phase, TransactionsCommand};
 
 /// How far the check has come. It goes through all ids in order.

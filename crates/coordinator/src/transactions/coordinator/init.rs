@@ -1,9 +1,10 @@
 //! Producers get their ids and epochs (KIP-98, KIP-360).
 
 use base::Millis;
-use base::limits::{TRANSACTION_TIMEOUT_MAX, TRANSACTIONAL_ID_BYTES_MAX};
+use base::limits::TRANSACTION_TIMEOUT_MAX;
 
 use super::{Busy, TransactionCoordinator, TransactionsView};
+use crate::limits::TRANSACTIONAL_ID_BYTES_MAX;
 use crate::{
     Init, Phase, Producer, Ticket, TransactionError, TransactionRecord, TransactionsCommand, TransactionsReply,
 };

@@ -15,7 +15,6 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use base::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, TRANSACTION_RETRY};
 use base::simulation::{Plant, planted};
 use base::{GroupId, Millis, Mono, Now};
 
@@ -23,6 +22,7 @@ use super::{
     InPartitions, InTransaction, ListedTransaction, Marker, Phase, TransactionError, TransactionRecord, Transactions,
     TransactionsCommand, TransactionsReply, TransactionsRequest,
 };
+use crate::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, TRANSACTION_RETRY};
 use crate::{Ticket, Token};
 use expiry::Expiry;
 

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::TRANSACTION_PARTITIONS_MAX;
-
 use super::{Busy, TransactionCoordinator, TransactionsView};
+use crate::limits::TRANSACTION_PARTITIONS_MAX;
 use crate::{
     InPartitions, Phase, Producer, Ticket, TransactionError, TransactionRecord, TransactionsCommand, TransactionsReply,
 };

@@ -12,8 +12,9 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::{PREFERRED_LEADER_AFTER, PREFERRED_LEADER_AFTER_MAX, PREFERRED_LEADER_STABLE_AFTER};
 use base::{Millis, Mono, NodeId};
+
+use crate::limits::{PREFERRED_LEADER_AFTER, PREFERRED_LEADER_AFTER_MAX, PREFERRED_LEADER_STABLE_AFTER};
 
 /// What became of the nodes to which leaderships went back, as long as that counts.
 #[derive(Debug, Default)]

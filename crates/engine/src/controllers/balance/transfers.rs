@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use base::limits::LEADERSHIPS_RETURNING_MAX;
 use base::{GroupId, Millis, Mono};
+
+use crate::limits::LEADERSHIPS_RETURNING_MAX;
 
 /// Before a transfer that came to nothing is tried again.
 const RETRY_AFTER: Millis = Millis(5_000);

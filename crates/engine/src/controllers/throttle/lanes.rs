@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use base::limits::THROTTLED_MESSAGES_MAX;
 use base::{GroupId, Millis, Mono, NodeId};
 use wire::{Entry, PeerMessage};
+
+use crate::limits::THROTTLED_MESSAGES_MAX;
 
 /// An unused rate is saved up for this long.
 const BURST: Millis = Millis(250);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use auth::acl::{Acl, AclFilter, PatternFilter, WILDCARD, parse_host};
 use auth::limits::ACL_CHANGES_MAX;
-use base::limits::{REQUEST_DEADLINE_DEFAULT, TOPIC_READY_WAIT};
+use base::limits::REQUEST_DEADLINE_DEFAULT;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
@@ -20,10 +20,10 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::Command;
 
 use super::{catch_up, code_and_message};
-use crate::Broker;
 use crate::api::create_topics::{Failure, command_result};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::TOPIC_READY_WAIT;
 
 /// The only type of principal.
 const USER: &str = "User:";
@@ -32,7 +32,7 @@ const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
 /// To a client without a login, muster is a Kafka without an authorizer, during a trial as before it.
-fn authorize<B: Broker>(call: &Call<B>) -> Result<(), Failure> {
+fn authorize(call: &Call) -> Result<(), Failure> {
     let authorized = call.caller.authorize_cluster();
     if call.caller.is_anonymous() {
         return Err((ResponseError::SecurityDisabled, "ACLs need a login: see `muster access enable`".to_owned()));
@@ -40,7 +40,7 @@ fn authorize<B: Broker>(call: &Call<B>) -> Result<(), Failure> {
     Ok(authorized?)
 }
 
-pub(crate) async fn describe<B: Broker>(call: Arc<Call<B>>, context: Context, request: DescribeAclsRequest) -> Outcome {
+pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeAclsRequest) -> Outcome {
     let (code, message) = code_and_message(authorize(&call));
     let response = DescribeAclsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {
@@ -69,7 +69,7 @@ pub(crate) async fn describe<B: Broker>(call: Arc<Call<B>>, context: Context, re
     context.answer(response.with_resources(resources.collect()))
 }
 
-pub(crate) async fn create<B: Broker>(call: Arc<Call<B>>, context: Context, request: CreateAclsRequest) -> Outcome {
+pub(crate) async fn create(call: Arc<Call>, context: Context, request: CreateAclsRequest) -> Outcome {
     let (authorized, mut results) = (authorize(&call), Vec::new());
     for creations in request.creations.chunks(ACL_CHANGES_MAX) {
         let check = |it| authorized.clone().and_then(|()| parse(it).map_err(|it| (ResponseError::InvalidRequest, it)));
@@ -87,7 +87,7 @@ pub(crate) async fn create<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     context.answer(CreateAclsResponse::default().with_results(results))
 }
 
-pub(crate) async fn delete<B: Broker>(call: Arc<Call<B>>, context: Context, request: DeleteAclsRequest) -> Outcome {
+pub(crate) async fn delete(call: Arc<Call>, context: Context, request: DeleteAclsRequest) -> Outcome {
     let ready = match authorize(&call) {
         Ok(()) => catch_up(&call, REQUEST_DEADLINE_DEFAULT).await,
         refused => refused,
@@ -130,7 +130,7 @@ fn user(principal: &str) -> Result<String, String> {
 }
 
 /// A filter with a value that no ACL can have matches none.
-fn matching<B: Broker>(call: &Call<B>, asked: &DeleteAclsFilter) -> Vec<Acl> {
+fn matching(call: &Call, asked: &DeleteAclsFilter) -> Vec<Acl> {
     let Ok(filter) = filter(asked) else { return Vec::new() };
     call.broker.metadata().acls.iter().filter(|acl| filter.matches(acl)).cloned().collect()
 }

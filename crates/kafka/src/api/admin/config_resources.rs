@@ -4,13 +4,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use crate::Broker;
 use crate::api::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::api::distinct;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn answer<B: Broker>(call: &Call<B>, context: Context, request: ListConfigResourcesRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, context: Context, request: ListConfigResourcesRequest) -> Outcome {
     if let Err(denied) = call.caller.authorize_cluster() {
         return context.answer(ListConfigResourcesResponse::default().with_error_code(denied.code()));
     }

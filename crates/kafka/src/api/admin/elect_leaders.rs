@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use base::Millis;
-use base::limits::{PARTITION_CHANGES_MAX, PREFERRED_ELECTION_WAIT};
 use engine::{Request, Target};
 use futures::StreamExt;
 use kafka_protocol::ResponseError;
@@ -13,18 +12,18 @@ use metadata::{Metadata, PartitionRecord};
 use tokio::time::Instant;
 
 use super::{authorize_and_catch_up, by_topic, code_and_message, named_or_all, partition, time_left};
-use crate::Broker;
 use crate::access::Denied;
 use crate::api::create_topics::{Failure, deadline};
 use crate::api::metadata::is_in_sync;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::{PARTITION_CHANGES_MAX, PREFERRED_ELECTION_WAIT};
 
 /// Kafka's `ElectionType`.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: ElectLeadersRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ElectLeadersRequest) -> Outcome {
     let (began, deadline, kind) = (Instant::now(), deadline(request.timeout_ms), request.election_type);
     let (call, current) = (&call, &authorize_and_catch_up(&call, deadline).await);
     let metadata = &call.broker.metadata();
@@ -65,8 +64,8 @@ fn refuse_unclean(has_leader: bool) -> Failure {
     (ResponseError::EligibleLeadersNotAvailable, message.to_owned())
 }
 
-async fn elect_preferred<B: Broker>(
-    call: &Call<B>,
+async fn elect_preferred(
+    call: &Call,
     metadata: &Metadata,
     partition: &PartitionRecord,
     deadline: Millis,

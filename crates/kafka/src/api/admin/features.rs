@@ -7,7 +7,6 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::code_and_message;
-use crate::Broker;
 use crate::api::create_topics::Failure;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
@@ -26,7 +25,7 @@ pub(crate) const FEATURES: [(&str, i16); 3] = [
 ];
 
 /// All updates succeed, or none.
-pub(crate) fn update<B: Broker>(call: &Call<B>, context: Context, request: &UpdateFeaturesRequest) -> Outcome {
+pub(crate) fn update(call: &Call, context: Context, request: &UpdateFeaturesRequest) -> Outcome {
     if let Err(denied) = call.caller.authorize_cluster() {
         return context.answer(UpdateFeaturesResponse::default().with_error_code(denied.code()));
     }

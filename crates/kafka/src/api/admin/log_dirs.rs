@@ -17,16 +17,11 @@ use kafka_protocol::messages::{
 };
 
 use super::{by_topic, named_or_all, partition};
-use crate::Broker;
 use crate::access::Denied;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) async fn describe<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: DescribeLogDirsRequest,
-) -> Outcome {
+pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeLogDirsRequest) -> Outcome {
     if let Err(denied) = call.caller.authorize_cluster() {
         return context.answer(DescribeLogDirsResponse::default().with_error_code(denied.code()));
     }
@@ -60,7 +55,7 @@ async fn space(path: PathBuf) -> Option<(i64, i64)> {
 }
 
 /// Succeeds for replicas that are where they are asked to be.
-pub(crate) fn alter<B: Broker>(call: &Call<B>, context: Context, request: &AlterReplicaLogDirsRequest) -> Outcome {
+pub(crate) fn alter(call: &Call, context: Context, request: &AlterReplicaLogDirsRequest) -> Outcome {
     let metadata = call.broker.metadata();
     let denied = call.caller.authorize_cluster().err();
     let mut rows = Vec::new();

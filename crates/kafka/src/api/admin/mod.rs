@@ -22,17 +22,17 @@ use tokio::time::Instant;
 
 use super::create_topics::Failure;
 use crate::call::Call;
+use crate::errors;
 use crate::topics::broker_id;
-use crate::{Broker, errors};
 
 /// Waits until this node knows all that the cluster has decided so far, as Kafka's controller does.
-pub(super) async fn catch_up<B: Broker>(call: &Call<B>, deadline: Millis) -> Result<(), Failure> {
+pub(super) async fn catch_up(call: &Call, deadline: Millis) -> Result<(), Failure> {
     let reply = call.broker.request(Target::Here, deadline, Request::Barrier).await;
     reply.map(drop).map_err(|error| (errors::admin(error.code), error.message))
 }
 
 /// How a request about the whole cluster begins.
-async fn authorize_and_catch_up<B: Broker>(call: &Call<B>, deadline: Millis) -> Result<(), Failure> {
+async fn authorize_and_catch_up(call: &Call, deadline: Millis) -> Result<(), Failure> {
     call.caller.authorize_cluster()?;
     catch_up(call, deadline).await
 }

@@ -9,7 +9,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 
-use crate::Broker;
 use crate::access::listener_name;
 use crate::api::create_topics::Failure;
 use crate::call::Call;
@@ -21,7 +20,7 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Since when the answer has the voters' addresses.
 const NODES_SINCE: i16 = 2;
 
-pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, request: DescribeQuorumRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeQuorumRequest) -> Outcome {
     let mut response = DescribeQuorumResponse::default();
     let quorum = match ask(&call, &request).await {
         Ok(quorum) => quorum,
@@ -52,7 +51,7 @@ pub(crate) async fn answer<B: Broker>(call: Arc<Call<B>>, context: Context, requ
     context.answer(response.with_topics(vec![topic]))
 }
 
-async fn ask<B: Broker>(call: &Call<B>, request: &DescribeQuorumRequest) -> Result<Quorum, Failure> {
+async fn ask(call: &Call, request: &DescribeQuorumRequest) -> Result<Quorum, Failure> {
     call.caller.authorize_cluster()?;
     let named = request
         .topics

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use base::Millis;
-use base::limits::PARTITION_CHANGES_MAX;
 use futures::StreamExt;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
@@ -24,17 +23,13 @@ use super::{
     authorize_and_catch_up, broker_ids, by_topic, code_and_message, invalid_assignment, named_or_all, node_ids,
     partition, time_left,
 };
-use crate::Broker;
 use crate::api::create_topics::{Failure, command_result, deadline};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::PARTITION_CHANGES_MAX;
 
 /// Answers once the reassignments are recorded. The replicas move afterwards.
-pub(crate) async fn alter<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: AlterPartitionReassignmentsRequest,
-) -> Outcome {
+pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterPartitionReassignmentsRequest) -> Outcome {
     let (began, deadline) = (Instant::now(), deadline(request.timeout_ms));
     let may_resize = request.allow_replication_factor_change;
     let (code, message) = code_and_message(authorize_and_catch_up(&call, deadline).await);
@@ -78,7 +73,7 @@ fn check(
     Ok(Command::Reassign { group, wanted: Reassignment::To(nodes) })
 }
 
-async fn record<B: Broker>(call: &Arc<Call<B>>, command: Command, deadline: Millis) -> Result<(), Failure> {
+async fn record(call: &Arc<Call>, command: Command, deadline: Millis) -> Result<(), Failure> {
     command_result(call, command, deadline).await.map(drop).map_err(|(error, message)| match error {
         // The command's only precondition, and its only argument that can be wrong.
         ResponseError::PolicyViolation => (ResponseError::NoReassignmentInProgress, message),
@@ -87,11 +82,7 @@ async fn record<B: Broker>(call: &Arc<Call<B>>, command: Command, deadline: Mill
     })
 }
 
-pub(crate) async fn list<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: ListPartitionReassignmentsRequest,
-) -> Outcome {
+pub(crate) async fn list(call: Arc<Call>, context: Context, request: ListPartitionReassignmentsRequest) -> Outcome {
     let (code, message) = code_and_message(authorize_and_catch_up(&call, deadline(request.timeout_ms)).await);
     let response = ListPartitionReassignmentsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::scram::{ScramCredential, ScramMechanism};
-use base::limits::{REQUEST_DEADLINE_DEFAULT, TOPIC_READY_WAIT};
+use base::limits::REQUEST_DEADLINE_DEFAULT;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -19,11 +19,11 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::Command;
 
 use super::{catch_up, code_and_message};
-use crate::Broker;
 use crate::api::create_topics::{Failure, command_result};
 use crate::api::distinct;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::TOPIC_READY_WAIT;
 
 /// The code of a mechanism, and its new credential unless it is deleted.
 type Alteration<'a> = (i8, Option<&'a ScramCredentialUpsertion>);
@@ -36,8 +36,8 @@ fn code_of(mechanism: ScramMechanism) -> i8 {
 }
 
 /// A client without a login sees no users.
-pub(crate) async fn describe<B: Broker>(
-    call: Arc<Call<B>>,
+pub(crate) async fn describe(
+    call: Arc<Call>,
     context: Context,
     request: DescribeUserScramCredentialsRequest,
 ) -> Outcome {
@@ -69,11 +69,7 @@ pub(crate) async fn describe<B: Broker>(
 }
 
 /// All alterations of one user succeed, or none.
-pub(crate) async fn alter<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: AlterUserScramCredentialsRequest,
-) -> Outcome {
+pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterUserScramCredentialsRequest) -> Outcome {
     let mut users: BTreeMap<&StrBytes, Vec<Alteration>> = BTreeMap::new();
     request.deletions.iter().for_each(|it| users.entry(&it.name).or_default().push((it.mechanism, None)));
     request.upsertions.iter().for_each(|it| users.entry(&it.name).or_default().push((it.mechanism, Some(it))));
@@ -86,11 +82,7 @@ pub(crate) async fn alter<B: Broker>(
     context.answer(AlterUserScramCredentialsResponse::default().with_results(results))
 }
 
-async fn alter_user<B: Broker>(
-    call: &Arc<Call<B>>,
-    user: &str,
-    alterations: Vec<Alteration<'_>>,
-) -> Result<(), Failure> {
+async fn alter_user(call: &Arc<Call>, user: &str, alterations: Vec<Alteration<'_>>) -> Result<(), Failure> {
     let for_admins = |denied| (ResponseError::from(denied), "log in as an admin to manage users".to_owned());
     call.caller.authorize_cluster().map_err(for_admins)?;
     let unacceptable = |reason| (ResponseError::UnacceptableCredential, reason);

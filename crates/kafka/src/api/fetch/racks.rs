@@ -4,7 +4,6 @@ use base::{ClusterVersion, GroupId, NodeId};
 use stream::FetchPlan;
 
 use super::RequestedPartition;
-use crate::Broker;
 use crate::api::metadata::is_in_sync;
 use crate::call::Call;
 use crate::topics::{View, broker_id};
@@ -19,7 +18,7 @@ pub(super) enum Served {
     By(i32),
 }
 
-pub(super) fn choose<B: Broker>(call: &Call<B>, view: View, rack: &str, asked: &mut [RequestedPartition]) {
+pub(super) fn choose(call: &Call, view: View, rack: &str, asked: &mut [RequestedPartition]) {
     // Followers of older releases serve no fetches.
     if rack.is_empty() || view.metadata.cluster_version < ClusterVersion::V3 {
         return;
@@ -48,7 +47,7 @@ pub(super) fn choose<B: Broker>(call: &Call<B>, view: View, rack: &str, asked: &
     }
 }
 
-fn in_sync<B: Broker>(call: &Call<B>, view: &View, group: GroupId, among: &[NodeId]) -> Vec<NodeId> {
+fn in_sync(call: &Call, view: &View, group: GroupId, among: &[NodeId]) -> Vec<NodeId> {
     let Some(partition) = view.metadata.partitions.get(&group) else { return Vec::new() };
     among.iter().copied().filter(|node| is_in_sync(call, partition, *node)).collect()
 }

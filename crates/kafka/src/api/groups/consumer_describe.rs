@@ -12,7 +12,6 @@ use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescri
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Failure, ask, text, unexpected};
-use crate::Broker;
 use crate::api::distinct;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
@@ -22,11 +21,7 @@ use crate::topics::{TopicRef, Uuid, View};
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: ConsumerGroupDescribeRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ConsumerGroupDescribeRequest) -> Outcome {
     let mut groups = Vec::new();
     for group_id in distinct(request.group_ids) {
         let describe = GroupsRequest::ConsumerDescribe { group: text(&group_id) };

@@ -13,7 +13,6 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Failure, ask, text, unexpected};
-use crate::Broker;
 use crate::call::Call;
 use crate::client::Client;
 use crate::dispatch::{Context, Outcome};
@@ -22,8 +21,8 @@ use crate::topics::Uuid;
 /// Since when members choose their own ids (KIP-1082).
 const OWN_MEMBER_ID_SINCE: i16 = 1;
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
+pub(crate) fn start(
+    call: &Call,
     context: Context,
     client: &Client,
     request: ConsumerGroupHeartbeatRequest,

@@ -13,16 +13,11 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::{ask, text, unexpected};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, View};
 
-pub(crate) fn groups<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: DeleteGroupsRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn groups(call: &Call, context: Context, request: DeleteGroupsRequest) -> BoxFuture<'static, Outcome> {
     let results = request.groups_names.into_iter().map(|group_id| {
         let delete = GroupsRequest::Delete { group: text(&group_id) };
         let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, delete);
@@ -35,11 +30,7 @@ pub(crate) fn groups<B: Broker>(
     async move { context.answer(DeleteGroupsResponse::default().with_results(results.await)) }.boxed()
 }
 
-pub(crate) fn offsets<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: OffsetDeleteRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn offsets(call: &Call, context: Context, request: OffsetDeleteRequest) -> BoxFuture<'static, Outcome> {
     let view = call.view(false);
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for topic in &request.topics {

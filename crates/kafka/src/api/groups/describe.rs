@@ -11,7 +11,6 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ask, text, unexpected};
-use crate::Broker;
 use crate::api::distinct;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
@@ -19,11 +18,7 @@ use crate::dispatch::{Context, Outcome};
 /// Since when an unknown group is an error (KIP-1043). Before, it is a dead one.
 const NOT_FOUND_SINCE: i16 = 6;
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: DescribeGroupsRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: DescribeGroupsRequest) -> BoxFuture<'static, Outcome> {
     let groups = distinct(request.groups).into_iter().map(|group_id| {
         let operations =
             request.include_authorized_operations.then(|| call.caller.operations(ResourceType::Group, &group_id));

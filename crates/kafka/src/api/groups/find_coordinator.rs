@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use auth::acl::ResourceType;
 use base::ClusterVersion;
-use base::limits::{COORDINATOR_PARTITIONS, COORDINATOR_WAIT};
+use base::limits::COORDINATOR_PARTITIONS;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest};
 use kafka_protocol::protocol::StrBytes;
 use metadata::{Command, CoordinatorKind};
 
-use crate::Broker;
 use crate::api::create_topics::command_result;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::COORDINATOR_WAIT;
 use crate::topics::{BrokerAddress, View};
 
 /// Since when one request may ask for several coordinators.
@@ -25,11 +25,7 @@ const TRANSACTIONS: i8 = 1;
 
 type Failure = (ResponseError, String);
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: FindCoordinatorRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: FindCoordinatorRequest) -> Outcome {
     let several = context.version >= SEVERAL_SINCE;
     let keys = if several { request.coordinator_keys } else { vec![request.key] };
     let ready = match request.key_type {
@@ -75,12 +71,7 @@ pub(crate) async fn answer<B: Broker>(
 }
 
 /// Makes the coordinators if there are none, and waits a moment for leaders of those asked for.
-async fn prepare<B: Broker>(
-    call: &Arc<Call<B>>,
-    kind: CoordinatorKind,
-    keys: &[StrBytes],
-    version: i16,
-) -> Result<(), Failure> {
+async fn prepare(call: &Arc<Call>, kind: CoordinatorKind, keys: &[StrBytes], version: i16) -> Result<(), Failure> {
     let metadata = call.broker.metadata();
     if !metadata.coordinators.contains_key(&kind) {
         if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
@@ -95,7 +86,7 @@ async fn prepare<B: Broker>(
     Ok(())
 }
 
-fn find<B: Broker>(call: &Call<B>, view: &View, kind: CoordinatorKind, key: &str) -> Result<BrokerAddress, Failure> {
+fn find(call: &Call, view: &View, kind: CoordinatorKind, key: &str) -> Result<BrokerAddress, Failure> {
     let coordinator = view.metadata.coordinator(kind, key);
     let leader = coordinator.and_then(|coordinator| call.leader(view, coordinator));
     leader.and_then(|leader| view.broker(leader.node)).ok_or_else(|| {

@@ -7,15 +7,10 @@ use futures::future::BoxFuture;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::{ask, member};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: HeartbeatRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: HeartbeatRequest) -> BoxFuture<'static, Outcome> {
     let HeartbeatRequest { group_id, generation_id, member_id, group_instance_id, .. } = request;
     let member = member(&group_id, generation_id, &member_id, group_instance_id.as_ref());
     let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, GroupsRequest::Heartbeat(member));

@@ -1,7 +1,7 @@
 //! JoinGroup (key 11): a consumer joins its group, and waits until the others have done so too.
 
 use base::Millis;
-use base::limits::{GROUP_JOIN_SLACK, REQUEST_DEADLINE_MAX};
+use base::limits::REQUEST_DEADLINE_MAX;
 use coordinator::{GroupError, GroupsReply, GroupsRequest, Join, Joined, JoinedMember, Protocol};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -10,10 +10,10 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Failure, ask_and_wait, text, unexpected};
-use crate::Broker;
 use crate::call::Call;
 use crate::client::Client;
 use crate::dispatch::{Context, Outcome};
+use crate::limits::GROUP_JOIN_SLACK;
 
 /// Since when a new member first asks for an id (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
@@ -22,8 +22,8 @@ const NULL_PROTOCOL_SINCE: i16 = 7;
 /// Since when a leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
+pub(crate) fn start(
+    call: &Call,
     context: Context,
     client: &Client,
     request: JoinGroupRequest,

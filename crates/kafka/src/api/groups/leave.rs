@@ -11,16 +11,12 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use super::{ask, text, unexpected};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::{Broker, errors};
+use crate::errors;
 
 /// Since when several members can leave at once, each with its own error (KIP-345).
 const SEVERAL_SINCE: i16 = 3;
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: LeaveGroupRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: LeaveGroupRequest) -> BoxFuture<'static, Outcome> {
     let several = context.version >= SEVERAL_SINCE;
     let members =
         if several { request.members } else { vec![MemberIdentity::default().with_member_id(request.member_id)] };

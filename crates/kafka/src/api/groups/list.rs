@@ -12,15 +12,10 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::CoordinatorKind;
 
 use super::{Failure, ask_at, unexpected};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: ListGroupsRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: ListGroupsRequest) -> BoxFuture<'static, Outcome> {
     let metadata = call.broker.metadata();
     let coordinators = metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).into_iter().flatten();
     let ask = |coordinator: &_| ask_at(call, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);

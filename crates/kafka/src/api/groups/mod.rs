@@ -28,7 +28,7 @@ use metadata::CoordinatorKind;
 
 use crate::access::{Denied, NOT_AUTHORIZED, changes};
 use crate::call::Call;
-use crate::{Broker, errors};
+use crate::errors;
 
 /// Why a coordinator did not do what it was asked for.
 #[derive(Debug)]
@@ -67,12 +67,7 @@ fn unexpected(_: GroupsReply) -> Failure {
 }
 
 /// Asks this node as the coordinator of a group.
-pub(crate) fn ask<B: Broker>(
-    call: &Call<B>,
-    group: &str,
-    deadline: Millis,
-    request: GroupsRequest,
-) -> BoxFuture<'static, Answer> {
+pub(crate) fn ask(call: &Call, group: &str, deadline: Millis, request: GroupsRequest) -> BoxFuture<'static, Answer> {
     if let Err(denied) = call.caller.authorize(ResourceType::Group, group) {
         return std::future::ready(Err(Failure::Denied(denied))).boxed();
     }
@@ -87,8 +82,8 @@ pub(crate) fn ask<B: Broker>(
     }
 }
 
-fn ask_at<B: Broker>(
-    call: &Call<B>,
+fn ask_at(
+    call: &Call,
     coordinator: base::GroupId,
     deadline: Millis,
     request: GroupsRequest,
@@ -106,12 +101,7 @@ fn ask_at<B: Broker>(
 }
 
 /// Asks for something that is answered only once other members have done their part.
-fn ask_and_wait<B: Broker>(
-    call: &Call<B>,
-    group: &str,
-    deadline: Millis,
-    request: GroupsRequest,
-) -> BoxFuture<'static, Answer> {
+fn ask_and_wait(call: &Call, group: &str, deadline: Millis, request: GroupsRequest) -> BoxFuture<'static, Answer> {
     let Ok(turn) = call.group_waits.clone().try_acquire_owned() else {
         return std::future::ready(Err(Failure::Failed(ErrorCode::Busy))).boxed();
     };

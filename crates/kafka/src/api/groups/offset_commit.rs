@@ -13,7 +13,6 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::{Failure, ask, member, text};
-use crate::Broker;
 use crate::access::Denied;
 use crate::call::Call;
 use crate::client::Client;
@@ -30,8 +29,8 @@ pub(crate) struct Times {
     pub(crate) expires: Option<i64>,
 }
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
+pub(crate) fn start(
+    call: &Call,
     context: Context,
     client: &Client,
     request: OffsetCommitRequest,

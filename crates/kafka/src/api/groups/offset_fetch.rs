@@ -17,7 +17,6 @@ use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicNam
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ask, member, text, unexpected};
-use crate::Broker;
 use crate::api::distinct;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
@@ -28,11 +27,7 @@ const OWN_ERROR_SINCE: i16 = 2;
 /// Since when one request may ask for several groups (KIP-709).
 const SEVERAL_SINCE: i16 = 8;
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: OffsetFetchRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: OffsetFetchRequest) -> BoxFuture<'static, Outcome> {
     let (version, stable) = (context.version, request.require_stable);
     let mut groups = if version >= SEVERAL_SINCE { request.groups } else { vec![only_group(request)] };
     let mut seen = std::collections::BTreeSet::new();
@@ -49,8 +44,8 @@ pub(crate) fn start<B: Broker>(
     .boxed()
 }
 
-fn look_up<B: Broker>(
-    call: &Call<B>,
+fn look_up(
+    call: &Call,
     (version, stable): (i16, bool),
     group: OffsetFetchRequestGroup,
 ) -> BoxFuture<'static, OffsetFetchResponseGroup> {

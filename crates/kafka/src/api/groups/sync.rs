@@ -8,15 +8,10 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ask_and_wait, member, text, unexpected};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: SyncGroupRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: SyncGroupRequest) -> BoxFuture<'static, Outcome> {
     let assignments = request.assignments.into_iter();
     let sync = Sync {
         member: member(

@@ -8,15 +8,10 @@ use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use metadata::CoordinatorKind;
 
 use super::{ask, authorize_offsets, producer};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: AddOffsetsToTxnRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: AddOffsetsToTxnRequest) -> BoxFuture<'static, Outcome> {
     let response = AddOffsetsToTxnResponse::default();
     if let Err(denied) = authorize_offsets(&call.caller, &request.transactional_id, &request.group_id) {
         return std::future::ready(context.answer(response.with_error_code(denied.code()))).boxed();

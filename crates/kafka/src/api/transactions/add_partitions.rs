@@ -16,7 +16,6 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::{ask, producer};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, View};
@@ -24,8 +23,8 @@ use crate::topics::{TopicRef, View};
 /// Since when several transactions come at once.
 const SEVERAL_SINCE: i16 = 4;
 
-pub(crate) fn start<B: Broker>(
-    call: &Arc<Call<B>>,
+pub(crate) fn start(
+    call: &Arc<Call>,
     context: Context,
     request: AddPartitionsToTxnRequest,
 ) -> BoxFuture<'static, Outcome> {
@@ -56,8 +55,8 @@ pub(crate) fn start<B: Broker>(
 }
 
 /// All partitions of a transaction, or none.
-fn add<B: Broker>(
-    call: &Call<B>,
+fn add(
+    call: &Call,
     view: &View,
     transaction: AddPartitionsToTxnTransaction,
 ) -> BoxFuture<'static, AddPartitionsToTxnResult> {

@@ -12,16 +12,11 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::Metadata;
 
 use super::ask;
-use crate::Broker;
 use crate::api::distinct;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: DescribeTransactionsRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeTransactionsRequest) -> Outcome {
     let refused = |error: ResponseError| TransactionState::default().with_error_code(error.code());
     let mut states = Vec::new();
     for id in distinct(request.transactional_ids) {

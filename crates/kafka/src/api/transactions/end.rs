@@ -6,18 +6,13 @@ use futures::future::BoxFuture;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{ask, producer};
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
 /// Since when the producer goes on under the next epoch (KIP-890's second protocol).
 const RAISES_EPOCH_SINCE: i16 = 5;
 
-pub(crate) fn start<B: Broker>(
-    call: &Call<B>,
-    context: Context,
-    request: EndTxnRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) fn start(call: &Call, context: Context, request: EndTxnRequest) -> BoxFuture<'static, Outcome> {
     let raises_epoch = context.version >= RAISES_EPOCH_SINCE;
     let id = request.transactional_id.to_string();
     let producer = producer(request.producer_id, request.producer_epoch);

@@ -13,7 +13,6 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::CoordinatorKind;
 
 use super::ask_at;
-use crate::Broker;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
@@ -29,11 +28,7 @@ const STATES: [&str; 8] = [
     "PrepareEpochFence",
 ];
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: ListTransactionsRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListTransactionsRequest) -> Outcome {
     let unknown = request.state_filters.iter().filter(|state| !STATES.contains(&state.as_str()));
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
     context.answer(match list(&call, &request).await {
@@ -42,10 +37,7 @@ pub(crate) async fn answer<B: Broker>(
     })
 }
 
-async fn list<B: Broker>(
-    call: &Call<B>,
-    request: &ListTransactionsRequest,
-) -> Result<Vec<TransactionState>, ResponseError> {
+async fn list(call: &Call, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ResponseError> {
     let is_wanted = filter(request)?;
     let metadata = call.broker.metadata();
     let mut all = Vec::new();

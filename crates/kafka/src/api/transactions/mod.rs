@@ -21,11 +21,11 @@ use metadata::CoordinatorKind;
 
 use crate::access::{Caller, Denied};
 use crate::call::Call;
-use crate::{Broker, errors};
+use crate::errors;
 
 /// Asks the coordinator of a transactional id: this node, or, for what the leaders of partitions want to know, whichever it is.
-pub(crate) fn ask<B: Broker>(
-    call: &Call<B>,
+pub(crate) fn ask(
+    call: &Call,
     id: &str,
     anywhere: bool,
     request: TransactionsRequest,
@@ -40,8 +40,8 @@ pub(crate) fn ask<B: Broker>(
     ask_at(call, group, target, request)
 }
 
-fn ask_at<B: Broker>(
-    call: &Call<B>,
+fn ask_at(
+    call: &Call,
     group: GroupId,
     target: Target,
     request: TransactionsRequest,

@@ -14,7 +14,6 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::CoordinatorKind;
 
 use super::{ask, authorize_offsets, producer};
-use crate::Broker;
 use crate::api::groups::offset_commit::{Times, check};
 use crate::api::groups::{ask as ask_group, member};
 use crate::call::Call;
@@ -23,8 +22,8 @@ use crate::dispatch::{Context, Outcome};
 /// Since when the group joins the transaction by itself (KIP-890's second protocol).
 const JOINS_SINCE: i16 = 5;
 
-pub(crate) fn start<B: Broker>(
-    call: &Arc<Call<B>>,
+pub(crate) fn start(
+    call: &Arc<Call>,
     context: Context,
     request: TxnOffsetCommitRequest,
 ) -> BoxFuture<'static, Outcome> {
@@ -75,8 +74,8 @@ fn known_to_producers(error: ResponseError) -> ResponseError {
     }
 }
 
-async fn commit<B: Broker>(
-    call: &Call<B>,
+async fn commit(
+    call: &Call,
     context: Context,
     request: &TxnOffsetCommitRequest,
     topics: Vec<coordinator::TopicCommit>,

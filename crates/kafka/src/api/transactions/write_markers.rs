@@ -19,14 +19,10 @@ use kafka_protocol::messages::{TopicName, WriteTxnMarkersRequest, WriteTxnMarker
 use crate::api::describe_producers::producers;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
+use crate::errors;
 use crate::topics::partition_of;
-use crate::{Broker, errors};
 
-pub(crate) async fn answer<B: Broker>(
-    call: Arc<Call<B>>,
-    context: Context,
-    request: WriteTxnMarkersRequest,
-) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, context: Context, request: WriteTxnMarkersRequest) -> Outcome {
     let mut markers = Vec::new();
     for marker in &request.markers {
         let mut topics = Vec::new();
@@ -44,12 +40,7 @@ pub(crate) async fn answer<B: Broker>(
     context.answer(WriteTxnMarkersResponse::default().with_markers(markers))
 }
 
-async fn abort<B: Broker>(
-    call: &Call<B>,
-    asked: &WritableTxnMarker,
-    topic: &TopicName,
-    index: i32,
-) -> Result<(), ResponseError> {
+async fn abort(call: &Call, asked: &WritableTxnMarker, topic: &TopicName, index: i32) -> Result<(), ResponseError> {
     if !call.caller.may_on_cluster(AclOperation::ClusterAction) {
         call.caller.authorize_cluster()?;
     }

@@ -9,7 +9,6 @@ use testkit::{Cluster, Folder, Node, Process, run, wait_until};
 
 use super::{create_user, enable, with_password};
 use crate::stock_clients::client::python;
-use crate::support::machine_shared;
 
 const LIMIT: Duration = Duration::from_secs(90);
 const TOPIC: &str = "muster.audit";
@@ -38,7 +37,6 @@ fn fails(node: &Node, command: &str, reason: &str) -> anyhow::Result<()> {
 
 #[test]
 fn changes_and_refusals_of_every_interface_are_recorded() {
-    let _machine = machine_shared();
     Folder::scenario("audit", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];
@@ -101,9 +99,9 @@ fn kafka_admin(folder: &Folder, node: &Node, login: [&str; 2], requests: &[&str]
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn entries_outlast_a_lost_leader_a_flood_and_a_stop() {
     const FLOOD: u64 = 500;
-    let _machine = machine_shared();
     Folder::scenario("audit-faults", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         enable(&cluster.nodes[0])?;

@@ -12,7 +12,6 @@ use testkit::{Cluster, Finished, Folder, Node, Process, Scrape, muster_binary, r
 
 use super::{create_token, create_user, enable, with_password, with_token};
 use crate::stock_clients::client::{Client, Clients, Library, java, wait_for};
-use crate::support::machine_shared;
 
 const LIMIT: Duration = Duration::from_secs(120);
 const MECHANISMS: [&str; 4] = ["certificate", "scram-sha-256", "scram-sha-512", "plain"];
@@ -30,7 +29,6 @@ struct Site<'a> {
 }
 
 fn with_site(name: &str, nodes: usize, flags: &[&str], test: impl FnOnce(&Site) -> anyhow::Result<()>) {
-    let _machine = machine_shared();
     Folder::scenario(name, |folder| {
         let mut cluster = Cluster::prepare(folder, nodes)?;
         cluster.nodes.iter_mut().for_each(|node| node.arguments.extend(flags.iter().map(ToString::to_string)));
@@ -128,6 +126,7 @@ fn producers_run_through_a_trial_without_an_error() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn stock_clients_log_in_with_each_mechanism() {
     use Library::*;
     with_site("kafka-mechanisms", 1, &[], |site| {
@@ -166,6 +165,7 @@ fn stock_clients_log_in_with_each_mechanism() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn kafkas_tools_manage_users_and_acls() {
     with_site("kafka-acls", 1, &[], |site| {
         enable(site.node)?;
@@ -212,6 +212,7 @@ fn kafkas_tools_manage_users_and_acls() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_pattern_follows_rights_across_reauthentication() {
     with_site("kafka-pattern", 1, &["--kafka-reauthenticate-after", "2s"], |site| {
         // The consumer subscribes to `.hop-orders`.
@@ -240,6 +241,7 @@ fn a_pattern_follows_rights_across_reauthentication() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn idle_strangers_lock_nobody_out() {
     with_site("kafka-strangers", 1, &[], |site| {
         enable(site.node)?;

@@ -6,18 +6,17 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{
-    Api, Cluster, Folder, Node, Process, Start, enter_own_network, muster_binary, raw_kafka, run, wait_until,
+    Api, Cluster, Folder, Node, Process, Start, muster_binary, raw_kafka, rerun_in_own_network, run, wait_until,
 };
 
 use super::{create_token, create_user, enable, field, with_password, with_token};
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 const ADVICE: &str = "to require a login, run `muster access enable`";
 
 #[test]
 fn an_open_cluster_is_closed_step_by_step() -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    if enter_own_network(&["--exact", "access::roles::an_open_cluster_is_closed_step_by_step", "--nocapture"])? {
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario("access-enable", |folder| {
@@ -74,7 +73,6 @@ fn wait_warning(node: &Node, text: &str) -> anyhow::Result<()> {
 
 #[test]
 fn users_and_tokens_get_what_their_roles_allow() {
-    let _machine = machine_shared();
     Folder::scenario("access-roles", |folder| {
         let cluster = Cluster::start(folder, 2)?;
         // Credentials are made on one node and used at once on the other.

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Start, guest_image, run, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 /// Part of every secret here.
 const MARK: &str = "correct-horse-battery";
@@ -36,7 +36,6 @@ fn ensure_in_no_file(folder: &Path) -> anyhow::Result<()> {
 
 #[test]
 fn vm_gets_its_secrets_and_no_file_has_them() {
-    let _machine = machine_shared();
     Folder::scenario("secrets", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let first = &cluster.nodes[0];
@@ -78,7 +77,6 @@ fn vm_gets_its_secrets_and_no_file_has_them() {
 
 #[test]
 fn data_directory_without_its_key_file_opens_no_secret() {
-    let _machine = machine_shared();
     Folder::scenario("secrets-key-file", |folder| {
         let (mut node, file) = (Node::new("node1", folder.path())?, folder.path().join("key"));
         node.arguments = vec!["--secrets-key-file".into(), file.display().to_string()];
@@ -124,7 +122,6 @@ fn receive(listener: &TcpListener, status: u16) -> anyhow::Result<(String, Strin
 
 #[test]
 fn webhook_gets_signed_events_in_order_through_failures() {
-    let _machine = machine_shared();
     Folder::scenario("webhook", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -7,16 +7,14 @@ use std::process::Command;
 
 use anyhow::ensure;
 use serde_json::Value;
-use testkit::{Folder, Process, enter_own_network, wait_until};
+use testkit::{Folder, Process, rerun_in_own_network, wait_until};
 
 use super::lab::{links, script};
 use super::nodes::{LIMIT, Nodes, at_home, beam, finish, succeed};
-use crate::support::machine_shared;
 
 #[test]
 fn each_cause_of_nodistribution_is_named() -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    if enter_own_network(&["--exact", "beam::doctor::each_cause_of_nodistribution_is_named"])? {
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario("beam-doctor", |folder| {

@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process, kill_process_group};
 use serde_json::{Value, json};
-use testkit::{Api, Folder, Process, copy_muster_binary, enter_own_network, muster_binary, wait_until};
+use testkit::{Api, Folder, Process, copy_muster_binary, muster_binary, rerun_in_own_network, wait_until};
 
 use super::nodes::{LIMIT, Nodes, at_home, beam, finish, succeed};
-use crate::support::machine_shared;
 
 const NOBODY: u32 = 65_534;
 
@@ -43,11 +42,11 @@ fn ensure_no_process_in(folder: &Path) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn real_nodes_start_100_times_of_100() {
     Folder::scenario("beam-starts", |folder| {
         let home = folder.path();
         for round in 1..=100 {
-            let _machine = machine_shared();
             let started = succeed(&mut beam(home, &["cluster", "start", "--size", "3", "-o", "json"])?);
             succeed(&mut beam(home, &["cluster", "stop"])?)?;
             let status = serde_json::from_str(&started.with_context(|| format!("start {round}"))?)?;
@@ -61,7 +60,6 @@ fn real_nodes_start_100_times_of_100() {
 /// Without root, and without a home directory.
 #[test]
 fn libcluster_epmd_strategy_forms_a_cluster() {
-    let _machine = machine_shared();
     Folder::scenario("beam-libcluster", |folder| {
         // The originals may be where only root can go.
         let (original, muster) = (muster_binary()?.canonicalize()?, folder.path().join("muster"));
@@ -82,9 +80,8 @@ fn libcluster_epmd_strategy_forms_a_cluster() {
 
 #[test]
 fn nodes_as_of_local_cluster_are_delayed_and_cut() -> anyhow::Result<()> {
-    let _machine = machine_shared();
     // The boot server has a fixed port.
-    if enter_own_network(&["--exact", "beam::lab::nodes_as_of_local_cluster_are_delayed_and_cut"])? {
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario("beam-faults", |folder| {
@@ -100,7 +97,6 @@ fn nodes_as_of_local_cluster_are_delayed_and_cut() -> anyhow::Result<()> {
 
 #[test]
 fn only_logs_are_left_however_a_test_ends() {
-    let _machine = machine_shared();
     let test = r#"erl -detached -name a@127.0.0.1 -eval 'file:write_file("up", "")'; echo $PPID; read line; exit 7"#;
     for (end, code) in
         [("itself", Some(7)), ("ctrl-c", Some(130)), ("guard", None), ("group", None), ("lab", Some(125))]
@@ -134,7 +130,6 @@ fn only_logs_are_left_however_a_test_ends() {
 
 #[test]
 fn a_cluster_is_controlled_and_mistakes_are_refused() {
-    let _machine = machine_shared();
     Folder::scenario("beam-cluster", |folder| {
         let home = &folder.path().join("my project");
         let mut nodes = Nodes::start(home, &["--elixir", "1", "--app", "runtime_tools"])?;

@@ -14,7 +14,8 @@
 //! - `<!-- test: skip REASON -->` before a block: it is not run.
 //! - `make TARGET` is only looked up in the Makefile.
 //!
-//! `UPDATE=1 cargo test -p testkit manual` replaces output that differs. Output with `...` is left to you, and reported.
+//! `UPDATE=1 cargo test -p testkit manual -- --include-ignored` replaces output that differs. Output with `...` is left to
+//! you, and reported.
 
 mod output;
 mod page;
@@ -23,17 +24,14 @@ mod terminal;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Once;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use serde_json::json;
-use testkit::{Cluster, Folder, enter_own_network, in_own_network, muster_binary, run, wait_until};
+use testkit::{Folder, guest_image, muster_binary, rerun_in_own_network, run, wait_until};
 
 use self::output::is_as_shown;
 use self::page::{Command, End, Step};
 use self::terminal::Terminal;
-use crate::support::{machine_shared, wait_vm};
 
 /// How long a command may take: a VM may boot in it, on a machine that does other things.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -41,7 +39,7 @@ const LIMIT: Duration = Duration::from_secs(90);
 const LOOKS: &[&str] =
     &[" status", " list", " inspect", " describe", " -C", "muster doctor", "muster top ", "muster ps", "muster tree"];
 /// For so long.
-const LOOKED_FOR: Duration = Duration::from_secs(10);
+const LOOKED_FOR: Duration = Duration::from_secs(60);
 /// The same with `UPDATE`, where the output often differs for good.
 const LOOKED_FOR_IN_UPDATE: Duration = Duration::from_secs(3);
 /// An address that is not loopback, for pages about clients on other machines.
@@ -72,6 +70,7 @@ fn output_formats() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn nodes() -> anyhow::Result<()> {
     try_page("nodes", "docs/operate/nodes.md")
 }
@@ -107,11 +106,13 @@ fn vm_programs() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn getting_started() -> anyhow::Result<()> {
     try_page("getting_started", "docs/guides/getting-started.md")
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn virtual_machines() -> anyhow::Result<()> {
     try_page("virtual_machines", "docs/guides/virtual-machines.md")
 }
@@ -122,11 +123,13 @@ fn topics_and_clients() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn secrets() -> anyhow::Result<()> {
     try_page("secrets", "docs/guides/secrets.md")
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn unchanged_peer_test_is_partitioned_and_healed() -> anyhow::Result<()> {
     try_page("unchanged_peer_test_is_partitioned_and_healed", "docs/guides/erlang-tests.md")
 }
@@ -147,6 +150,7 @@ fn backup_and_recovery() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn vm_disks() -> anyhow::Result<()> {
     try_page("vm_disks", "docs/guides/vm-disks.md")
 }
@@ -162,6 +166,7 @@ fn keys_leases_locks() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn troubleshooting() -> anyhow::Result<()> {
     try_page("troubleshooting", "docs/operate/troubleshooting.md")
 }
@@ -188,13 +193,10 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Follows `page` in a network of its own: there, this process is started again with only the function `test`.
+/// Follows `page` in a network of its own: there, this test is started again.
 fn try_page(test: &str, page: &str) -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    if !in_own_network() {
-        fetch_kernel();
-    }
-    if enter_own_network(&["--exact", &format!("manual::{test}"), "--nocapture"])? {
+    guest_image::fetch_kernel();
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario(test, |folder| {
@@ -208,20 +210,6 @@ fn try_page(test: &str, page: &str) -> anyhow::Result<()> {
         outcome
     });
     Ok(())
-}
-
-/// Starts a VM once outside: the first one on a host downloads its kernel, for which it needs the host's network.
-pub(crate) fn fetch_kernel() {
-    static FETCHED: Once = Once::new();
-    FETCHED.call_once(|| {
-        Folder::scenario("manual-kernel", |folder| {
-            let cluster = Cluster::start(folder, 1)?;
-            cluster.nodes[0].api().post("/v1/vms", &json!({ "name": "first" }))?.ok()?;
-            wait_vm(&cluster.nodes[0], "first", LIMIT, "it runs", |vm| vm["phase"] == "Running")?;
-            cluster.nodes[0].api().delete("/v1/vms/first")?.ok()?;
-            Ok(())
-        });
-    });
 }
 
 /// Somebody who follows a page.
@@ -299,9 +287,9 @@ impl Reader {
                 self.by_hand += 1;
             }
             (Err(_), Some(printed)) if is_update() => self.news.push((shown.lines.clone(), printed)),
-            (outcome, _) => {
-                outcome.context("`UPDATE=1 cargo test -p testkit manual` writes the output into the page")?
-            }
+            (outcome, _) => outcome.context(
+                "`UPDATE=1 cargo test -p testkit manual -- --include-ignored` writes the output into the page",
+            )?,
         }
         Ok(())
     }

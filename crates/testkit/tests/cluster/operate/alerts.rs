@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 use testkit::{Cluster, Folder, Node, Shell, SmallDisk, Start, holds_for, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, scrape, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, scrape, wait_tolerant, wait_voters};
 
 /// Also the time that an alert must last.
 const LOST_AFTER: Duration = Duration::from_secs(2);
@@ -82,7 +82,6 @@ fn prepare(folder: &Folder, size: usize) -> anyhow::Result<Cluster> {
 
 #[test]
 fn lost_node_is_told_once_across_leaders() {
-    let _machine = machine_shared();
     Folder::scenario("alert-node", |folder| {
         let mut cluster = prepare(folder, 3)?;
         cluster.form()?;
@@ -142,7 +141,6 @@ issue() {
 
 #[test]
 fn disk_and_certificate_are_told_once_across_a_restart() {
-    let _machine = machine_shared();
     Folder::scenario("alert-disk", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), 2_048)?;
         let mut node = prepare(folder, 1)?.nodes.remove(0);
@@ -184,7 +182,6 @@ fn disk_and_certificate_are_told_once_across_a_restart() {
 
 #[test]
 fn json_logs_have_nothing_but_json() {
-    let _machine = machine_shared();
     Folder::scenario("json-logs", |folder| {
         let mut node = Node::new("node1", folder.path())?;
         node.environment = vec![("MUSTER_LOG_FORMAT".into(), "xml".into())];

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Shell, wait_until};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 const SHOP: &str = "\
 # The shop.
@@ -33,7 +33,6 @@ const MATCHES: &str = "nothing to change";
 
 /// Runs `body` in a shell of a new node, with `shop.yaml` in its folder.
 fn with_shop(name: &str, body: impl FnOnce(&Folder, &Shell) -> anyhow::Result<()>) {
-    let _machine = machine_shared();
     Folder::scenario(name, |folder| {
         let cluster = Cluster::start(folder, 1)?;
         std::fs::write(folder.path().join("shop.yaml"), SHOP)?;

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Node, Shell, Start, guest_image};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 /// Part of every secret that the tests choose themselves. Those that muster generates are collected in the file `planted`.
 const MARK: &str = "correct-horse-battery";
@@ -47,7 +47,6 @@ fn plant(shell: &Shell, node: &Node, hook: &TcpListener) -> anyhow::Result<()> {
 
 #[test]
 fn a_bundle_has_every_node_and_no_secret() {
-    let _machine = machine_shared();
     Folder::scenario("bundle", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         let verbose =
@@ -98,11 +97,8 @@ fn a_bundle_has_every_node_and_no_secret() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn what_a_guest_knows_and_prints_stays_out() {
-    if !super::long_form() {
-        return;
-    }
-    let _machine = machine_shared();
     Folder::scenario("bundle-vm", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         cluster.nodes[0].environment = vec![("MUSTER_LOG".into(), "debug".into())];

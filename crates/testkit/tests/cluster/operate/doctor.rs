@@ -5,11 +5,11 @@ use std::net::TcpListener;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 use testkit::{
-    Cluster, Cuts, Folder, LoopDisk, Node, Shell, Signal, SmallDisk, Start, enter_own_network, free_port, wait_until,
+    Cluster, Cuts, Folder, LoopDisk, Node, Shell, Signal, SmallDisk, Start, free_port, rerun_in_own_network, wait_until,
 };
 
-use crate::released::{kept_elsewhere, unpack_binary};
-use crate::support::{PATIENCE, machine_shared};
+use crate::released::RELEASE_0_1;
+use crate::support::PATIENCE;
 
 /// Runs the doctor. Each of `expect` is `SEVERITY CHECK NODE: PART OF THE MESSAGE`, with `-` for no node.
 fn check(shell: &Shell, arguments: &str, status: i32, expect: &[&str]) -> anyhow::Result<()> {
@@ -41,7 +41,6 @@ fn flags(node: &Node) -> String {
 
 #[test]
 fn a_host_is_checked_without_a_node() {
-    let _machine = machine_shared();
     Folder::scenario("doctor-host", |folder| {
         let node = Node::new("node1", folder.path())?;
         let (shell, flags) = (Shell::new(folder, &node), flags(&node));
@@ -71,7 +70,6 @@ fn a_host_is_checked_without_a_node() {
 
 #[test]
 fn a_token_is_checked_and_not_spent() {
-    let _machine = machine_shared();
     Folder::scenario("doctor-token", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let (shell, token) = (Shell::new(folder, &cluster.nodes[0]), cluster.token(1)?);
@@ -89,8 +87,7 @@ fn a_token_is_checked_and_not_spent() {
 
 #[test]
 fn every_node_is_checked_from_every_other() -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    if enter_own_network(&["--exact", "operate::doctor::every_node_is_checked_from_every_other", "--nocapture"])? {
+    if rerun_in_own_network()? {
         return Ok(());
     }
     Folder::scenario("doctor-cluster", |folder| {
@@ -124,11 +121,8 @@ fn every_node_is_checked_from_every_other() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn disks_that_are_full_or_hang_are_errors() {
-    if !super::long_form() {
-        return;
-    }
-    let _machine = machine_shared();
     Folder::scenario("doctor-disks", |folder| {
         let mut node = Node::new("node1", folder.path())?;
         let shell = Shell::new(folder, &node);
@@ -151,15 +145,11 @@ fn disks_that_are_full_or_hang_are_errors() {
 }
 
 #[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
 fn nodes_of_the_release_are_named_and_left_alone() {
-    if !super::long_form() {
-        return;
-    }
-    let _machine = machine_shared();
-    let Some(released) = kept_elsewhere("diagnosing a cluster with the released binary") else { return };
     Folder::scenario("doctor-mixed", |folder| {
         let mut cluster = Cluster::prepare(folder, 2)?;
-        cluster.nodes[0].program = Some(unpack_binary(&released, folder)?);
+        cluster.nodes[0].program = Some(RELEASE_0_1.unpack(folder)?);
         cluster.form()?;
         cluster.wait_ready(PATIENCE)?;
         let shell = Shell::new(folder, &cluster.nodes[1]);

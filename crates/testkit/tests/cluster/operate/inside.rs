@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Process, Shell, Signal, Start, guest_image, muster_binary, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, wait_voters};
+use crate::support::{PATIENCE, wait_voters};
 
 /// Waits until `muster LINE` lists a process that `wanted` accepts.
 fn wait_listed(node: &Node, line: &str, wanted: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
@@ -24,8 +24,8 @@ fn above(value: &Value, least: f64) -> bool {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn load_queues_restarts_and_silent_nodes_are_shown() {
-    let _machine = machine_shared();
     Folder::scenario("inside", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let shell = Shell::new(folder, &cluster.nodes[0]);
@@ -80,7 +80,6 @@ fn load_is_traced_to_its_client(node: &Node, shell: &Shell) -> anyhow::Result<()
 
 #[test]
 fn top_refreshes_in_a_terminal_and_outlives_its_node() {
-    let _machine = machine_shared();
     Folder::scenario("top", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let (node, shell) = (&mut cluster.nodes[0], Shell::new(folder, &Node::new("unused", folder.path())?));
@@ -121,11 +120,8 @@ fn top_refreshes_in_a_terminal_and_outlives_its_node() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_vm_shows_its_use_and_why_it_restarted() {
-    if !super::long_form() {
-        return;
-    }
-    let _machine = machine_shared();
     Folder::scenario("inside-vm", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let shell = Shell::new(folder, &cluster.nodes[0]);

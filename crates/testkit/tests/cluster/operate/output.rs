@@ -4,8 +4,6 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Shell};
 
-use crate::support::machine_shared;
-
 const READERS: &str = r#"
 from_yaml() { /usr/bin/python3 -c 'import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(sys.stdin.buffer))))'; }
 from_csv() { python3 -c 'import csv, json; print(json.dumps(list(csv.DictReader(open(0, newline="", encoding="utf-8")))))'; }"#;
@@ -16,7 +14,6 @@ const TEXTS: &str = "no|On|~|null|0644|0x1F|1_000|1e3|1.10|1:30|.inf|2026-01-31|
 
 #[test]
 fn yaml_and_csv_keep_every_text() {
-    let _machine = machine_shared();
     Folder::scenario("output-formats", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let shell = Shell::new(folder, &cluster.nodes[0]).with(READERS);

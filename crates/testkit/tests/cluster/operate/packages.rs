@@ -3,11 +3,10 @@
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Node, Shell, Start};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 #[test]
 fn turns_respect_the_majority_of_every_group() {
-    let _machine = machine_shared();
     Folder::scenario("turns", |folder| {
         let mut cluster = Cluster::start(folder, 5)?;
         let shell = Shell::new(folder, &cluster.nodes[0]);
@@ -52,7 +51,6 @@ fn turns_respect_the_majority_of_every_group() {
 
 #[test]
 fn commands_are_completed_and_have_man_pages() {
-    let _machine = machine_shared();
     Folder::scenario("completion", |folder| {
         let shell = Shell::new(folder, &Node::new("unused", folder.path())?);
         shell.run("muster completion bash >script; muster man pages")?;

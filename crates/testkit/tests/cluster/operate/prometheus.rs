@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Api, Cluster, Folder, Node, Process, Scrape, free_port, run, wait_until};
 
-use crate::support::{PATIENCE, machine_shared, scrape, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, scrape, wait_tolerant, wait_voters};
 
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging");
 const RULES: &str = include_str!("../../../../../packaging/monitoring/rules.yml");
@@ -22,7 +22,6 @@ fn scrape_cluster(api: &Api) -> anyhow::Result<Scrape> {
 
 #[test]
 fn one_endpoint_has_all_nodes_and_what_the_rules_need() {
-    let _machine = machine_shared();
     Folder::scenario("metrics-cluster", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

@@ -8,7 +8,6 @@ use testkit::{Folder, Kcat, wait_until};
 use super::LIMIT;
 use super::brokers::Brokers;
 use super::client::{Clients, Library};
-use crate::support::machine_shared;
 
 const TOPIC: &str = "samples";
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -43,8 +42,8 @@ fn tombstone(key: &str) -> Sample {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn each_client_reads_what_each_client_writes() {
-    let _machine = machine_shared();
     Folder::scenario("codecs", |folder| {
         let brokers = Brokers::start(folder, &[TOPIC])?;
         let kcat = brokers.kcat();
@@ -80,8 +79,8 @@ fn each_client_reads_what_each_client_writes() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_topic_can_have_a_codec_of_its_own() {
-    let _machine = machine_shared();
     Folder::scenario("topic-codec", |folder| {
         let brokers = Brokers::start(folder, &[])?;
         brokers.tool("TopicCommand", &format!("--create --topic {TOPIC} --config compression.type=zstd"))?;

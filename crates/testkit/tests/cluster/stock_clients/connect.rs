@@ -14,7 +14,6 @@ use testkit::{Api, Folder, Java, Process, Signal, free_port, wait_until};
 use super::brokers::Brokers;
 use super::client::java;
 use super::{LIMIT, long_form};
-use crate::support::machine_shared;
 
 const SETTINGS: &str = "\
 key.converter=org.apache.kafka.connect.json.JsonConverter
@@ -35,7 +34,6 @@ exactly.once.source.support=enabled
 
 #[test]
 fn a_standalone_worker_copies_a_file() {
-    let _machine = machine_shared();
     Folder::scenario("connect-standalone", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;
         let (mut command, _) = prepare(&brokers, folder, "ConnectStandalone", "offset.storage.file.filename=offsets")?;
@@ -49,8 +47,8 @@ fn a_standalone_worker_copies_a_file() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_distributed_worker_copies_a_file_exactly_once() {
-    let _machine = machine_shared();
     Folder::scenario("connect-distributed", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;
         let (command, api) = prepare(&brokers, folder, "ConnectDistributed", DISTRIBUTED)?;

@@ -6,11 +6,9 @@ use testkit::{Folder, Java, Process};
 use super::LIMIT;
 use super::brokers::Brokers;
 use super::client::java;
-use crate::support::machine_shared;
 
 #[test]
 fn a_console_shows_and_changes_everything() {
-    let _machine = machine_shared();
     Folder::scenario("console", |folder| {
         let brokers = Brokers::start(folder, &[])?;
         let mut command = Java { jars: java()?.jars.join("3.9") }.light_command("Console");

@@ -8,14 +8,13 @@ use testkit::{Folder, Process};
 use super::brokers::Brokers;
 use super::client::java;
 use super::{LIMIT, long_form};
-use crate::support::machine_shared;
 
 const CONSUMER: &str = "consumer.ConsoleConsumer";
 const GROUPS: &str = "consumer.group.ConsumerGroupCommand";
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_topic_and_a_group_from_creation_to_deletion() {
-    let _machine = machine_shared();
     Folder::scenario("everyday-tools", |folder| {
         let brokers = Brokers::start(folder, &[])?;
         brokers.tool("TopicCommand", "--create --topic notes --replication-factor 3 --config retention.ms=3600000")?;

@@ -10,7 +10,6 @@ use testkit::{Folder, Node, wait_until};
 use super::brokers::Brokers;
 use super::client::{Client, Clients, Library, wait_for};
 use super::{LIMIT, PARTITIONS};
-use crate::support::machine_shared;
 
 const TOPIC: &str = "numbers";
 const GROUP: &str = "moving";
@@ -20,8 +19,8 @@ const WATCHER: usize = 1;
 const MEMBERS: usize = 2;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_group_changes_its_protocol_both_ways() {
-    let _machine = machine_shared();
     Folder::scenario("migration", |folder| {
         let mut brokers = Brokers::start(folder, &[TOPIC])?;
         let mut clients = Clients::new(Library::Java, &brokers, folder);

@@ -6,7 +6,6 @@ use testkit::Folder;
 use super::PARTITIONS;
 use super::brokers::Brokers;
 use super::client::{Client, Clients, Library, wait_for};
-use crate::support::machine_shared;
 
 const SOURCE: &str = "numbers";
 const COPY: &str = "numbers-copy";
@@ -15,16 +14,19 @@ const PRODUCER: usize = 0;
 const CONSUMERS: usize = 2;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn kafka_clients_for_java() {
     check("java", Library::Java, &["consumer", "classic"]);
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn confluent_kafka() {
     check("confluent-kafka", Library::ConfluentKafka, &["classic", "consumer"]);
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn kafka_python() {
     check("kafka-python", Library::KafkaPython, &["classic"]);
 }
@@ -35,23 +37,25 @@ fn franz_go() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn kafka_clients_3_for_java() {
     check("java-3", Library::Java3, &["classic"]);
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn sarama() {
     check("sarama", Library::Sarama, &["classic"]);
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn kafkajs() {
     check("kafkajs", Library::KafkaJs, &["classic"]);
 }
 
 /// The copier uses the first of the `protocols`. Each also has a group of its name that reads the copy.
 fn check(name: &str, library: Library, protocols: &[&str]) {
-    let _machine = machine_shared();
     Folder::scenario(name, |folder| {
         let mut brokers = Brokers::start(folder, &[SOURCE, COPY])?;
         let mut clients = Clients::new(library, &brokers, folder);

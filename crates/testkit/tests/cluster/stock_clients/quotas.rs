@@ -7,11 +7,10 @@ use testkit::{Cluster, Folder, Start};
 
 use super::LIMIT;
 use super::client::java;
-use crate::support::{Pair, borrowed, ensure_exactly, machine_shared, scrape};
+use crate::support::{Pair, borrowed, ensure_exactly, scrape};
 
 #[test]
 fn a_client_id_is_held_to_its_quotas() {
-    let _machine = machine_shared();
     Folder::scenario("quotas", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use testkit::{Cluster, Folder, Node, Process, wait_until};
 
 use super::client::java;
-use crate::support::{PATIENCE, Pair, borrowed, machine_shared, scrape, wait_voters};
+use crate::support::{PATIENCE, Pair, borrowed, scrape, wait_voters};
 
 const RECORD_BYTES: usize = 500_000;
 /// More than a node keeps in memory.
@@ -12,7 +12,6 @@ const RECORDS: usize = 8;
 
 #[test]
 fn a_consumer_reads_from_the_follower_in_its_rack() {
-    let _machine = machine_shared();
     Folder::scenario("racks", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
         for node in &mut cluster.nodes {

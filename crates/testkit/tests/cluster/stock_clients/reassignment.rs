@@ -8,7 +8,7 @@ use testkit::{Cluster, Folder, Start, wait_until};
 
 use super::LIMIT;
 use super::client::java;
-use crate::support::{Pair, borrowed, ensure_exactly, machine_shared, numbered, wait_tolerant};
+use crate::support::{Pair, borrowed, ensure_exactly, numbered, wait_tolerant};
 
 const TOPIC: &str = "moving";
 const REASSIGN: &str = "reassign.ReassignPartitionsCommand";
@@ -41,8 +41,8 @@ fn size(cluster: &Cluster) -> anyhow::Result<usize> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_throttled_move_survives_a_kill_and_loses_nothing() {
-    let _machine = machine_shared();
     Folder::scenario("reassign-tool", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;

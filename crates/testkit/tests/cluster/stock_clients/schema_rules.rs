@@ -6,11 +6,10 @@ use testkit::{Cluster, Folder, Process, wait_until};
 
 use super::client::python;
 use super::{LIMIT, long_form};
-use crate::support::machine_shared;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn other_implementations_agree_on_compatibility() {
-    let _machine = machine_shared();
     Folder::scenario("schema-rules", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];

@@ -10,7 +10,6 @@ use testkit::{Folder, Kcat, wait_until};
 use super::brokers::Brokers;
 use super::client::{Client, Clients, Library, wait_for};
 use super::{LIMIT, long_form};
-use crate::support::machine_shared;
 
 const INPUT: &str = "lines";
 const OUTPUT: &str = "lines-counts";
@@ -63,8 +62,8 @@ impl Text {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn words_are_counted_exactly_once() {
-    let _machine = machine_shared();
     Folder::scenario("streams", |folder| {
         let mut brokers = Brokers::start(folder, &[INPUT, OUTPUT])?;
         let mut text = Text { kcat: brokers.kcat(), lines: 0 };

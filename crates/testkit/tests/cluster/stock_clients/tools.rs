@@ -6,7 +6,6 @@ use testkit::{Folder, Record, wait_until};
 use super::LIMIT;
 use super::brokers::Brokers;
 use super::client::{Clients, Library, java, wait_for};
-use crate::support::machine_shared;
 
 const TOPIC: &str = "stuck";
 
@@ -31,8 +30,8 @@ fn ensure_committed(brokers: &Brokers, expected: &[&str]) -> anyhow::Result<()> 
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn an_open_transaction_is_found_and_aborted() {
-    let _machine = machine_shared();
     Folder::scenario("transactions-tool", |folder| {
         let brokers = Brokers::start(folder, &[TOPIC])?;
         let produce = |value: &str| brokers.kcat().produce(TOPIC, [(&b"key"[..], value.as_bytes())], &[], &["-p", "0"]);
@@ -61,8 +60,8 @@ fn an_open_transaction_is_found_and_aborted() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_topic_gets_a_partition_and_its_group_reads_it() {
-    let _machine = machine_shared();
     Folder::scenario("topics-tool", |folder| {
         let brokers = Brokers::start(folder, &["growing"])?;
         let tool = |name, arguments: &[&str]| java()?.tool(name, brokers.addresses()[0], arguments);

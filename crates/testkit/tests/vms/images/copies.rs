@@ -26,6 +26,7 @@ fn second_holder(cluster: &Cluster, shell: &Shell) -> anyhow::Result<usize> {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn copies_are_replaced_when_nodes_die_or_leave() {
     Folder::scenario("image-repair", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;
@@ -52,6 +53,7 @@ fn copies_are_replaced_when_nodes_die_or_leave() {
 
 /// A node that is alone cannot know what is needed: it may have missed an import.
 #[test]
+#[ignore = "part of make test-vms"]
 fn files_are_removed_only_with_a_majority() {
     Folder::scenario("image-stale", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -72,6 +74,7 @@ fn files_are_removed_only_with_a_majority() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_vm_gets_a_sound_copy_and_keeps_it() {
     Folder::scenario("image-fetch", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -95,6 +98,7 @@ fn a_vm_gets_a_sound_copy_and_keeps_it() {
 }
 
 #[test]
+#[ignore = "part of make test-vms"]
 fn a_vm_is_updated_and_fails_over_to_its_image() {
     Folder::scenario("image-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -54,10 +54,10 @@ fn broken_patterns_are_refused() {
     ann.subscription.subscribed_topic_regex = Some("orders(".into());
     assert_eq!(world.beat(&mut ann), Err(GroupError::InvalidRegularExpression));
     assert!(!world.groups.exists(GROUP));
-    for number in 0..=base::limits::GROUP_PATTERNS_MAX {
+    for number in 0..=crate::limits::GROUP_PATTERNS_MAX {
         let mut member = reader(&format!("reader {number}"));
         member.subscription.subscribed_topic_regex = Some(format!("orders{number}"));
-        let many = number == base::limits::GROUP_PATTERNS_MAX;
+        let many = number == crate::limits::GROUP_PATTERNS_MAX;
         assert_eq!(world.beat(&mut member), if many { Err(GroupError::GroupMaxSizeReached) } else { Ok(()) });
     }
 }

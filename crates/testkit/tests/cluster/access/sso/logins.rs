@@ -9,7 +9,6 @@ use testkit::{Cluster, Folder, Node, Process, free_port, muster_binary, run, wai
 use super::issuer::{Browser, Issuer, between};
 use super::{LIMIT, authority, file, says, shows};
 use crate::access::{enable, with_token};
-use crate::support::machine_shared;
 
 const CLIENT_SECRET: &str = "top:secret+%/";
 
@@ -24,7 +23,6 @@ struct Scene<'a> {
 
 #[test]
 fn people_log_in_with_a_browser_and_in_a_terminal() {
-    let _machine = machine_shared();
     Folder::scenario("sso-logins", |folder| {
         let cluster = Cluster::start(folder, 2)?;
         let (node, port) = (&cluster.nodes[0], free_port()?);

@@ -10,11 +10,9 @@ use super::issuer::Issuer;
 use super::{LIMIT, authority, file, says, shows};
 use crate::access::{enable, with_token};
 use crate::stock_clients::client::{java, python};
-use crate::support::machine_shared;
 
 #[test]
 fn the_issuers_tokens_work_for_the_api_and_kafka() {
-    let _machine = machine_shared();
     Folder::scenario("sso-tokens", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let node = &cluster.nodes[0];

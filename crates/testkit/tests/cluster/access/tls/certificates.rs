@@ -8,15 +8,15 @@ use testkit::{Cluster, Folder, Shell, Start, Trickle};
 
 use super::{background, is_long};
 use crate::access::{create_user, enable};
-use crate::support::{PATIENCE, machine_alone, machine_shared, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 const KAFKA_SETTINGS: &str = "security.protocol=ssl ssl.ca.location=DIR/ca.pem ssl.certificate.location=DIR/app.pem \
                               ssl.key.location=DIR/app.pem ssl.endpoint.identification.algorithm=https \
                               message.timeout.ms=120000 linger.ms=50 topic.metadata.refresh.interval.ms=2000";
 
 #[test]
+#[ignore = "part of make test-long, needs an idle machine"]
 fn nodes_renew_their_certificates_under_load() {
-    let _machine = machine_alone();
     Folder::scenario("tls-renewal", |folder| {
         // By its third certificate, a node's first one has expired.
         let (lifetime, each) = if is_long() { (60, 5) } else { (16, 3) };
@@ -81,7 +81,6 @@ serves() { curl -fsS --cacert $1.pem --connect-to ::$MUSTER_API $2 https://$1.te
 
 #[test]
 fn own_files_are_reloaded_and_watched() {
-    let _machine = machine_shared();
     Folder::scenario("tls-files", |folder| {
         let mut node = Cluster::prepare(folder, 1)?.nodes.remove(0);
         let shell = Shell::new(folder, &node).with(OWN_FILES);

@@ -16,8 +16,9 @@ const GROWTH_MIB_MAX: u64 = 400;
 const PUT: &str = "PUT /v1/kv/a HTTP/1.1\r\nconnection: close\r\ncontent-type: application/json\r\n";
 
 #[test]
+#[ignore = "part of make test-long"]
 fn users_get_in_during_floods() -> anyhow::Result<()> {
-    isolated("hostile::users_get_in_during_floods", |folder| {
+    isolated("hostile", |folder| {
         let maximum = getrlimit(Resource::Nofile).maximum;
         setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
         let cluster = Cluster::start(folder, 1)?;

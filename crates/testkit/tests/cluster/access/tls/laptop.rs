@@ -1,7 +1,7 @@
 //! A user in another network namespace.
 
 use anyhow::ensure;
-use testkit::{Cluster, Folder, Node, Shell, guest_image, in_own_network};
+use testkit::{Cluster, Folder, Node, Shell, guest_image};
 
 use super::{background, is_long, isolated};
 use crate::access::{create_token, enable, field};
@@ -20,10 +20,10 @@ get() { there curl -sS --cacert ca.pem "$@"; }
 
 #[test]
 fn a_laptop_logs_in_and_works() -> anyhow::Result<()> {
-    if is_long() && !in_own_network() {
-        crate::manual::fetch_kernel();
+    if is_long() {
+        testkit::guest_image::fetch_kernel();
     }
-    isolated("laptop::a_laptop_logs_in_and_works", |folder| {
+    isolated("laptop", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
         let host = Shell::new(folder, &cluster.nodes[0]).with("unset MUSTER_API");
         let network =

@@ -7,19 +7,18 @@ mod removal;
 mod socket;
 
 use anyhow::ensure;
-use testkit::{Folder, Process, Shell, enter_own_network, wait_until};
+use testkit::{Folder, Process, Shell, rerun_in_own_network, wait_until};
 
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 fn is_long() -> bool {
     std::env::var_os("TEST_LONG").is_some()
 }
 
-/// Runs the test of this name with its own network, processes and mounts.
-fn isolated(test: &str, body: impl FnOnce(&Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let _machine = machine_shared();
-    if !enter_own_network(&["--exact", &format!("access::tls::{test}"), "--nocapture"])? {
-        Folder::scenario(test.split(':').next().unwrap_or(test), body);
+/// Runs a scenario with its own network, processes and mounts.
+fn isolated(name: &str, body: impl FnOnce(&Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    if !rerun_in_own_network()? {
+        Folder::scenario(name, body);
     }
     Ok(())
 }

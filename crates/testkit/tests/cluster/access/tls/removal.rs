@@ -6,11 +6,11 @@ use anyhow::ensure;
 use testkit::{Cluster, Folder, Shell, Start, tcp_is_closed};
 
 use super::background;
-use crate::support::{PATIENCE, machine_shared, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_removed_node_is_cut_off_at_once() {
-    let _machine = machine_shared();
     Folder::scenario("tls-removal", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let shell = Shell::new(folder, &cluster.nodes[0]);

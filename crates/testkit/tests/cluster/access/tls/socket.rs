@@ -16,12 +16,9 @@ import signal, socket
 s = socket.socket(socket.AF_UNIX); s.bind("\0muster/api/0.0.0.0:7400"); s.listen(); print("ready"); signal.pause()'"#;
 
 #[test]
+#[ignore = "needs root"]
 fn only_the_hosts_administrators_need_no_login() -> anyhow::Result<()> {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: only root can act as other users");
-        return Ok(());
-    }
-    isolated("socket::only_the_hosts_administrators_need_no_login", |folder| {
+    isolated("socket", |folder| {
         let shell = Shell::new(folder, &Node::new("unused", folder.path())?).with(USERS);
         // The mount exists only in this test's namespace.
         shell.run("chmod 777 .; echo muster:x:4100: > group; chmod 644 group; mount --bind group /etc/group")?;

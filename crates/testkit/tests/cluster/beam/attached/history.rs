@@ -8,11 +8,10 @@ use testkit::{Cluster, Folder, Node, wait_until};
 
 use super::super::nodes::{beam, succeed};
 use super::{attach, comes_to_say, contains, refuses, says, start_shop, wait_event};
-use crate::support::{PATIENCE, machine_shared, scrape};
+use crate::support::{PATIENCE, scrape};
 
 #[test]
 fn partition_lost_node_and_split_brain_are_reported_and_heal() {
-    let _machine = machine_shared();
     Folder::scenario("beam-partition", |folder| {
         // Otherwise `global` may also disconnect a from b.
         let nodes = start_shop(folder, &["--size", "3", "--erl", "-kernel prevent_overlapping_partitions false"])?;

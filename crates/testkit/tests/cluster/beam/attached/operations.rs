@@ -5,11 +5,11 @@ use serde_json::json;
 use testkit::{Cluster, Folder, Node};
 
 use super::{attach, comes_to_say, contains, items, json, refuses, says, start_shop, start_trace};
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn every_operation_works_on_three_erlang_and_two_elixir_nodes() {
-    let _machine = machine_shared();
     Folder::scenario("beam-operations", |folder| {
         let nodes = start_shop(folder, &["--size", "5", "--elixir", "2"])?;
         let cluster = Cluster::start(folder, 2)?;
@@ -102,7 +102,6 @@ fn refuse_bad_input(node: &Node) -> anyhow::Result<()> {
 
 #[test]
 fn processes_spawned_on_each_node_are_found() {
-    let _machine = machine_shared();
     Folder::scenario("beam-found", |folder| {
         let (nodes, cluster) = (start_shop(folder, &["--size", "3"])?, Cluster::start(folder, 1)?);
         let node = &cluster.nodes[0];

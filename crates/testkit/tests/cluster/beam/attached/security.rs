@@ -8,13 +8,11 @@ use testkit::{Cluster, Folder, Node, Process, free_port, muster_binary};
 
 use super::super::nodes::{at_home, finish, succeed};
 use super::{attach, comes_to_say, contains, json, refuses, says, start_shop, wait_event, words};
-use crate::support::machine_shared;
 
 const COOKIE: &str = "NOBODYMAYREADTHISCOOKIE";
 
 #[test]
 fn cookie_and_tls_key_are_in_no_file_log_or_answer() {
-    let _machine = machine_shared();
     Folder::scenario("beam-secrets", |folder| {
         let (home, port) = (folder.path(), free_port()?);
         let _erlang = start_with_tls(home, port)?;
@@ -92,8 +90,8 @@ fn is_in_a_file(path: &Path, text: &str) -> anyhow::Result<bool> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn viewers_see_no_data_and_prefixes_hold() {
-    let _machine = machine_shared();
     Folder::scenario("beam-roles", |folder| {
         let (nodes, cluster) = (start_shop(folder, &["--size", "1"])?, Cluster::start(folder, 1)?);
         let node = &cluster.nodes[0];

@@ -5,11 +5,10 @@ use testkit::{Cluster, Folder, Node, Signal, Start, wait_until};
 
 use super::super::nodes::Nodes;
 use super::{attach, comes_to_say, contains, json, records, says, start_shop, start_trace, wait_event};
-use crate::support::{PATIENCE, machine_shared, scrape, wait_tolerant};
+use crate::support::{PATIENCE, scrape, wait_tolerant};
 
 #[test]
 fn another_node_takes_over_from_a_killed_holder() {
-    let _machine = machine_shared();
     Folder::scenario("beam-takeover", |folder| {
         let (nodes, mut cluster) = (start_shop(folder, &["--size", "2"])?, Cluster::start(folder, 3)?);
         says(&cluster.nodes[0], &attach("shop", &nodes), &[])?;
@@ -47,8 +46,8 @@ fn another_node_takes_over_from_a_killed_holder() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_holder_that_drains_or_reaches_nothing_is_replaced() {
-    let _machine = machine_shared();
     Folder::scenario("beam-adoption", |folder| {
         let (nodes, cluster) = (start_shop(folder, &["--size", "1"])?, Cluster::start(folder, 2)?);
         let node = &cluster.nodes[0];
@@ -82,7 +81,6 @@ fn wait_for_samples(node: &Node) -> anyhow::Result<()> {
 
 #[test]
 fn a_trace_ends_when_its_caller_or_muster_is_killed() {
-    let _machine = machine_shared();
     Folder::scenario("beam-trace-ends", |folder| {
         let (nodes, mut cluster) = (start_shop(folder, &["--size", "1"])?, Cluster::start(folder, 1)?);
         let node = &mut cluster.nodes[0];

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use testkit::{Cluster, Folder, Node, Shell, Signal, SmallDisk, Start};
 
 use super::{is_long, json, scribble, shell};
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 /// Fails unless the cluster is as a new one: no topic, replica, volume, image, key or file of them.
 fn ensure_untouched(shell: &Shell, node: &Node) -> anyhow::Result<()> {
@@ -40,7 +40,6 @@ fn new_node(folder: &Folder) -> anyhow::Result<Node> {
 
 #[test]
 fn a_damaged_backup_is_refused_and_leaves_nothing() {
-    let _machine = machine_shared();
     Folder::scenario("backup-damaged", |folder| {
         backed_up(folder, "--passphrase-file passphrase")?;
         let node = new_node(folder)?;
@@ -82,8 +81,8 @@ fn a_damaged_backup_is_refused_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_restore_that_is_interrupted_leaves_nothing() {
-    let _machine = machine_shared();
     Folder::scenario("backup-interrupted", |folder| {
         backed_up(folder, "")?;
         let mut node = new_node(folder)?;
@@ -115,7 +114,6 @@ fn a_restore_that_is_interrupted_leaves_nothing() {
 
 #[test]
 fn a_store_that_fills_up_keeps_its_earlier_backups() {
-    let _machine = machine_shared();
     Folder::scenario("backup-full", |folder| {
         let _disk = SmallDisk::mount(&folder.path().join("small"), 8)?;
         let cluster = Cluster::start(folder, 1)?;

@@ -3,12 +3,11 @@
 use anyhow::ensure;
 use testkit::{Cluster, Folder, guest_image, wait_until};
 
-use super::{PASSPHRASE, file_of, is_long, json, scribble, shell};
-use crate::support::{PATIENCE, machine_shared};
+use super::{PASSPHRASE, file_of, json, scribble, shell};
+use crate::support::PATIENCE;
 
 #[test]
 fn a_topic_and_a_volume_come_back_under_new_names() {
-    let _machine = machine_shared();
     Folder::scenario("backup-parts", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let shell = shell(folder, &cluster.nodes[0]).with("S=\"--store $PWD/store\"");
@@ -50,7 +49,6 @@ fn a_topic_and_a_volume_come_back_under_new_names() {
 
 #[test]
 fn a_schedule_makes_backups_and_deletes_old_ones() {
-    let _machine = machine_shared();
     Folder::scenario("backup-schedule", |folder| {
         let cluster = Cluster::start(folder, 1)?;
         let shell = shell(folder, &cluster.nodes[0]);
@@ -77,11 +75,8 @@ fn a_schedule_makes_backups_and_deletes_old_ones() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_running_vm_comes_back_with_its_image_and_its_files() {
-    if !is_long() {
-        return;
-    }
-    let _machine = machine_shared();
     Folder::scenario("backup-vm", |folder| {
         let cluster = Cluster::start(folder, 2)?;
         let shell = shell(folder, &cluster.nodes[0]).with("S=\"--store $PWD/store --passphrase-file passphrase\"");

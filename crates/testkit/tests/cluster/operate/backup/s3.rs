@@ -3,16 +3,13 @@
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Node, Start, free_port, wait_until};
 
-use super::{PASSPHRASE, is_long, json, shell};
+use super::{PASSPHRASE, json, shell};
 use crate::stock_clients::client::installed;
-use crate::support::{PATIENCE, machine_shared};
+use crate::support::PATIENCE;
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_cluster_comes_back_from_s3() {
-    if !is_long() {
-        return;
-    }
-    let _machine = machine_shared();
     Folder::scenario("backup-s3", |folder| {
         let (cluster, port, moto) = (Cluster::start(folder, 1)?, free_port()?, installed("s3")?);
         let flags = format!(

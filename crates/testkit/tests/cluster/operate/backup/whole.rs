@@ -9,7 +9,7 @@ use serde_json::Value;
 use testkit::{Cluster, Folder, Load, LoadPlan, Node, Shell, raw_kafka, wait_until};
 
 use super::{PASSPHRASE, file_of, is_long, json, scribble, shell};
-use crate::support::{PATIENCE, machine_shared, wait_tolerant};
+use crate::support::{PATIENCE, wait_tolerant};
 
 const STORE: &str = "--store $PWD/store --node node2 --passphrase-file passphrase";
 /// Topics that nobody writes to during the backup.
@@ -158,8 +158,8 @@ fn compare(shell: &Shell, before: &Before) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn three_nodes_come_back_from_a_backup_under_load() {
-    let _machine = machine_shared();
     Folder::scenario("backup-whole", |folder| {
         let before = back_up_under_load(folder)?;
         let mut cluster = Cluster::start(folder, 3)?;

@@ -1,7 +1,6 @@
 //! Producers of all kinds, the coordinator of their transactions, partitions and consumer groups together, in memory. Messages are
 //! late, come twice or get lost; all leaders change; clocks jump. Whatever happens, consumers of committed records get each
 //! transaction as a whole or not at all.
-#![allow(clippy::unwrap_used)] // A test's failure is its message.
 
 mod check;
 mod client;

@@ -1,8 +1,5 @@
 //! Logins and authorization, request by request. TLS and the mechanisms that need it are tested with stock clients, in testkit.
-#![allow(clippy::unwrap_used)] // A failure is its message.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod every_request;
 mod logins;
 mod rights;
@@ -12,12 +9,13 @@ use std::net::SocketAddr;
 use auth::acl::{Acl, AclOperation, AclPermission, PatternType, ResourceType};
 use auth::scram::ScramRecord;
 use auth::{AccessMode, TokenHash};
-use common::{Client, Node};
 use data_encoding::BASE64;
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::Request;
 use metadata::{AccessChange, Command, CommandResult};
 use ring::{digest, hmac, pbkdf2};
+
+use crate::common::{Client, Node};
 
 const PASSWORD: &str = "correct horse";
 

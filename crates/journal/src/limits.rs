@@ -1,0 +1,18 @@
+//! The limits that this crate enforces. Those that several crates share are in [`base::limits`].
+
+use base::Millis;
+
+/// Recycled segments that a long log keeps; a short one keeps what it will grow by.
+/// The archiver frees two at a time while one is waiting.
+pub const WAL_SPARE_SEGMENTS_MAX: usize = 3;
+/// Bytes that recovery reads at once.
+pub const WAL_RECOVERY_READ_BYTES: usize = 1 << 20;
+/// Records of other groups that one read of the log skips over rather than being split in two.
+pub const WAL_READ_GAP_BYTES: u64 = 16 << 10;
+/// Disk reads that one read of the log causes; a group that wrote little lies scattered among the others, and its
+/// readers take what they get.
+pub const WAL_READ_STRETCHES_MAX: usize = 64;
+/// Between tries of an operation for which the disk was full.
+pub const DISK_FULL_RETRY: Millis = Millis(200);
+/// Bytes of a checkpoint file written at once, so that the log's small writes come in between.
+pub const CHECKPOINT_WRITE_BYTES: usize = 4 << 20;

@@ -1,0 +1,8 @@
+//! The integration tests of `journal`, in one program, which is linked once.
+
+mod behaviour;
+mod crash;
+mod damage;
+mod format;
+mod support;
+mod verdicts;

@@ -1,0 +1,19 @@
+//! The integration tests of `metadata`, in one program, which is linked once.
+
+mod access;
+mod applied;
+mod apply;
+mod assignment;
+mod backups;
+mod beam;
+mod encodings;
+#[path = "../../wire/tests/fixtures/mod.rs"]
+mod fixtures;
+mod growth;
+mod images;
+mod kv;
+mod once;
+mod recovered;
+mod sso;
+mod story;
+mod topic_settings;

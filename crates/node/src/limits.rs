@@ -1,0 +1,21 @@
+//! The limits that this crate enforces. Those that several crates share are in [`base::limits`].
+
+use base::Millis;
+
+/// Largest heartbeat interval that a node can be told: some must leave before a group rests.
+pub const HEARTBEAT_INTERVAL_MAX: Millis = Millis(500);
+/// Largest least election timeout that a node can be told: a leadership that does not get to its next leader is given up
+/// after this long, before it is handed on again. None is below [`base::limits::ELECTION_TIMEOUT_MIN`],
+/// on which groups at rest rely, whose heartbeats are the gossip's.
+pub const ELECTION_TIMEOUT_TOLD_MAX: Millis = Millis(5_000);
+/// So many heartbeats fit into the least election timeout, or a lost one or two would end a leadership.
+pub const HEARTBEATS_PER_ELECTION_MIN: u64 = 4;
+/// Kept free in the data directory for the few bytes that a node must write to start on a full disk.
+pub const DATA_DIR_RESERVE_BYTES: usize = 64 << 10;
+/// Groups by themselves in one node's `GET /metrics`, those without a leader and those with the highest terms first; the
+/// rest are in the totals.
+pub const METRICS_GROUPS_MAX: u32 = 2_000;
+/// Pieces of one VM's console that wait for its topic; above it lines are lost, and told of in the log.
+pub const CONSOLE_WAITING_MAX: usize = 1_024;
+/// Bytes of one VM's console that wait for its topic; the same.
+pub const CONSOLE_WAITING_BYTES_MAX: usize = 4 << 20;

@@ -1,0 +1,20 @@
+//! The integration tests of `sim`, in one program, which is linked once.
+
+mod common;
+mod compaction;
+mod consensus_stats;
+mod determinism;
+mod engines;
+mod failover;
+mod founder;
+mod joiner;
+mod locks;
+mod rare;
+mod reassignments;
+mod recover;
+mod rest;
+mod seeds;
+mod sharpness;
+mod shrinking;
+mod transactions;
+mod upgrades;

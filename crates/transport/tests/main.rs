@@ -1,0 +1,8 @@
+//! The integration tests of `transport`, in one program, which is linked once.
+#![allow(clippy::unwrap_used, reason = "a failure is its own message in a test")]
+
+mod common;
+mod exchange;
+mod join;
+mod refusal;
+mod relay;

@@ -1,0 +1,122 @@
+//! `cargo xtask test`: runs the tests of all crates in one pool, each in a process of its own.
+//!
+//! `cargo test` runs one program after the other. The cores idle while clusters wait for timers, and no times are shown.
+//! Here the simulator computes while the clusters wait ([`schedule`]). Every test ends as passed, failed, or skipped with
+//! a reason ([`conditions`]).
+
+pub mod conditions;
+mod console;
+mod job;
+mod pool;
+mod programs;
+mod report;
+mod schedule;
+
+use std::num::NonZero;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Instant;
+
+use anyhow::{Context, ensure};
+use conditions::{Condition, Machine, Suite};
+use job::Job;
+use programs::Program;
+use report::Report;
+use schedule::{Lane, Schedule};
+
+/// Which tests to run, and how.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run only tests whose name contains one of these texts
+    filters: Vec<String>,
+    /// Run only the tests of this crate, or `console` for the browser tests; may be repeated
+    #[arg(short, long = "package", value_name = "CRATE")]
+    packages: Vec<String>,
+    /// Run the tests that belong to this longer suite, and no others
+    #[arg(long)]
+    suite: Option<Suite>,
+    /// With --suite: also run the tests that belong to no suite
+    #[arg(long, requires = "suite")]
+    and_short: bool,
+    /// How many tests with real processes run at once [default: 2 for each core]
+    #[arg(short, long)]
+    jobs: Option<NonZero<usize>>,
+    /// Print the output of tests that pass, too
+    #[arg(long)]
+    show_output: bool,
+    /// Begin the summary with this file, in which `scripts/step` has noted the times of earlier steps
+    #[arg(long, value_name = "FILE", hide = true)]
+    steps: Option<PathBuf>,
+}
+
+impl Options {
+    fn selects(&self, name: &str) -> bool {
+        self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter))
+    }
+
+    fn includes_console(&self) -> bool {
+        let is_named = self.packages.is_empty() || self.packages.iter().any(|package| package == console::NAME);
+        is_named && self.selects(console::NAME) && matches!(self.suite, None | Some(Suite::Long))
+    }
+}
+
+/// Builds and runs the selected tests, and prints the summary. The exit code says whether all passed.
+///
+/// # Errors
+/// If the tests cannot be built or listed, or none is selected.
+pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
+    let target = target_directory()?;
+    let machine = Machine::detect(root);
+    let mut report = Report::default();
+    let mut jobs = Vec::new();
+    if options.includes_console() {
+        jobs.push(console::job(root, &target, options.suite));
+    }
+    for program in programs::build(root, &options.packages)? {
+        select(&program, options, &machine, &mut jobs, &mut report)?;
+    }
+    ensure!(!jobs.is_empty() || report.has_skipped(), "no test matches: check the filters, --package and --suite");
+
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let schedule = Schedule::new(jobs, options.jobs.map_or(2 * cores, NonZero::get), cores);
+    let logs = target.join("test-logs");
+    let began = Instant::now();
+    pool::run(schedule, &logs, options.show_output, &mut report)?;
+
+    let times = report.write_times(&logs)?;
+    let steps = options.steps.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
+    print!("{}", report.summary(&steps.unwrap_or_default(), began.elapsed(), &times));
+    Ok(if report.has_failures() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// Adds each selected test of `program` to `jobs`, or to `report` if it is skipped.
+fn select(
+    program: &Program,
+    options: &Options,
+    machine: &Machine,
+    jobs: &mut Vec<(Lane, Job)>,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    for test in program.tests()? {
+        let name = format!("{}::{}", program.name, test.name);
+        let conditions = match &test.ignored {
+            Some(reason) => conditions::parse(reason).with_context(|| name.clone())?,
+            None => Vec::new(),
+        };
+        let is_of_suite = options.suite.is_none_or(|suite| conditions.contains(&Condition::Suite(suite)));
+        if !(is_of_suite || options.and_short) || !options.selects(&name) {
+            continue;
+        }
+        match conditions.iter().find(|condition| !condition.holds(options.suite, machine)) {
+            Some(unmet) => report.skip(name, unmet.reason()),
+            None => jobs.push((Lane::of(&program.package, &conditions), program.job(name, &test.name))),
+        }
+    }
+    Ok(())
+}
+
+/// Cargo's target directory: this program is `TARGET/PROFILE/xtask`.
+fn target_directory() -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe().context("cannot find xtask itself")?;
+    Ok(own.ancestors().nth(2).context("xtask is in no target directory")?.to_owned())
+}
