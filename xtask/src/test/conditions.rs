@@ -11,7 +11,7 @@ use anyhow::anyhow;
 /// Tests that take too long for `make test`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Suite {
-    /// Those of `make test-long`
+    /// Those of `make test-long`, with TEST_LONG=1
     Long,
     /// Those of `make test-vms`
     Vms,

@@ -2,21 +2,17 @@
 
 use std::path::Path;
 
-use super::conditions::Suite;
 use super::job::{Harness, Job};
 use super::schedule::Lane;
 
 /// The name of the job, and the value of `--package` that selects it.
 pub const NAME: &str = "console";
 
-pub fn job(root: &Path, target: &Path, suite: Option<Suite>) -> (Lane, Job) {
+pub fn job(root: &Path, target: &Path) -> (Lane, Job) {
     // pytest shortens the reasons of skipped tests to the width of the terminal.
     let mut environment = vec![("COLUMNS", "200".into())];
     if std::env::var_os("MUSTER_BIN").is_none() {
         environment.push(("MUSTER_BIN", target.join("debug/muster").into()));
-    }
-    if suite == Some(Suite::Long) {
-        environment.push(("TEST_LONG", "1".into()));
     }
     let job = Job {
         name: NAME.to_owned(),

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use conditions::{Condition, Machine, Suite};
 use job::Job;
 use programs::Program;
@@ -63,19 +63,34 @@ impl Options {
 /// Builds and runs the selected tests, and prints the summary. The exit code says whether all passed.
 ///
 /// # Errors
-/// If the tests cannot be built or listed, or none is selected.
+/// If the tests cannot be built or listed, or none of them can run.
 pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let target = target_directory()?;
     let machine = Machine::detect(root);
     let mut report = Report::default();
     let mut jobs = Vec::new();
     if options.includes_console() {
-        jobs.push(console::job(root, &target, options.suite));
+        jobs.push(console::job(root, &target));
     }
     for program in programs::build(root, &options.packages)? {
         select(&program, options, &machine, &mut jobs, &mut report)?;
     }
-    ensure!(!jobs.is_empty() || report.has_skipped(), "no test matches: check the filters, --package and --suite");
+    if jobs.is_empty() {
+        let skipped = report.skipped_lines().join(
+            "
+",
+        );
+        ensure!(!skipped.is_empty(), "no test matches {:?}: check the filters, --package and --suite", options.filters);
+        bail!(
+            "{skipped}
+no test ran: all that match are skipped. To run those of a suite, add --suite long, vms or plants"
+        );
+    }
+    if options.suite == Some(Suite::Long) {
+        for (_, job) in &mut jobs {
+            job.environment.push(("TEST_LONG", "1".into()));
+        }
+    }
 
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let schedule = Schedule::new(jobs, options.jobs.map_or(2 * cores, NonZero::get), cores);

@@ -65,7 +65,7 @@ pub fn build(root: &Path, packages: &[String]) -> anyhow::Result<Vec<Program>> {
     }
     command.args(crates.iter().flat_map(|name| ["--package", name]));
     let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
-    ensure!(output.status.success(), "the tests do not build");
+    ensure!(output.status.success(), "Cargo cannot build these tests: see above");
 
     let messages = String::from_utf8_lossy(&output.stdout);
     let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());

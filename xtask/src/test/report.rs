@@ -35,8 +35,16 @@ impl Report {
         self.outcomes.insert(position, outcome);
     }
 
-    pub fn has_skipped(&self) -> bool {
-        !self.skipped.is_empty()
+    /// The skipped tests by reason.
+    pub fn skipped_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (reason, names) in &self.skipped {
+            lines.push(format!("skipped {}: {reason}", names.len()));
+            if names.len() <= SKIPPED_NAMED_MAX {
+                lines.extend(names.iter().map(|name| format!("    {name}")));
+            }
+        }
+        lines
     }
 
     pub fn has_failures(&self) -> bool {
@@ -79,12 +87,7 @@ impl Report {
         lines.extend(steps.lines().map(str::to_owned));
         lines.push(row(elapsed, self.outcomes.iter().map(|outcome| outcome.cpu).sum(), "run the tests"));
         lines.push(String::new());
-        for (reason, names) in &self.skipped {
-            lines.push(format!("skipped {}: {reason}", names.len()));
-            if names.len() <= SKIPPED_NAMED_MAX {
-                lines.extend(names.iter().map(|name| format!("    {name}")));
-            }
-        }
+        lines.extend(self.skipped_lines());
         lines.extend(self.failed().map(|outcome| format!("FAILED {}", outcome.name)));
         // The last line has the form that `cargo test` gives it, for tools that read it.
         lines.push(format!(
