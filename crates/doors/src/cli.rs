@@ -22,15 +22,43 @@ pub struct Wanted<'r> {
     pub then: Option<(&'r Spec, Value)>,
 }
 
+/// Which commands are built with their arguments and long help. Building all of them takes longer than most calls.
+#[derive(Clone, Copy, Debug)]
+pub enum Detail<'a> {
+    /// All commands, as completions and manuals need them.
+    All,
+    /// The commands that this command line could select. The others have only their names and summaries.
+    ForLine(&'a [OsString]),
+}
+
+impl Detail<'_> {
+    /// Whether a command or group of this name is among them.
+    #[must_use]
+    pub fn includes(self, name: &str) -> bool {
+        match self {
+            Detail::All => true,
+            Detail::ForLine(words) => words.iter().any(|word| word == name),
+        }
+    }
+}
+
 /// The commands of all operations, grouped by their first word, in order.
-pub fn commands<C: Send + Sync + 'static>(registry: &Registry<C>) -> Vec<Command> {
+pub fn commands<C: Send + Sync + 'static>(registry: &Registry<C>, detail: Detail<'_>) -> Vec<Command> {
     let mut groups: BTreeMap<&str, Vec<Command>> = BTreeMap::new();
     let mut alone = Vec::new();
     for spec in registry.specs().filter(|spec| spec.flag_of().is_none()) {
-        let command = |word| flags(registry, spec).fold(leaf(spec, word), Command::arg);
+        let command = |word: &'static str, group: Option<&str>| {
+            let command = Command::new(word).about(spec.summary).visible_aliases(spec.aliases);
+            let is_named = detail.includes(word) || spec.aliases.iter().any(|alias| detail.includes(alias));
+            if is_named && group.is_none_or(|group| detail.includes(group)) {
+                with_details(command, spec).args(flags(registry, spec))
+            } else {
+                command
+            }
+        };
         match spec.command_words().as_slice() {
-            [word] => alone.push(command(word)),
-            [group, verb, ..] => groups.entry(group).or_default().push(command(verb)),
+            [word] => alone.push(command(word, None)),
+            [group, verb, ..] => groups.entry(group).or_default().push(command(verb, Some(group))),
             [] => {}
         }
     }
@@ -56,12 +84,8 @@ fn flags<C: Send + Sync + 'static>(registry: &Registry<C>, base: &Spec) -> impl 
     registry.specs().filter_map(flag)
 }
 
-fn leaf(spec: &Spec, word: &'static str) -> Command {
-    let mut command = Command::new(word).about(spec.summary).long_about(format!("{}.\n\n{}", spec.summary, spec.docs));
-    for alias in spec.aliases {
-        command = command.visible_alias(*alias);
-    }
-    command = command.args(arguments(spec));
+fn with_details(command: Command, spec: &Spec) -> Command {
+    let mut command = command.long_about(format!("{}.\n\n{}", spec.summary, spec.docs)).args(arguments(spec));
     if let Some(then) = spec.follow_up {
         command = command.arg(Arg::new(then.flag).long(then.flag).action(ArgAction::SetTrue).help(then.help));
     }
@@ -234,7 +258,7 @@ pub fn wanted<'r, C: Send + Sync + 'static>(
 
 fn input(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
     let mut input = fields(spec, matches)?;
-    ops::validate(&spec.input, &mut input)?;
+    ops::validate(spec.input(), &mut input)?;
     Ok(input)
 }
 
@@ -323,7 +347,7 @@ mod tests {
     /// The input that a line stands for, or what is said instead.
     fn input(line: &str) -> Result<Value, String> {
         let registry = registry();
-        let command = Command::new("muster").subcommands(commands(&registry));
+        let command = Command::new("muster").subcommands(commands(&registry, Detail::All));
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let matches = command.clone().try_get_matches_from(&words);
         let matches =

@@ -146,7 +146,7 @@ fn parameters(spec: &Spec) -> Vec<Value> {
 
 /// The input's schema without the fields that stand in the path.
 fn body_schema(spec: &Spec) -> Value {
-    let mut schema = spec.input.clone();
+    let mut schema = spec.input().clone();
     for name in spec.route.parameters() {
         if let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) {
             properties.remove(name);
@@ -165,7 +165,7 @@ fn responses(spec: &Spec) -> Value {
         ("application/json", "The operation succeeded.")
     };
     let mut out = Map::new();
-    out.insert("200".into(), json!({ "description": what, "content": { media: { "schema": spec.output } } }));
+    out.insert("200".into(), json!({ "description": what, "content": { media: { "schema": spec.output() } } }));
     let mut by_status: BTreeMap<u16, Vec<String>> = BTreeMap::new();
     for code in spec.all_errors() {
         by_status.entry(status_of(code)).or_default().push(format!("`{code}`"));

@@ -55,8 +55,8 @@ fn csv(spec: &Spec, value: &Value) -> String {
         _ => spec.pages.map(|pages| pages.rows),
     };
     match list.filter(|list| value[list].is_array()) {
-        Some(list) => csv_table::of_list(&spec.output["properties"][list], &value[list]),
-        None => csv_table::of_object(&spec.output, value),
+        Some(list) => csv_table::of_list(&spec.output()["properties"][list], &value[list]),
+        None => csv_table::of_object(spec.output(), value),
     }
 }
 
@@ -71,7 +71,7 @@ pub fn output(spec: &Spec, value: &Value, format: Format) -> String {
             Some(rows) if !rows.is_empty() => ops::human::json_table(columns, rows),
             _ => empty.to_owned(),
         },
-        _ if spec.streams => Items::default().render(&spec.output, value, format),
+        _ if spec.streams => Items::default().render(spec.output(), value, format),
         (Format::Csv, _) => csv(spec, value),
         _ => document(value, format),
     }

@@ -80,7 +80,7 @@ impl Tool {
     }
 
     pub(crate) fn input_schema(&self) -> Value {
-        let mut schema = self.spec.input.clone();
+        let mut schema = self.spec.input().clone();
         // Some clients require it, even if it is empty.
         if schema["properties"].is_null() {
             schema["properties"] = json!({});

@@ -60,7 +60,7 @@ fn main() -> ExitCode {
         Err(error) => return terminal::fail(&anyhow::Error::new(error), Format::Human),
     };
     let words: Vec<_> = std::env::args_os().collect();
-    let matches = match command::parse(command::command(&registry), words.clone()) {
+    let matches = match command::parse(&registry, &words) {
         Ok(matches) => matches,
         Err(error) => return terminal::misused(&error, &words),
     };

@@ -24,7 +24,7 @@ pub(crate) fn print_item(format: Format, item: &Value) -> anyhow::Result<()> {
 /// The text for an operation's output, or for the next item of its stream.
 pub(crate) fn text(spec: &Spec, value: &Value, format: Format) -> String {
     match format {
-        Format::Csv if spec.streams => item_text(format, &spec.output, value),
+        Format::Csv if spec.streams => item_text(format, spec.output(), value),
         _ => render::output(spec, value, format),
     }
 }

@@ -555,3 +555,8 @@ fn a_node_that_leaves_already_is_replaced_and_said_again_once_it_is_gone_that_is
     assert!(world.shown("node.replace", input("node2")).starts_with("node3 is already gone"));
     assert_eq!(code(world.value("node.replace", input("node9"))), ErrorCode::NotFound);
 }
+
+#[test]
+fn operations_agree_with_their_schemas() {
+    crate::registry().unwrap().check_schemas().unwrap();
+}

@@ -12,8 +12,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::schema::Schemas;
 use crate::spec::{Example, FollowUp, Human, Idempotency, Limits, Method, Pages, Permission, Route, Scope, Spec};
-use crate::{Clock, Guard, Once, OpError, Principal, schema_of, validate};
+use crate::{Clock, Guard, Once, OpError, Principal, validate};
 
 /// Items of a streaming output, as JSON.
 pub type ItemStream = BoxStream<'static, Result<Value, OpError>>;
@@ -54,12 +55,13 @@ impl<C> Call<C> {
 }
 
 pub(crate) type Prepared<C> = Box<dyn FnOnce(Call<C>) -> BoxFuture<'static, Result<Output, OpError>> + Send>;
-type Prepare<C> = Box<dyn Fn(Value) -> Result<Prepared<C>, OpError> + Send + Sync>;
+type Bind<C> = Box<dyn Fn(Value) -> serde_json::Result<Prepared<C>> + Send + Sync>;
 
 /// One operation over a context `C`.
 pub struct Operation<C> {
     pub(crate) spec: Spec,
-    pub(crate) prepare: Prepare<C>,
+    /// Decodes an input, and binds the handler to it.
+    bind: Bind<C>,
 }
 
 impl<C: Send + Sync + 'static> Operation<C> {
@@ -68,24 +70,18 @@ impl<C: Send + Sync + 'static> Operation<C> {
     where
         I: DeserializeOwned + JsonSchema + Send + 'static,
         O: Serialize + JsonSchema + Send + 'static,
-        F: Fn(Call<C>, I) -> Fut + Send + Sync + 'static,
+        F: Fn(Call<C>, I) -> Fut + Copy + Send + Sync + 'static,
         Fut: Future<Output = Result<O, OpError>> + Send + 'static,
     {
-        let spec = spec::<I, O>(name, summary, route, false);
-        let (schema, run) = (spec.input.clone(), Arc::new(run));
-        let prepare: Prepare<C> = Box::new(move |value| {
-            let input: I = parse(&schema, value)?;
-            let run = Arc::clone(&run);
+        let spec = spec(name, summary, route, Schemas::new(I::json_schema, O::json_schema), false);
+        let bind: Bind<C> = Box::new(move |value| {
+            let input: I = serde_json::from_value(value)?;
             let prepared: Prepared<C> = Box::new(move |call| {
-                async move {
-                    let output = run(call, input).await?;
-                    encode(&output).map(Output::Value)
-                }
-                .boxed()
+                Box::pin(async move { encoded(serde_json::to_value(run(call, input).await?)).map(Output::Value) })
             });
             Ok(prepared)
         });
-        Operation { spec, prepare }
+        Operation { spec, bind }
     }
 
     /// An operation whose output is a stream of items.
@@ -98,24 +94,29 @@ impl<C: Send + Sync + 'static> Operation<C> {
     where
         I: DeserializeOwned + JsonSchema + Send + 'static,
         T: Serialize + JsonSchema + Send + 'static,
-        F: Fn(Call<C>, I) -> Fut + Send + Sync + 'static,
+        F: Fn(Call<C>, I) -> Fut + Copy + Send + Sync + 'static,
         Fut: Future<Output = Result<Typed<T>, OpError>> + Send + 'static,
     {
-        let spec = spec::<I, T>(name, summary, route, true);
-        let (schema, run) = (spec.input.clone(), Arc::new(run));
-        let prepare: Prepare<C> = Box::new(move |value| {
-            let input: I = parse(&schema, value)?;
-            let run = Arc::clone(&run);
+        let spec = spec(name, summary, route, Schemas::new(I::json_schema, T::json_schema), true);
+        let bind: Bind<C> = Box::new(move |value| {
+            let input: I = serde_json::from_value(value)?;
             let prepared: Prepared<C> = Box::new(move |call| {
                 async move {
                     let items = run(call, input).await?;
-                    Ok(Output::Stream(items.map(|item| encode(&item?)).boxed()))
+                    Ok(Output::Stream(items.map(|item| encoded(serde_json::to_value(item?))).boxed()))
                 }
                 .boxed()
             });
             Ok(prepared)
         });
-        Operation { spec, prepare }
+        Operation { spec, bind }
+    }
+
+    /// Checks an input against the schema, and binds the handler to it.
+    pub(crate) fn prepare(&self, mut input: Value) -> Result<Prepared<C>, OpError> {
+        validate(self.spec.input(), &mut input)?;
+        (self.bind)(input)
+            .map_err(|error| OpError::new(ErrorCode::InvalidArgument, format!("the input is not valid: {error}")))
     }
 
     /// What it says of itself.
@@ -269,10 +270,11 @@ impl<C: Send + Sync + 'static> Operation<C> {
     }
 }
 
-fn spec<I: JsonSchema, O: JsonSchema>(
+fn spec(
     name: &'static str,
     summary: &'static str,
     (method, path): (Method, &'static str),
+    schemas: Schemas,
     streams: bool,
 ) -> Spec {
     Spec {
@@ -290,8 +292,7 @@ fn spec<I: JsonSchema, O: JsonSchema>(
         idempotency: Idempotency::Read,
         errors: &[],
         limits: Limits::default(),
-        input: schema_of::<I>(),
-        output: schema_of::<O>(),
+        schemas,
         streams,
         single: None,
         resumes: false,
@@ -308,13 +309,6 @@ fn spec<I: JsonSchema, O: JsonSchema>(
     }
 }
 
-fn parse<I: DeserializeOwned>(schema: &Value, mut value: Value) -> Result<I, OpError> {
-    validate(schema, &mut value)?;
-    serde_json::from_value(value)
-        .map_err(|error| OpError::new(ErrorCode::InvalidArgument, format!("the input is not valid: {error}")))
-}
-
-fn encode<T: Serialize>(value: &T) -> Result<Value, OpError> {
-    serde_json::to_value(value)
-        .map_err(|error| OpError::new(ErrorCode::Internal, format!("the output cannot be encoded: {error}")))
+fn encoded(output: serde_json::Result<Value>) -> Result<Value, OpError> {
+    output.map_err(|error| OpError::new(ErrorCode::Internal, format!("the output cannot be encoded: {error}")))
 }

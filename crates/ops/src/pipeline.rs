@@ -105,7 +105,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             Ok(once) => once,
             Err(error) => return Err(account.fail(error)),
         };
-        let prepared = match (operation.prepare)(invocation.input) {
+        let prepared = match operation.prepare(invocation.input) {
             Ok(prepared) if spec.waits_long() && spec.guard != Guard::Public => {
                 until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials))
             }

@@ -11,7 +11,7 @@ pub struct Registry<C> {
     operations: BTreeMap<&'static str, Operation<C>>,
 }
 
-/// Operations that cannot stand together, or one that contradicts itself. A mistake in the program, found at start.
+/// Operations that cannot stand together, or one that contradicts itself. A mistake in the program.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("operation {operation}: {problem}")]
 pub struct RegistryError {
@@ -23,16 +23,12 @@ impl<C: Send + Sync + 'static> Registry<C> {
     /// A registry of these operations.
     ///
     /// # Errors
-    /// If two share a name, a route or a command; if a schema is not a plain object; if a path, a positional argument
-    /// or a follow-up names what is not there, or a flag that stands for an operation has no command to stand at.
+    /// If two share a name, a route or a command, or a follow-up does not exist.
     pub fn new(list: Vec<Operation<C>>) -> Result<Self, RegistryError> {
         let mut operations = BTreeMap::new();
         let mut taken = BTreeSet::new();
-        for mut operation in list {
-            let spec = &mut operation.spec;
-            if let Some(object) = spec.input.as_object_mut() {
-                object.insert("additionalProperties".into(), Value::Bool(false));
-            }
+        for operation in list {
+            let spec = &operation.spec;
             check(spec)?;
             let name = spec.name;
             let route = format!("{} {}", spec.route.method.as_str(), shape(spec.route.path));
@@ -46,15 +42,6 @@ impl<C: Send + Sync + 'static> Registry<C> {
         }
         let registry = Registry { operations };
         for spec in registry.specs() {
-            if let Some((words, flag)) = spec.flag_of() {
-                let base = registry.specs().find(|base| base.command_words() == words);
-                let has = |base: &Spec, name: &str| base.fields().any(|(field, _)| field == name);
-                let fits = base.is_some_and(|base| !has(base, flag) && spec.fields().all(|(name, _)| has(base, name)));
-                if !fits {
-                    let problem = format!("no command takes its flag `--{flag}` and its input");
-                    return Err(RegistryError { operation: spec.name, problem });
-                }
-            }
             if let Some(then) = spec.follow_up
                 && registry.get(then.operation).is_none()
             {
@@ -63,6 +50,27 @@ impl<C: Send + Sync + 'static> Registry<C> {
             }
         }
         Ok(registry)
+    }
+
+    /// Checks each operation against its schemas. This generates all of them, so a test calls it, and not every start.
+    ///
+    /// # Errors
+    /// If a schema is not a plain object, a path or a positional argument names a missing field, or a flag that stands for
+    /// an operation has no command to stand at.
+    pub fn check_schemas(&self) -> Result<(), RegistryError> {
+        for spec in self.specs() {
+            check_fields(spec)?;
+            if let Some((words, flag)) = spec.flag_of() {
+                let base = self.specs().find(|base| base.command_words() == words);
+                let has = |base: &Spec, name: &str| base.fields().any(|(field, _)| field == name);
+                let fits = base.is_some_and(|base| !has(base, flag) && spec.fields().all(|(name, _)| has(base, name)));
+                if !fits {
+                    let problem = format!("no command takes its flag `--{flag}` and its input");
+                    return Err(RegistryError { operation: spec.name, problem });
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The operation of that name.
@@ -88,17 +96,17 @@ fn shape(path: &str) -> String {
     path.split('/').map(|part| if part.starts_with('{') { "{}" } else { part }).collect::<Vec<_>>().join("/")
 }
 
-fn check(spec: &Spec) -> Result<(), RegistryError> {
+fn check_fields(spec: &Spec) -> Result<(), RegistryError> {
     let error = |problem: String| Err(RegistryError { operation: spec.name, problem });
-    if spec.input.get("type").and_then(Value::as_str) != Some("object") {
+    if spec.input().get("type").and_then(Value::as_str) != Some("object") {
         return error("its input is not a struct".into());
     }
-    for schema in [&spec.input, &spec.output] {
+    for schema in [spec.input(), spec.output()] {
         if schema.get("$defs").is_some() {
             return error("a schema refers to itself".into());
         }
     }
-    if spec.streams && spec.output.pointer("/properties/error").is_some() {
+    if spec.streams && spec.output().pointer("/properties/error").is_some() {
         return error("its items have a field `error`, which marks the failure of a stream".into());
     }
     let fields: BTreeSet<&str> = spec.fields().map(|(name, _)| name).collect();
@@ -111,13 +119,18 @@ fn check(spec: &Spec) -> Result<(), RegistryError> {
         }
     }
     for name in spec.pages.iter().flat_map(|pages| [pages.rows, "next"]) {
-        if spec.output["properties"].get(name).is_none() {
+        if spec.output()["properties"].get(name).is_none() {
             return error(format!("`{name}` is not a field of its output"));
         }
     }
     if let Some(name) = spec.route.parameters().find(|name| !spec.requires(name)) {
         return error(format!("`{name}` is part of its path but not required"));
     }
+    Ok(())
+}
+
+fn check(spec: &Spec) -> Result<(), RegistryError> {
+    let error = |problem: String| Err(RegistryError { operation: spec.name, problem });
     if !spec.route.path.starts_with('/') || spec.command_words().is_empty() {
         return error("its path or command is empty".into());
     }

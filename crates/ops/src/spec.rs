@@ -4,6 +4,8 @@ use auth::Role;
 use base::{ErrorCode, Millis};
 use serde_json::Value;
 
+use crate::schema::Schemas;
+
 /// What a caller must be allowed. Each includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Permission {
@@ -277,10 +279,7 @@ pub struct Spec {
     /// The codes that the handler may fail with (those of the pipeline's stages come on top).
     pub errors: &'static [ErrorCode],
     pub limits: Limits,
-    /// JSON Schema of the input: an object, without references.
-    pub input: Value,
-    /// JSON Schema of the output, or of one item of it.
-    pub output: Value,
+    pub(crate) schemas: Schemas,
     /// The output is a stream of items (NDJSON over HTTP).
     pub streams: bool,
     /// The input field that, if true, has the stream end at its first item: the call waits no longer than any other.
@@ -308,6 +307,18 @@ pub struct Spec {
 }
 
 impl Spec {
+    /// JSON Schema of the input: an object, without references.
+    #[must_use]
+    pub fn input(&self) -> &Value {
+        self.schemas.input()
+    }
+
+    /// JSON Schema of the output, or of one item of it.
+    #[must_use]
+    pub fn output(&self) -> &Value {
+        self.schemas.output()
+    }
+
     /// The words after `muster` on the command line.
     #[must_use]
     pub fn command_words(&self) -> Vec<&'static str> {
@@ -346,13 +357,13 @@ impl Spec {
 
     /// The input's fields: name and schema.
     pub fn fields(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.input.get("properties").and_then(Value::as_object).into_iter().flatten().map(|(k, v)| (k.as_str(), v))
+        self.input().get("properties").and_then(Value::as_object).into_iter().flatten().map(|(k, v)| (k.as_str(), v))
     }
 
     /// Whether the input must have this field.
     #[must_use]
     pub fn requires(&self, field: &str) -> bool {
-        let required = self.input.get("required").and_then(Value::as_array);
+        let required = self.input().get("required").and_then(Value::as_array);
         required.is_some_and(|list| list.iter().any(|name| name == field))
     }
 }

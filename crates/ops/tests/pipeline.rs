@@ -273,10 +273,23 @@ fn an_abandoned_call_is_told_of() {
 #[test]
 fn operations_that_contradict_themselves_are_refused() {
     let op = |name, path| Operation::new(name, "x", (Method::Post, path), run);
-    let problem = |list| Registry::new(list).err().map(|e| e.problem).unwrap_or_default();
+    let problem = |list| {
+        Registry::new(list).and_then(|registry| registry.check_schemas()).err().map(|e| e.problem).unwrap_or_default()
+    };
     assert_eq!(problem(vec![op("a.b", "/x"), op("a.b", "/y")]), "`a.b` is taken");
     assert_eq!(problem(vec![op("a.b", "/x/{what}"), op("a.c", "/x/{what}")]), "`POST /x/{}` is taken");
     assert_eq!(problem(vec![op("a.b", "/x/{who}")]), "`who` is not a field of its input");
     assert_eq!(problem(vec![op("a.b", "/x").positional(&["who"])]), "`who` is not a field of its input");
     assert_eq!(problem(vec![op("a.b", "/x").words(&["q"]), op("a.c", "/y").words(&["q"])]), "`command q` is taken");
+}
+
+#[test]
+fn a_recursive_schema_is_refused() {
+    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+    struct Tree {
+        children: Vec<Tree>,
+    }
+    let echo = Operation::<()>::new("a.b", "x", (Method::Post, "/x"), |_, tree: Tree| async { Ok(tree) });
+    let refusal = Registry::new(vec![echo]).unwrap().check_schemas().unwrap_err();
+    assert_eq!(refusal.problem, "a schema refers to itself");
 }

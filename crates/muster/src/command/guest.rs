@@ -1,6 +1,7 @@
 //! The arguments of `run`, `vm exec`, `vm cp` and `vm console`.
 
 use clap::{Arg, ArgAction, Command};
+use doors::cli::Detail;
 use operations::Ports;
 use ops::Registry;
 
@@ -9,20 +10,22 @@ use super::examples;
 /// Fields of `vm.create` that `run` sets itself.
 const SET_BY_RUN: [&str; 6] = ["name", "image", "attached", "owner", "restart", "failover"];
 
-pub(super) fn add(all: Command, registry: &Registry<Ports>) -> Command {
-    let arguments =
-        |name| registry.get(name).map(|operation| doors::cli::arguments(operation.spec())).unwrap_or_default();
+pub(super) fn add(all: Command, registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
+    let arguments = |verb, operation| {
+        let operation = registry.get(operation).filter(|_| detail.includes(verb));
+        operation.map(|operation| doors::cli::arguments(operation.spec())).unwrap_or_default()
+    };
     let exec = |command: Command| {
         let is_for_http = |arg: &Arg| arg.get_id() == "stdin" || arg.get_id() == "encoding";
         Command::new("exec")
             .about(command.get_about().cloned().unwrap_or_default())
             .long_about(command.get_long_about().cloned().unwrap_or_default())
             .after_help(command.get_after_help().cloned().unwrap_or_default())
-            .args(arguments("vm.exec").into_iter().filter(|arg| !is_for_http(arg)))
+            .args(arguments("exec", "vm.exec").into_iter().filter(|arg| !is_for_http(arg)))
             .args(stream_flags())
     };
-    all.subcommand(run(arguments("vm.create"))).mut_subcommand("vm", |vm| {
-        vm.mut_subcommand("exec", exec).subcommand(cp()).subcommand(console(arguments("vm.logs")))
+    all.subcommand(run(arguments("run", "vm.create"))).mut_subcommand("vm", |vm| {
+        vm.mut_subcommand("exec", exec).subcommand(cp()).subcommand(console(arguments("console", "vm.logs")))
     })
 }
 

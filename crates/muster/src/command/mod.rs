@@ -15,6 +15,7 @@ pub(crate) use help::details;
 use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use doors::cli::Detail;
 use node::{Group, SETTINGS, Setting};
 use operations::Ports;
 use ops::Registry;
@@ -24,14 +25,18 @@ pub(crate) const API_DEFAULT: &str = "127.0.0.1:7400";
 /// Names a node's API, if `--api` does not.
 pub(crate) const API_ENV: &str = "MUSTER_API";
 
-/// The whole command line.
-pub(crate) fn command(registry: &Registry<Ports>) -> Command {
-    help::arrange(tree(registry))
+/// The parser of the command line, with its help texts.
+fn command(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
+    help::arrange(build(registry, detail))
 }
 
 /// Every command with its arguments and texts.
 pub(crate) fn tree(registry: &Registry<Ports>) -> Command {
-    let mut remote = doors::cli::commands(registry);
+    build(registry, Detail::All)
+}
+
+fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
+    let mut remote = doors::cli::commands(registry, detail);
     let node = match remote.iter().position(|command| command.get_name() == "node") {
         Some(at) => remote.remove(at),
         None => Command::new("node"),
@@ -55,7 +60,7 @@ pub(crate) fn tree(registry: &Registry<Ports>) -> Command {
         .subcommand(asks_no_node(log()))
         .subcommand(asks_no_node(Command::new("version").about("Print the version")))
         .subcommands(remote);
-    help::describe(guest::add(lab::add(diagnose::add(all)), registry))
+    help::describe(guest::add(lab::add(diagnose::add(all)), registry, detail))
 }
 
 /// Flags of every command.
@@ -92,22 +97,26 @@ fn asks_no_node(command: Command) -> Command {
 /// # Errors
 /// Help, version and misuse, as clap tells of them; also a verb that is only one letter away is suggested, and a deadline for
 /// what asks no node is refused.
-pub(crate) fn parse(command: Command, words: Vec<std::ffi::OsString>) -> Result<ArgMatches, clap::Error> {
-    let mut parser = command.clone();
-    let matches = parser.try_get_matches_from_mut(&words);
-    let matches = matches.or_else(|error| doors::cli::with_dashes(&command, &words, error)).map_err(|mut error| {
-        // clap's own measure misses short words: "vn" for "vm".
-        let suggested = error.get(ContextKind::SuggestedSubcommand).is_some();
-        let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand) else { return error };
-        let before = words.iter().skip(1).take_while(|word| *word != wrong.as_str()).filter_map(|word| word.to_str());
-        let group = before.fold(&command, |at, word| at.find_subcommand(word).unwrap_or(at));
-        let names = group.get_subcommands().flat_map(|verb| verb.get_all_aliases().chain([verb.get_name()]));
-        let near = ops::nearest(wrong, names.collect::<Vec<_>>()).map(str::to_owned);
-        if let (false, Some(near)) = (suggested, near) {
-            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![near]));
-        }
-        error
-    })?;
+pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) -> Result<ArgMatches, clap::Error> {
+    let new_parser = || command(registry, Detail::ForLine(words));
+    let mut parser = new_parser();
+    let matches = parser.try_get_matches_from_mut(words);
+    let matches =
+        matches.or_else(|error| doors::cli::with_dashes(&new_parser(), words, error)).map_err(|mut error| {
+            // clap's own measure misses short words: "vn" for "vm".
+            let suggested = error.get(ContextKind::SuggestedSubcommand).is_some();
+            let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand) else { return error };
+            let before =
+                words.iter().skip(1).take_while(|word| *word != wrong.as_str()).filter_map(|word| word.to_str());
+            let command = new_parser();
+            let group = before.fold(&command, |at, word| at.find_subcommand(word).unwrap_or(at));
+            let names = group.get_subcommands().flat_map(|verb| verb.get_all_aliases().chain([verb.get_name()]));
+            let near = ops::nearest(wrong, names.collect::<Vec<_>>()).map(str::to_owned);
+            if let (false, Some(near)) = (suggested, near) {
+                error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![near]));
+            }
+            error
+        })?;
     if let Some(verb) = asks_nobody(&matches).filter(|_| matches.contains_id("deadline")) {
         let problem = format!("--deadline is for what a node is asked: `muster {verb}` has none");
         return Err(parser.error(ErrorKind::ArgumentConflict, problem));
@@ -354,12 +363,31 @@ mod tests {
 
     #[test]
     fn the_command_line_contradicts_itself_nowhere() {
-        command(&operations::registry().unwrap()).debug_assert();
+        command(&operations::registry().unwrap(), Detail::All).debug_assert();
+    }
+
+    #[test]
+    fn a_line_gets_the_same_help_as_from_the_whole_tree() {
+        let registry = operations::registry().unwrap();
+        let mut whole = command(&registry, Detail::All);
+        let mut lines = vec!["muster --help".to_owned(), "muster help vm create".to_owned()];
+        for group in whole.get_subcommands() {
+            for name in group.get_all_aliases().chain([group.get_name()]) {
+                lines.push(format!("muster {name} --help"));
+                let verbs = group.get_subcommands().flat_map(|verb| verb.get_all_aliases().chain([verb.get_name()]));
+                lines.extend(verbs.map(|verb| format!("muster {name} {verb} --help")));
+            }
+        }
+        for line in lines {
+            let words: Vec<std::ffi::OsString> = line.split(' ').map(Into::into).collect();
+            let help = command(&registry, Detail::ForLine(&words)).try_get_matches_from(&words).unwrap_err();
+            assert_eq!(help.to_string(), whole.try_get_matches_from_mut(&words).unwrap_err().to_string(), "{line}");
+        }
     }
 
     fn parse(line: &str) -> Result<ArgMatches, String> {
-        let words = line.split_whitespace().map(Into::into).collect();
-        super::parse(command(&operations::registry().unwrap()), words).map_err(|error| error.to_string())
+        let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
+        super::parse(&operations::registry().unwrap(), &words).map_err(|error| error.to_string())
     }
 
     #[test]
