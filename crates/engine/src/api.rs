@@ -167,7 +167,7 @@ pub enum Target {
 pub enum Request {
     /// A change to the cluster's state; target `Leader(GroupId::META)`. Applied once, however often it is retried inside.
     #[n(0)]
-    Command(#[n(0)] Command),
+    Command(#[cbor(n(0), decode_with = "Command::decode_field")] Command),
     /// Appends record batches to a partition. With target `Here` a node that does not lead answers `not_leader`.
     #[n(1)]
     Produce(#[n(0)] Produce),

@@ -6,7 +6,7 @@ use base::{
 };
 use bytes::Bytes;
 use compute::{StartId, VmReport, VmSpec};
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode};
 use wire::Member;
 
 use crate::{CoordinatorKind, OnceKey, Reassignment};
@@ -21,6 +21,7 @@ pub struct CommandEnvelope {
     #[n(1)]
     pub wall: Wall,
     #[n(2)]
+    #[cbor(decode_with = "Command::decode_field")]
     pub command: Command,
     /// Nodes that the leader had not heard of for a while when it was proposed: nothing is born on them.
     #[n(3)]
@@ -29,6 +30,21 @@ pub struct CommandEnvelope {
     /// The cluster version that one must be able to, to read the rest; read first ([`CommandEnvelope::read`]).
     #[n(4)]
     pub version: ClusterVersion,
+}
+
+impl Command {
+    /// Decodes a command that is a field of another type. The derived decoder is large and generic, so each crate that
+    /// called it directly would compile it again.
+    ///
+    /// # Errors
+    /// If the bytes are no command.
+    pub fn decode_field<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Command, minicbor::decode::Error> {
+        #[inline(never)]
+        fn decode(decoder: &mut Decoder<'_>) -> Result<Command, minicbor::decode::Error> {
+            decoder.decode()
+        }
+        decode(decoder)
+    }
 }
 
 impl CommandEnvelope {

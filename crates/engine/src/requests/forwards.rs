@@ -40,6 +40,14 @@ enum ForwardOutcome {
     Failed(#[n(0)] RequestError),
 }
 
+impl Request {
+    /// The request in the body of a forward. The simulator calls this, and so does not compile the decoder again.
+    #[must_use]
+    pub fn of_forward(body: &[u8]) -> Option<Request> {
+        wire::decode::<ForwardBody>(body).ok().map(|body| body.request)
+    }
+}
+
 impl NodeCore {
     pub(super) fn forward(&mut self, key: u64, to: NodeId, request: Request, command: Option<CommandOrigin>) {
         if let Request::Command(body) = &request

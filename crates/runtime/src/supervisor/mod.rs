@@ -78,7 +78,11 @@ impl Supervisor {
         F: Fn(TaskContext) -> R + Send + Sync + 'static,
         R: Future<Output = TaskResult> + Send + 'static,
     {
-        let factory: Arc<Factory> = Arc::new(move |context| Box::pin(factory(context)));
+        self.start_boxed(spec, Arc::new(move |context| Box::pin(factory(context))))
+    }
+
+    /// This part is not generic, so that it is compiled once and not for each task.
+    fn start_boxed(&self, spec: TaskSpec, factory: Arc<Factory>) -> Result<(), SupervisorError> {
         let (id, task) = self.admit(spec)?;
         let (own, tree) = (self.inner.runtime.clone(), self.clone());
         self.inner.runtime.spawn(async move {

@@ -203,7 +203,8 @@ impl World {
 }
 
 fn is_renewal(message: &PeerMessage) -> bool {
-    matches!(message, PeerMessage::Forward(forward) if matches!(wire::decode(&forward.body), Ok((Request::RenewVms(_),))))
+    let PeerMessage::Forward(forward) = message else { return false };
+    matches!(Request::of_forward(&forward.body), Some(Request::RenewVms(_)))
 }
 
 fn is_expiry(message: &PeerMessage) -> bool {
