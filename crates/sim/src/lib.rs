@@ -84,3 +84,8 @@ pub use run::{Outcome, Sweep, commit, replay_command, run, sweep, sweep_watched}
 pub use schedule::{Injection, Schedule, Shot};
 pub use shrink::{Shrunk, TRIES_MAX, shrink};
 pub use stats::Stats;
+
+/// A run is made of small allocations.
+/// The allocator is set in the library, so that the tests use it too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -16,10 +16,6 @@ use sim::{Explorer, FaultSet, Mistake, Only, SimConfig, commit};
 /// Between two lines about how far a long run is.
 const PROGRESS_EVERY: Duration = Duration::from_secs(30);
 
-/// A run is made of small allocations.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(Parser)]
 #[command(
     name = "muster-sim",

@@ -26,12 +26,14 @@ fn nothing_acknowledged_is_lost() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn transactions_span_engines() {
     let stats = check(&SimConfig { transactions: true, clients: Some(1), ..config(73_000) }, 10);
     assert!(stats.applications.get("offsets in transactions") >= Some(&30), "hardly any transaction:\n{stats}");
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn partitions_are_compacted_and_moved() {
     let cfg = SimConfig { nodes: 5, compaction: true, reassignments: true, clients: Some(1), ..config(74_000) };
     let stats = check(&cfg, 6);

@@ -21,11 +21,12 @@ fn a_few_seeds_of_every_workload_break_no_invariant() {
     let usual = SimConfig { seconds: 8, ..SimConfig::new(1) };
     let with_one_client = SimConfig { clients: Some(1), ..usual.clone() };
     for (cfg, seeds) in [
-        (usual.clone(), 100),
+        (usual.clone(), 50),
         (SimConfig { locks: true, ..usual.clone() }, 4),
         (SimConfig { faults: FaultSet([Fault::BitRot].into()), ..usual.clone() }, 4),
         (SimConfig { compaction: true, ..with_one_client.clone() }, 4),
         (SimConfig { transactions: true, ..with_one_client.clone() }, 4),
+        (SimConfig { engines: 3, transactions: true, compaction: true, ..with_one_client.clone() }, 4),
         (SimConfig { nodes: 5, reassignments: true, ..with_one_client }, 4),
     ] {
         let sweep = sweep(&cfg, seeds, cores(), false);

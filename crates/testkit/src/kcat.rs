@@ -195,7 +195,7 @@ impl Kcat {
         let finished = run("kcat", &arguments, Stdio::null(), self.limit)?;
         let errors = String::from_utf8_lossy(&finished.stderr);
         ensure!(finished.status.success(), "kcat could not read {topic} ({}):\n{errors}", finished.status);
-        finished.stdout.split(|byte| *byte == RECORD).filter(|record| !record.is_empty()).map(parse).collect()
+        split(&finished.stdout, RECORD).into_iter().filter(|record| !record.is_empty()).map(parse).collect()
     }
 
     /// Every record of one partition from its beginning to its present end.
@@ -223,8 +223,24 @@ impl Kcat {
     }
 }
 
+/// Splits as `<[u8]>::split` does. Tests are not optimized and read hundreds of megabytes, so this leaves the search to the
+/// standard library's compiled `memchr`.
+fn split(bytes: &[u8], separator: u8) -> Vec<&[u8]> {
+    let mut parts = Vec::new();
+    let mut rest = bytes;
+    loop {
+        let from = rest;
+        let length = std::io::BufRead::skip_until(&mut rest, separator).expect("reading a slice cannot fail");
+        let Some(part) = from[..length].strip_suffix(&[separator]) else {
+            parts.push(from);
+            return parts;
+        };
+        parts.push(part);
+    }
+}
+
 fn parse(record: &[u8]) -> anyhow::Result<Record> {
-    let fields: Vec<&[u8]> = record.split(|byte| *byte == FIELD).collect();
+    let fields = split(record, FIELD);
     let [offset, key, value, headers] = fields[..] else {
         anyhow::bail!("kcat printed {} fields: {:?}", fields.len(), String::from_utf8_lossy(record))
     };
@@ -245,6 +261,13 @@ fn file_of(input: &[u8]) -> anyhow::Result<Stdio> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn empty_fields_are_kept() {
+        for bytes in ["", ",", "a", "a,", ",a", "a,,b"].map(str::as_bytes) {
+            assert_eq!(split(bytes, b','), bytes.split(|byte| *byte == b',').collect::<Vec<_>>());
+        }
+    }
 
     #[test]
     fn records_are_read_from_what_kcat_prints() -> anyhow::Result<()> {

@@ -179,7 +179,6 @@ fn damage_archive(node: &Node, marked: &[u8]) -> anyhow::Result<PathBuf> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
 fn damage_in_the_archive_of_the_only_replica_costs_some_records_and_is_reported() {
     Folder::scenario("corrupt-archive", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

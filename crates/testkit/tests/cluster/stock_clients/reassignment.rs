@@ -40,6 +40,33 @@ fn size(cluster: &Cluster) -> anyhow::Result<usize> {
     Ok(described["brokers"][0]["logDirs"][0]["partitions"][0]["size"].as_u64().context(output)?.try_into()?)
 }
 
+/// Writes the plan to move the partition to `broker`, and returns the flag that names the file.
+fn write_plan(folder: &Folder, broker: i64) -> anyhow::Result<String> {
+    let file = folder.path().join("plan.json");
+    let partition = json!({ "topic": TOPIC, "partition": 0, "replicas": [broker] });
+    std::fs::write(&file, json!({ "version": 1, "partitions": [partition] }).to_string())?;
+    Ok(format!("--reassignment-json-file {}", file.display()))
+}
+
+#[test]
+fn a_throttle_holds_a_move_until_it_is_raised() {
+    Folder::scenario("reassign-short", |folder| {
+        let cluster = Cluster::start(folder, 2)?;
+        tool(&cluster, "TopicCommand", "--create --topic moving --replica-assignment 1", &[])?;
+        // This is more than the one message that is sent on credit.
+        let mut written = numbered("old", 0..30);
+        written.iter_mut().for_each(|(_, value)| value.resize(100_000, b'.'));
+        produce(&cluster, &written)?;
+
+        let plan_flag = write_plan(folder, 2)?;
+        tool(&cluster, REASSIGN, &format!("{plan_flag} --execute --throttle 1"), &["Successfully started"])?;
+        tool(&cluster, REASSIGN, "--list", &["moving-0: replicas: 2,1. adding: 2. removing: 1."])?;
+        tool(&cluster, REASSIGN, &format!("{plan_flag} --execute --additional --throttle {BYTES}"), &[])?;
+        wait_until(LIMIT, "the move ends", || ensure_on(&cluster, &[2]))?;
+        ensure_exactly(&cluster.kcat().consume(TOPIC)?, &written)
+    });
+}
+
 #[test]
 #[ignore = "part of make test-long"]
 fn a_throttled_move_survives_a_kill_and_loses_nothing() {
@@ -51,10 +78,8 @@ fn a_throttled_move_survives_a_kill_and_loses_nothing() {
         written.iter_mut().for_each(|(_, value)| value.resize(BYTES / 1_000, b'.'));
         produce(&cluster, &written)?;
 
-        let file = folder.path().join("plan.json");
-        let partition = json!({ "topic": TOPIC, "partition": 0, "replicas": [3] });
-        std::fs::write(&file, json!({ "version": 1, "partitions": [partition] }).to_string())?;
-        let plan = |action: &str| format!("--reassignment-json-file {} {action}", file.display());
+        let plan_flag = write_plan(folder, 3)?;
+        let plan = |action: &str| format!("{plan_flag} {action}");
         // At this rate it does not end, however slow the test is.
         tool(&cluster, REASSIGN, &plan("--execute --throttle 1"), &["Successfully started"])?;
         tool(&cluster, REASSIGN, "--list", &["moving-0: replicas: 3,1. adding: 3. removing: 1."])?;

@@ -62,6 +62,17 @@ impl Text {
 }
 
 #[test]
+fn a_word_count_is_right() {
+    Folder::scenario("streams-short", |folder| {
+        let brokers = Brokers::start(folder, &[INPUT, OUTPUT])?;
+        let mut text = Text { kcat: brokers.kcat(), lines: 0 };
+        text.write_more()?;
+        let mut instance = Clients::new(Library::Streams, &brokers, folder).start("count", INPUT, APPLICATION, "")?;
+        text.wait_counted(&mut instance)
+    });
+}
+
+#[test]
 #[ignore = "part of make test-long"]
 fn words_are_counted_exactly_once() {
     Folder::scenario("streams", |folder| {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::ensure;
-use testkit::{Cluster, Folder, Shell, Start, Trickle};
+use testkit::{Cluster, Folder, Node, Shell, Start, Trickle, wait_until};
 
 use super::{background, is_long};
 use crate::access::{create_user, enable};
@@ -13,6 +13,31 @@ use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 const KAFKA_SETTINGS: &str = "security.protocol=ssl ssl.ca.location=DIR/ca.pem ssl.certificate.location=DIR/app.pem \
                               ssl.key.location=DIR/app.pem ssl.endpoint.identification.algorithm=https \
                               message.timeout.ms=120000 linger.ms=50 topic.metadata.refresh.interval.ms=2000";
+
+/// The certificate of the node's Kafka listener, if `ca.pem` vouches for it now.
+fn verified_certificate(shell: &Shell, node: &Node) -> anyhow::Result<String> {
+    let verify = "-CAfile ca.pem -verify_return_error -x509_strict -verify_ip 127.0.0.1";
+    let connect = format!("openssl s_client -connect {} {verify} > said 2>&1", node.kafka);
+    shell.run(&format!("{connect}; sed -n '/BEGIN CERT/,/END CERT/p' said"))
+}
+
+#[test]
+fn a_node_renews_its_certificate() {
+    Folder::scenario("tls-renewal-short", |folder| {
+        let mut cluster = Cluster::prepare(folder, 1)?;
+        cluster.nodes[0].arguments = vec!["--tls-certificate-lifetime=10s".to_owned()];
+        cluster.form()?;
+        let node = &cluster.nodes[0];
+        let shell = Shell::new(folder, node);
+        enable(node)?;
+        shell.run("muster tls export > ca.pem")?;
+        let first = wait_until(PATIENCE, "it has a certificate", || verified_certificate(&shell, node))?;
+        wait_until(PATIENCE, "it has another certificate", || {
+            ensure!(verified_certificate(&shell, node)? != first, "it has the first one");
+            Ok(())
+        })
+    });
+}
 
 #[test]
 #[ignore = "part of make test-long, needs an idle machine"]
@@ -46,9 +71,7 @@ fn nodes_renew_their_certificates_under_load() {
         while seen.len() < 3 * each {
             ensure!(Instant::now() < deadline, "three nodes had {} certificates", seen.len());
             cluster.nodes.iter().try_for_each(|node| {
-                let verify = "-CAfile ca.pem -verify_return_error -x509_strict -verify_ip 127.0.0.1";
-                let connect = format!("openssl s_client -connect {} {verify} > said 2>&1", node.kafka);
-                seen.insert(shell.run(&format!("{connect}; sed -n '/BEGIN CERT/,/END CERT/p' said"))?);
+                seen.insert(verified_certificate(&shell, node)?);
                 handshakes += 2;
                 shell.says(&format!("get {}/v1/whoami", node.api), "certificate")
             })?;
