@@ -215,10 +215,12 @@ bench-beam:
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example beam -- $(BEAM)
 
 ## make ci      what must pass before a change lands: formatting, `make check-console`, clippy, `make test`
+# Clippy runs as the compiler, and the examples are built so that it sees them. The libraries are those of every other command.
 .PHONY: ci
+ci: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/scripts/clippy
 ci: timed-setup
 	@$(STEP) "formatting" $(CARGO) fmt --all --check
 	@{ $(INSTALL_TOOLS) && $(STEP) "check the console" $(CONSOLE) check; } & \
-		$(STEP) "clippy" $(CARGO) clippy --workspace --all-targets --quiet -- -D warnings; \
-		linted=$$?; wait $$! && exit $$linted
+		$(STEP) "build and lint everything" $(CARGO) build --workspace --all-targets; \
+		built=$$?; wait $$! && exit $$built
 	@$(MAKE) --no-print-directory test
