@@ -68,7 +68,8 @@ fn a_word_count_is_right() {
         let mut text = Text { kcat: brokers.kcat(), lines: 0 };
         text.write_more()?;
         let mut instance = Clients::new(Library::Streams, &brokers, folder).start("count", INPUT, APPLICATION, "")?;
-        text.wait_counted(&mut instance)
+        text.wait_counted(&mut instance)?;
+        instance.stop()
     });
 }
 
