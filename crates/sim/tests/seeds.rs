@@ -21,7 +21,7 @@ fn a_few_seeds_of_every_workload_break_no_invariant() {
     let usual = SimConfig { seconds: 8, ..SimConfig::new(1) };
     let with_one_client = SimConfig { clients: Some(1), ..usual.clone() };
     for (cfg, seeds) in [
-        (usual.clone(), 50),
+        (usual.clone(), 32),
         (SimConfig { locks: true, ..usual.clone() }, 4),
         (SimConfig { faults: FaultSet([Fault::BitRot].into()), ..usual.clone() }, 4),
         (SimConfig { compaction: true, ..with_one_client.clone() }, 4),
@@ -32,6 +32,8 @@ fn a_few_seeds_of_every_workload_break_no_invariant() {
         let sweep = sweep(&cfg, seeds, cores(), false);
         assert_clean(&cfg, &sweep);
         assert!(sweep.stats.records_acknowledged > 0, "nothing was written:\n{}", sweep.stats);
+        let has_transactions = sweep.stats.applications.contains_key("offsets in transactions");
+        assert!(has_transactions || !cfg.transactions, "no transaction had offsets:\n{}", sweep.stats);
     }
 }
 

@@ -44,7 +44,6 @@ fn transactions_and_groups_survive_every_fault() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
 fn coordinators_of_a_healthy_cluster_keep_their_leaders() {
     let stats = check(&SimConfig { faults: FaultSet::none(), ..config(42_000) }, 2);
     assert!(stats.max_term <= 2, "terms grew:\n{stats}");

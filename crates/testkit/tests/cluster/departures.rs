@@ -185,7 +185,6 @@ fn member(by: &Node, name: &str) -> anyhow::Result<Option<Value>> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
 fn a_dead_node_is_removed_and_its_machine_comes_back_only_as_another_node() {
     Folder::scenario("remove", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;
@@ -287,7 +286,6 @@ fn a_drained_node_gives_up_leaderships_and_vms_and_takes_nothing_until_it_resume
 }
 
 #[test]
-#[ignore = "part of make test-long"]
 fn a_new_node_takes_the_place_of_a_dead_one() {
     Folder::scenario("replace", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

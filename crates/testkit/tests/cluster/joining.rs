@@ -14,7 +14,6 @@ use crate::support::{PATIENCE, wait_tolerant};
 const EXPIRY_LIMIT: Duration = Duration::from_secs(70);
 
 #[test]
-#[ignore = "part of make test-long"]
 fn tokens_that_are_used_up_revoked_damaged_or_expired_admit_nobody() {
     Folder::scenario("tokens", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

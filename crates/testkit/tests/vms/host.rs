@@ -121,17 +121,12 @@ fn a_guest_without_a_lease_is_paused_and_continued() -> anyhow::Result<()> {
 
 /// systemd stops a service by killing every process in its cgroup.
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of make test-vms, needs root"]
 fn a_vm_leaves_the_cgroup_of_its_daemon() -> anyhow::Result<()> {
     scenario("cgroup", |folder, witness| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
-        let Some(service) = ServiceCgroup::create(folder.path()) else {
-            witness.create_vm(node, "web", &[])?;
-            let cgroup = &limits(node)?["cgroup"];
-            ensure!(cgroup["in_force"] == false, "this user cannot create cgroups, but inspect says {cgroup}");
-            return Ok(());
-        };
+        let service = ServiceCgroup::create(folder.path()).context("cannot create a cgroup of version 2")?;
         std::fs::write(service.0.join("cgroup.procs"), node.process()?.pid().to_string())?;
         witness.create_vm(node, "web", &[])?;
         let own = PathBuf::from(limits(node)?["cgroup"]["detail"].as_str().unwrap_or_default());
@@ -143,6 +138,22 @@ fn a_vm_leaves_the_cgroup_of_its_daemon() -> anyhow::Result<()> {
         ensure_one_boot(witness)?;
         succeed(node, &["vm", "delete", "web"])?;
         wait_until(PATIENCE, "its cgroup is removed", || (!own.exists()).then_some(()).context("it exists"))
+    })
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn inspect_says_whether_a_vm_has_a_cgroup() -> anyhow::Result<()> {
+    scenario("cgroup-in-force", |folder, witness| {
+        let cluster = Cluster::start(folder, 1)?;
+        let is_possible = ServiceCgroup::create(folder.path()).is_some();
+        witness.create_vm(&cluster.nodes[0], "web", &[])?;
+        let cgroup = &limits(&cluster.nodes[0])?["cgroup"];
+        ensure!(
+            cgroup["in_force"] == is_possible,
+            "this user can create cgroups: {is_possible}; inspect says {cgroup}"
+        );
+        Ok(())
     })
 }
 
