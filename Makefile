@@ -216,7 +216,9 @@ bench-beam:
 
 ## make ci      what must pass before a change lands: formatting, `make check-console`, clippy, `make test`
 # Clippy runs as the compiler, and the examples are built so that it sees them. The libraries are those of every other command.
+# Incremental caches would add a third to the time of this build.
 .PHONY: ci
+ci: export CARGO_INCREMENTAL = 0
 ci: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/scripts/clippy
 ci: timed-setup
 	@$(STEP) "formatting" $(CARGO) fmt --all --check
