@@ -149,10 +149,13 @@ fn inspect_says_whether_a_vm_has_a_cgroup() -> anyhow::Result<()> {
         let is_possible = ServiceCgroup::create(folder.path()).is_some();
         witness.create_vm(&cluster.nodes[0], "web", &[])?;
         let cgroup = &limits(&cluster.nodes[0])?["cgroup"];
-        ensure!(
-            cgroup["in_force"] == is_possible,
-            "this user can create cgroups: {is_possible}; inspect says {cgroup}"
-        );
+        let detail = cgroup["detail"].as_str().context("inspect has no detail")?;
+        // A user who can create cgroups still gets none on a host without controllers.
+        if cgroup["in_force"] == true {
+            ensure!(is_possible && Path::new(detail).is_dir(), "there is no such cgroup: {cgroup}");
+        } else {
+            ensure!(cgroup["in_force"] == false && detail.starts_with("not in force: "), "no reason: {cgroup}");
+        }
         Ok(())
     })
 }
