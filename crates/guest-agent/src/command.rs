@@ -10,11 +10,11 @@ use guest_protocol::{Answer, Chunk, Process, Refusal, TerminalSize, Window};
 use rustix::event::PollFlags;
 use rustix::io::{Errno, write};
 
-use crate::Context;
 use crate::children::Child;
-use crate::spawn::spawn;
+use crate::spawn::{SETUP_FAILED, spawn};
 use crate::streams::{self, Streams};
 use crate::threads::{self, Monitor};
+use crate::{Context, volumes};
 
 /// How long one call waits for the command to take its input.
 const INPUT_WAIT: Duration = Duration::from_secs(2);
@@ -24,6 +24,8 @@ const END_OF_FILE: u8 = 4;
 pub struct Command {
     /// None if it could not be started. Its standard error then says why.
     pub child: Option<Arc<Child>>,
+    /// It is the program of the VM, as with `muster run`.
+    is_program: bool,
     terminal: Option<OwnedFd>,
     input: Monitor<Input>,
     output: Monitor<Output>,
@@ -47,7 +49,7 @@ struct Output {
 }
 
 impl Command {
-    pub fn start(process: &Process, terminal: Option<TerminalSize>) -> Result<Arc<Command>, String> {
+    pub fn start(process: &Process, terminal: Option<TerminalSize>, is_program: bool) -> Result<Arc<Command>, String> {
         let Streams { input, outputs, terminal, of_process } =
             Streams::open(terminal).cannot("open the command's streams")?;
         let mut output = Output { open_streams: outputs.len(), ..Output::default() };
@@ -58,7 +60,8 @@ impl Command {
             output.exit_code = Some(exit.code);
         }
         let input = Monitor::new(Input { stream: Some(input), offset: 0, within_line: false });
-        let command = Arc::new(Command { child: spawned.ok(), terminal, input, output: Monitor::new(output) });
+        let command =
+            Arc::new(Command { child: spawned.ok(), is_program, terminal, input, output: Monitor::new(output) });
         for (index, stream) in outputs.into_iter().enumerate() {
             let collector = Arc::clone(&command);
             threads::start(move || collector.collect(index, &stream)).inspect_err(|_| command.close())?;
@@ -68,20 +71,42 @@ impl Command {
 
     fn collect(self: Arc<Self>, index: usize, stream: &OwnedFd) {
         let Some(child) = &self.child else { return };
-        streams::pump(stream, child, |bytes| {
-            drop(
-                self.output
-                    .wait(|output| output.closed || output.windows[index].kept() + bytes.len() <= WINDOW_BYTES_MAX),
-            );
-            self.output.update(|output| output.windows[index].push(bytes, WINDOW_BYTES_MAX));
-        });
-        let code = child.wait().code;
-        self.output.update(|output| {
+        streams::pump(stream, child, |bytes| self.push(index, bytes));
+        let exit = child.wait();
+        let is_last = self.output.update(|output| {
             output.open_streams -= 1;
-            output.exit_code = (output.open_streams == 0).then_some(code);
+            output.open_streams == 0
         });
+        if is_last {
+            self.finish(exit.code);
+        }
         drop(self);
         streams::discard(stream);
+    }
+
+    /// Adds output as soon as there is room for it.
+    fn push(&self, index: usize, bytes: &[u8]) {
+        drop(
+            self.output.wait(|output| output.closed || output.windows[index].kept() + bytes.len() <= WINDOW_BYTES_MAX),
+        );
+        self.output.update(|output| output.windows[index].push(bytes, WINDOW_BYTES_MAX));
+    }
+
+    /// Adds a line of muster's own to standard error.
+    fn complain(&self, text: &str) {
+        let line_end = if self.terminal.is_some() { "\r\n" } else { "\n" };
+        self.push(1, format!("muster: {text}{line_end}").as_bytes());
+    }
+
+    /// Releases the exit code. The code of the VM's program waits until the volumes are durable.
+    fn finish(&self, mut code: i32) {
+        if self.is_program
+            && let Err(reason) = volumes::sync_all()
+        {
+            self.complain(&reason);
+            code = SETUP_FAILED;
+        }
+        self.output.update(|output| output.exit_code = Some(code));
     }
 
     pub fn write(&self, chunk: &Chunk, end: bool) -> Result<Answer, Refusal> {

@@ -77,7 +77,7 @@ fn start(id: String, mut process: Process, terminal: Option<TerminalSize>) -> Re
     if let Some(program) = awaited {
         process.arguments.clone_from(&program.arguments);
     }
-    let command = Command::start(&process, terminal)?;
+    let command = Command::start(&process, terminal, awaited.is_some())?;
     COMMANDS.lock().push(Entry { id, command: Arc::clone(&command), idle_pings: 0 });
     awaited.and(command.child.as_ref()).map_or(Ok(()), program::supervise)
 }

@@ -26,7 +26,7 @@ pub fn is_shutting_down() -> bool {
     SHUTTING_DOWN.load(Ordering::SeqCst)
 }
 
-/// Begins to end the program, then everything else, and to power off. Only the first call has an effect.
+/// Begins to end the program, then everything else, and to power off. A later call can only cut the grace time to zero.
 pub fn shut_down(why: &'static str, grace: Duration) {
     let steps = move || {
         say!("{why}");
@@ -43,11 +43,17 @@ pub fn shut_down(why: &'static str, grace: Duration) {
         if is_init() {
             off();
         }
+        // A service of the system may hold up its shutdown for longer than the host waits.
+        rustix::fs::sync();
         if let Err(error) = Child::spawn(std::process::Command::new("poweroff")) {
             say!("cannot run poweroff: {error}");
         }
     };
-    if !SHUTTING_DOWN.swap(true, Ordering::SeqCst) && threads::start(steps).is_err() {
+    if SHUTTING_DOWN.swap(true, Ordering::SeqCst) {
+        if grace.is_zero() {
+            program::stop(grace);
+        }
+    } else if threads::start(steps).is_err() {
         steps();
     }
 }

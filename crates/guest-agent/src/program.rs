@@ -10,7 +10,7 @@ use guest_protocol::{Answer, Exit, Process, Refusal, Setup, Status, Window};
 use crate::children::Child;
 use crate::spawn::{SETUP_FAILED, spawn_unattended};
 use crate::threads::{self, Monitor};
-use crate::{health, power, setup, streams};
+use crate::{health, power, setup, streams, volumes};
 
 /// How long output waits for a host that takes none. A service must not stall because the daemon is down.
 const HOST_AWAY_AFTER: Duration = Duration::from_secs(1);
@@ -46,7 +46,9 @@ pub fn start(setup: &Setup) -> Result<(), Exit> {
         streams::pump(&output, &child, log);
         PROGRAM.update(|program| program.logging = false);
         let Exit { code, reason } = child.wait();
-        finish(Exit { code, reason: format!("the program {reason}") });
+        // The exit code promises that the program's files are durable, on a kept root too.
+        rustix::fs::sync();
+        finish(volumes::sync_all().map_or_else(failed, |()| Exit { code, reason: format!("the program {reason}") }));
     };
     threads::start(follow).map_err(failed)
 }
@@ -70,7 +72,7 @@ fn check_health() -> Result<(), String> {
     let Some(check) = setup::current().and_then(|setup| setup.health.as_ref()) else { return Ok(()) };
     threads::start(move || {
         let detail = health::until_unhealthy(check, || PROGRAM.update(|program| program.status.healthy = true));
-        if power::is_shutting_down() || PROGRAM.lock().status.exit.is_some() {
+        if power::is_shutting_down() || has_ended() {
             return;
         }
         PROGRAM.update(|program| program.status.unhealthy = Some(detail.clone()));
@@ -79,6 +81,13 @@ fn check_health() -> Result<(), String> {
             finish(Exit { code: 1, reason: detail });
         }
     })
+}
+
+/// Whether the program has ended, even if its files are still being written out.
+fn has_ended() -> bool {
+    let program = PROGRAM.lock();
+    program.status.exit.is_some()
+        || program.child.as_ref().is_some_and(|child| child.wait_at_most(Duration::ZERO).is_some())
 }
 
 /// Records the end, unless a shutdown has caused it.

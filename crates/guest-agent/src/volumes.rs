@@ -84,6 +84,18 @@ pub fn grow(index: u32, bytes: u64) -> Result<(), String> {
     disks::grow(&top.cannot("open the volume")?, size)
 }
 
+/// Makes everything durable that was written to the volumes.
+pub fn sync_all() -> Result<(), String> {
+    // The lock is not held while the disks work: a snapshot may have to thaw one meanwhile.
+    let tops: Vec<_> = MOUNTED.lock().iter().map(|it| (it.volume.clone(), it.top.try_clone())).collect();
+    let mut outcome = Ok(());
+    for (Volume { path, .. }, top) in tops.into_iter().filter(|(volume, _)| !volume.read_only) {
+        let synced = top.and_then(|top| Ok(rustix::fs::syncfs(top)?));
+        outcome = outcome.and(synced.cannot(format_args!("save what was written to {path}")));
+    }
+    outcome
+}
+
 /// A process that waits for a frozen file system cannot be ended.
 pub fn thaw_all() {
     for mounted in MOUNTED.lock().iter_mut() {

@@ -149,6 +149,8 @@ pub enum ExitReason {
     HostShutdown,
     /// A write of the guest found no space on the host.
     HostDiskFull,
+    /// The guest was told to stop, but did not power off. Its disks may lack what it had not synced.
+    UncleanShutdown,
 }
 
 impl ExitReason {
@@ -166,6 +168,7 @@ impl ExitReason {
             ExitReason::Superseded => "superseded",
             ExitReason::HostShutdown => "host-shutdown",
             ExitReason::HostDiskFull => "host-disk-full",
+            ExitReason::UncleanShutdown => "unclean-shutdown",
         }
     }
 }

@@ -4,15 +4,19 @@ use std::io;
 use std::path::Path;
 
 use base::VmId;
+use tokio::time::Instant;
 
-use crate::backend::PID_FILE;
+use crate::backend::{self, ControlCommand, PID_FILE};
 use crate::confinement::cgroup;
 use crate::launch::token_prefix;
 use crate::process::Held;
 use crate::record::{self, Record};
+use crate::supervisor::{PRESS_EVERY, TICK, UNCLEAN};
+use crate::write_out::{LastingDisks, WriteOut};
 
 /// Ends the hypervisors that a daemon which is no longer running left behind in its VM directory; returns how many.
 /// Only processes that the records identify are ended, so a reused process id does no harm. Blocks until they are gone.
+/// Guests with disks that outlast them are powered off, the others are killed.
 ///
 /// # Errors
 /// A directory that cannot be read, or a process that cannot be examined or ended.
@@ -22,9 +26,11 @@ pub fn end_leftovers(vms: &Path) -> io::Result<usize> {
         entries => entries?,
     };
     let ids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(VmId));
-    // An error with one VM does not spare the others.
-    let ended: Vec<_> = ids.map(|id| end_one(&record::directory(vms, id), id).map(usize::from)).collect();
-    ended.into_iter().sum()
+    // All guests power off at the same time. An error with one VM does not spare the others.
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = ids.map(|id| scope.spawn(move || end_one(&record::directory(vms, id), id))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("ending a VM does not panic").map(usize::from)).sum()
+    })
 }
 
 fn end_one(directory: &Path, id: VmId) -> io::Result<bool> {
@@ -33,7 +39,7 @@ fn end_one(directory: &Path, id: VmId) -> io::Result<bool> {
         Some(identity) => Held::recorded(identity, directory)?,
         None => unrecorded(directory, id)?,
     };
-    held.iter().try_for_each(end)?;
+    held.iter().try_for_each(|hypervisor| end_guest(hypervisor, directory))?;
     record.iter().try_for_each(|record| end_shim(record, directory))?;
     Ok(held.is_some())
 }
@@ -43,6 +49,43 @@ pub(crate) fn end_shim(record: &Record, directory: &Path) -> io::Result<()> {
     let Some(shim) = &record.shim else { return Ok(()) };
     Held::recorded(&shim.process, directory)?.iter().try_for_each(end)?;
     cgroup::remove(shim.cgroup.as_deref());
+    Ok(())
+}
+
+/// Ends a hypervisor, after its guest has had the chance to write out its lasting disks.
+fn end_guest(hypervisor: &Held, directory: &Path) -> io::Result<()> {
+    if let Some(disks) = LastingDisks::of(directory) {
+        let wait = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(power_off(hypervisor, directory, disks))
+        };
+        // The caller's thread may belong to a runtime already.
+        let outcome = std::thread::scope(|scope| scope.spawn(wait).join().expect("powering off does not panic"));
+        if let Err(error) = outcome {
+            tracing::warn!(directory = %directory.display(), %error, "{UNCLEAN}");
+        }
+    }
+    end(hypervisor)
+}
+
+/// Presses the power button until the hypervisor has exited.
+async fn power_off(hypervisor: &Held, directory: &Path, disks: LastingDisks) -> io::Result<()> {
+    let [backend] = backend::ALL;
+    let control = backend.connect(directory).await?;
+    let mut press = Instant::now();
+    let mut write_out = WriteOut::new(press + disks.grace);
+    while !hypervisor.has_ended() {
+        let now = Instant::now();
+        write_out.poll(&control, now);
+        if now >= write_out.deadline() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        if now >= press {
+            press = now + PRESS_EVERY;
+            control.request(ControlCommand::PowerDown);
+        }
+        tokio::time::sleep(TICK).await;
+    }
     Ok(())
 }
 
@@ -67,7 +110,7 @@ pub(crate) fn read_or_repair(directory: &Path, id: VmId) -> io::Result<Option<Re
             tracing::warn!(vm = %id, %error, "the record of this VM is removed; the VM starts without it");
             if let Some(process) = unrecorded(directory, id)? {
                 tracing::warn!(vm = %id, pid = process.pid(), "ending a hypervisor that has no readable record");
-                end(&process)?;
+                end_guest(&process, directory)?;
             }
             Record::discard(directory).map(|()| None)
         }

@@ -48,6 +48,7 @@ mod sys;
 mod tsc;
 mod usage;
 mod vmm;
+mod write_out;
 
 pub use confinement::{Confinement, Restriction};
 pub use detect::{find_hypervisor, missing_disk_tools};

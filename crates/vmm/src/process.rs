@@ -192,6 +192,10 @@ impl Held {
         self.pid
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        poll(&mut [PollFd::new(&self.fd, PollFlags::IN)], Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+    }
+
     /// Kills the process and waits until it is gone; false if it is still there after [`GONE_WITHIN`].
     pub(crate) fn end(&self) -> bool {
         end(&self.fd)

@@ -19,6 +19,7 @@ use crate::guest::{News, Session, Terminal};
 use crate::launch::{LOG_FILE, with_log};
 use crate::process::Process;
 use crate::record::Record;
+use crate::write_out::LastingDisks;
 
 /// How long to read what is left in a hypervisor's sockets after it has exited.
 const DRAIN_WITHIN: Duration = Duration::from_millis(500);
@@ -36,6 +37,7 @@ pub(crate) struct Running {
     pub(crate) control: Control,
     pub(crate) agent: AgentLink,
     pub(crate) session: Session,
+    pub(crate) lasting: Option<LastingDisks>,
     /// It was reported as ready.
     pub(crate) ready: bool,
     /// The guest's hello, once it came.
@@ -110,6 +112,7 @@ impl Running {
             control,
             agent,
             session,
+            lasting: LastingDisks::of(&directory),
             ready: false,
             info: None,
             since: now,

@@ -25,9 +25,10 @@ use crate::launch::{Host, launch};
 use crate::outbox::Outbox;
 use crate::record::Record;
 use crate::running::{Happening, Running};
+use crate::write_out::WriteOut;
 
 /// Between looks at the clock.
-const TICK: Duration = Duration::from_millis(250);
+pub(crate) const TICK: Duration = Duration::from_millis(250);
 /// Between pings to a guest agent.
 const PING_EVERY: Duration = Duration::from_secs(10);
 /// After this long without an answer the agent is reported as not responding.
@@ -36,7 +37,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(35);
 const HELLO_WITHIN: Duration = Duration::from_secs(180);
 /// Between presses of the power button while a guest is asked to power off. The agent may not receive the request, and a
 /// press has no effect while the guest boots.
-const PRESS_EVERY: Duration = Duration::from_secs(2);
+pub(crate) const PRESS_EVERY: Duration = Duration::from_secs(2);
 /// How long a hypervisor may take to exit when told to, or after it closed its control connection.
 const QUIT_WITHIN: Duration = Duration::from_secs(2);
 /// How long the last events may take to be received after the supervisor has finished.
@@ -47,6 +48,8 @@ const FINISH_WITHIN: Duration = Duration::from_secs(60);
 const UNMOUNT_WITHIN: Duration = Duration::from_secs(5);
 /// Progress messages of a launch that wait to be reported.
 const PROGRESS_QUEUE: usize = 8;
+
+pub(crate) const UNCLEAN: &str = "the guest did not power off: its disks may lack what it had not synced";
 
 /// A request to a supervisor.
 pub(crate) enum Request {
@@ -102,6 +105,8 @@ struct Ending {
     /// When the power button is pressed next, as long as the guest is only asked.
     press: Instant,
     step: EndStep,
+    /// Set once the grace time of a guest with lasting disks is over.
+    write_out: Option<WriteOut>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -298,9 +303,7 @@ impl Supervisor {
                 self.exited(ExitReason::Superseded, "it was replaced by a newer start".to_owned(), None);
                 self.launch(spec);
             }
-            Phase::Running(_) => {
-                self.end(Purpose::Supersede { spec, cancelled: false }, EndStep::Killed, Duration::ZERO);
-            }
+            Phase::Running(_) => self.discard(Purpose::Supersede { spec, cancelled: false }),
         }
         Ok(())
     }
@@ -330,7 +333,7 @@ impl Supervisor {
 
     fn remove(&mut self) {
         match self.phase {
-            Phase::Running(_) => self.end(Purpose::Remove, EndStep::Killed, Duration::ZERO),
+            Phase::Running(_) => self.discard(Purpose::Remove),
             _ => self.removed(),
         }
     }
@@ -348,6 +351,19 @@ impl Supervisor {
     }
 
     // ---- Ending ----
+
+    /// Ends a guest that is no longer wanted. It is killed, unless it writes to a disk that is still needed.
+    fn discard(&mut self, purpose: Purpose) {
+        let Phase::Running(running) = &mut self.phase else { return };
+        // A kept root is removed with its VM.
+        match running.lasting.filter(|disks| disks.volume || !matches!(purpose, Purpose::Remove)) {
+            Some(disks) => self.end(purpose, EndStep::Asked, disks.grace),
+            None => {
+                running.lasting = None;
+                self.end(purpose, EndStep::Killed, Duration::ZERO);
+            }
+        }
+    }
 
     /// Begins to end the running guest, or goes on with that for another purpose and not more gently than before.
     fn end(&mut self, purpose: Purpose, step: EndStep, grace: Duration) {
@@ -368,7 +384,7 @@ impl Supervisor {
                 }
             }
             None => {
-                self.ending = Some(Ending { purpose, deadline, press: now + PRESS_EVERY, step });
+                self.ending = Some(Ending { purpose, deadline, press: now + PRESS_EVERY, step, write_out: None });
                 self.end_step(step);
             }
         }
@@ -396,6 +412,28 @@ impl Supervisor {
         }
     }
 
+    /// Takes the next step of an end, if one is due.
+    fn continue_ending(&mut self, now: Instant) {
+        let (Phase::Running(running), Some(ending)) = (&mut self.phase, &mut self.ending) else { return };
+        let asked = ending.step == EndStep::Asked;
+        let mut deadline = ending.deadline;
+        if asked && now >= deadline && running.lasting.is_some() {
+            if ending.write_out.is_none() {
+                // The agent may still be counting the longer grace time of an earlier request.
+                running.session.stop(Duration::ZERO);
+            }
+            let write_out = ending.write_out.get_or_insert_with(|| WriteOut::new(now));
+            write_out.poll(&running.control, now);
+            deadline = write_out.deadline();
+        }
+        if now >= deadline {
+            self.end_step(if asked { EndStep::Quit } else { EndStep::Killed });
+        } else if asked && now >= ending.press {
+            ending.press = now + PRESS_EVERY;
+            running.control.request(ControlCommand::PowerDown);
+        }
+    }
+
     /// The process is gone: reports why, and goes on with what it was ended for.
     async fn ended(&mut self, status: Option<ExitStatus>) {
         let Phase::Running(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else { return };
@@ -405,8 +443,14 @@ impl Supervisor {
         let exit_code = status.and_then(|status| status.code());
         let (reason, detail) = running.verdict(status);
         let ending = self.ending.take();
+        let unclean = running.lasting.is_some() && running.ready && reason != ExitReason::GuestShutdown;
+        if unclean {
+            tracing::warn!(vm = %self.record.id(), "{UNCLEAN}");
+            self.outbox.push_line(self.record.epoch(), self.record.incarnation(), format!("muster: {UNCLEAN}"));
+        }
         match ending.map(|ending| (ending.purpose, ending.step)) {
             None => self.exited(reason, detail, exit_code),
+            Some((Purpose::Stop, _)) if unclean => self.exited(ExitReason::UncleanShutdown, detail, exit_code),
             Some((Purpose::Stop, step)) => {
                 self.settle();
                 let graceful = step == EndStep::Asked && reason == ExitReason::GuestShutdown;
@@ -553,6 +597,8 @@ impl Supervisor {
         let now = Instant::now();
         if let Phase::Running(running) = &mut self.phase
             && running.process.is_paused()
+            // A guest with lasting disks has no lease. It only looks paused while it is being adopted.
+            && running.lasting.is_none()
         {
             // A paused guest cannot answer. If it is to end it is killed, because it may already run elsewhere.
             (running.since, running.heard) = (now, now);
@@ -561,18 +607,8 @@ impl Supervisor {
             }
             return;
         }
-        if let Some(ending) = &mut self.ending {
-            if now >= ending.deadline {
-                let harder = if ending.step == EndStep::Asked { EndStep::Quit } else { EndStep::Killed };
-                self.end_step(harder);
-            } else if ending.step == EndStep::Asked
-                && now >= ending.press
-                && let Phase::Running(running) = &self.phase
-            {
-                ending.press = now + PRESS_EVERY;
-                running.control.request(ControlCommand::PowerDown);
-            }
-            return;
+        if self.ending.is_some() {
+            return self.continue_ending(now);
         }
         let Phase::Running(running) = &mut self.phase else { return };
         if running.is_out_of_control(now, QUIT_WITHIN) {

@@ -148,7 +148,7 @@ impl Vmm {
 
     /// Starts a VM. Returns once the request is accepted; then comes `Started` (and `Ready`, once the guest agent
     /// said hello) or `Failed`. Accepted again without effect while that incarnation runs. A VM that runs under a lower
-    /// epoch or incarnation is killed first. The request is recorded on disk before anything is begun.
+    /// epoch or incarnation is ended first. The request is recorded on disk before anything is begun.
     ///
     /// # Errors
     /// A request that is wrong, or older than what this host knows.
@@ -167,7 +167,8 @@ impl Vmm {
     }
 
     /// Stops a VM: asks the guest, through its agent and by its power button; after `grace` tells the hypervisor, then
-    /// kills. Returns once the request is accepted; then comes `Stopped`, at once if the VM does not run.
+    /// kills. A guest that is still writing to a lasting disk gets more time.
+    /// Returns once the request is accepted; then comes `Stopped`, at once if the VM does not run.
     ///
     /// # Errors
     /// An older epoch than this host knows; a VM that this host does not know, which therefore does not run here.
@@ -199,7 +200,8 @@ impl Vmm {
         self.host.guests.get(id)
     }
 
-    /// Kills a VM if it runs and deletes its files. Returns once the request is accepted; then comes `Removed`.
+    /// Ends a VM and deletes its files. A guest with a writable volume is stopped, any other is killed.
+    /// Returns once the request is accepted; then comes `Removed`.
     ///
     /// # Errors
     /// As [`stop`](Self::stop).
@@ -227,7 +229,7 @@ impl Vmm {
                 tracing::debug!(vm = %id, "the VM has ended already");
             }
         }
-        let deadline = tokio::time::Instant::now() + grace + SHUTDOWN_MARGIN;
+        let deadline = tokio::time::Instant::now() + grace + crate::write_out::WRITE_OUT_MAX + SHUTDOWN_MARGIN;
         for (id, handle) in handles {
             if tokio::time::timeout_at(deadline, handle.task).await.is_err() {
                 tracing::error!(vm = %id, "this VM did not stop in time; its hypervisor may still be running");

@@ -3,21 +3,24 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use base::ErrorCode;
 use clap::ArgMatches;
 use operations::Ports;
 use ops::Registry;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::attach;
-use super::events::Events;
+use super::events::{Event, Events};
 use super::private_node::PrivateNode;
 use crate::command::API_DEFAULT;
 use crate::{image, remote, terminal};
 
 const LEASE_TTL_S: u64 = 20;
+/// How long the deletion of a VM with a writable volume is waited for. Its node gives the guest ten minutes to write.
+const WRITE_OUT_S: u64 = 660;
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// How long a VM may wait for a node.
@@ -50,6 +53,14 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let outcome = events
         .interruptible(move || wait_until_running(&asker, &booting))
         .and_then(|interrupted| interrupted.map_or_else(|| attach::run(&api, vm, args, &events), Ok));
+    let mut volumes = create["volume"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    if outcome.is_ok() && volumes.any(|volume| !volume.ends_with(":ro")) {
+        write_out(api, lease, &create["name"], &events).with_context(|| {
+            let name = ops::human::text(&create["name"]);
+            format!("the volumes may not have all data yet; `muster vm wait {name} --until gone` waits for that")
+        })?;
+        return outcome;
+    }
     // Its name, ports and volumes are free when this process ends.
     let gone = json!({ "name": create["name"], "until": "gone", "timeout_s": LEASE_TTL_S });
     if let Err(error) = revoke().and_then(|_| api.once("vm.wait", &gone))
@@ -58,6 +69,21 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
         terminal::complain(&format!("muster: the VM will be deleted later: {error}"));
     }
     outcome
+}
+
+/// Deletes the VM, and waits until its guest has unmounted the volumes. A signal ends only the waiting.
+fn write_out(api: Api, lease: Value, name: &Value, events: &Events) -> anyhow::Result<()> {
+    let gone = json!({ "name": name, "until": "gone", "timeout_s": WRITE_OUT_S });
+    let deleting = std::thread::spawn(move || match api.retrying("lease.revoke", &json!({ "lease": lease })) {
+        Err(error) if error.code != ErrorCode::NotFound => Err(error),
+        _ => api.retrying("vm.wait", &gone).map(drop),
+    });
+    while !deleting.is_finished() {
+        if let Some(Event::Signal(Signal::INT | Signal::TERM)) = events.next(LOOK_EVERY) {
+            bail!("interrupted");
+        }
+    }
+    Ok(deleting.join().expect("a call does not panic")?)
 }
 
 fn keep(api: Api, lease: &Value) {

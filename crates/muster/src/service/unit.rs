@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 const UNIT: &str = "muster.service";
 /// As `TimeoutStopSec` in the unit.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(660);
 
 /// Whether systemd runs, and this very binary came with a unit. Other builds on the host leave the service alone.
 pub(super) fn is_installed() -> bool {

@@ -39,7 +39,7 @@ pub fn run(config: Config, ready: impl FnOnce(&Node)) -> Result<(), NodeError> {
         match ended {
             Ok(why) => {
                 tracing::info!("stopping");
-                // A second signal does not wait for guests and peers.
+                // A second signal does not wait for peers, and only for guests that have disks to write out.
                 tokio::select! {
                     () = node.stop(why) => {}
                     _ = signals.recv() => tracing::warn!("stopped immediately"),

@@ -93,9 +93,14 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
     Ok(super::view(&call, &metadata, super::find(&metadata, &input.name)?))
 }
 
+/// Until when a call can wait for the deletion of a VM, and still do its own work.
+pub(crate) fn deletion_deadline(call: &Call<Ports>) -> Mono {
+    Mono(call.deadline.0.saturating_sub(CREATE_RESERVE.0 * 1_000_000))
+}
+
 /// Waits until an earlier VM of that name is gone, if it is being deleted.
 async fn await_deletion(call: &Call<Ports>, name: &str) -> Result<Arc<Metadata>, OpError> {
-    let give_up = Mono(call.deadline.0.saturating_sub(CREATE_RESERVE.0 * 1_000_000));
+    let give_up = deletion_deadline(call);
     let mut metadata = call.context.core.metadata();
     while let Some(vm) = metadata.vm(name).filter(|vm| vm.desired == VmDesired::Deleted) {
         let changed = call.context.core.metadata_after(metadata.applied);

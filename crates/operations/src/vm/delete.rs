@@ -20,7 +20,8 @@ struct Output {
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.delete", "Delete a virtual machine and its disk", (Method::Delete, "/v1/vms/{name}"), run)
         .docs(
-            "If the VM runs, it is killed. It is listed as Deleting until its node has removed its files. Its console, the \
+            "A VM that writes to a volume is stopped first, as by `vm stop`; any other is killed. \
+             It is listed as Deleting until its node has removed its files. Its console, the \
              topic vm.NAME.console, can still be read until a new VM of the same name is created or `topic delete` removes \
              it.",
         )

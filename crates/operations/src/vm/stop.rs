@@ -10,7 +10,7 @@ use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.stop", "Stop a virtual machine", (Method::Post, "/v1/vms/{name}/stop"), run)
-        .docs("Asks the guest to power off, and kills it if it does not within 10 s. The VM keeps its disk and stays stopped until it is started again.")
+        .docs("Asks the guest to power off. Its program is killed after the stop grace, 10 s by default; volumes and a kept root are then written out. The VM keeps its disk and stays stopped until it is started again.")
         .examples(&[Example { command: "muster vm stop web", says: "power off web" }])
         .permission(Permission::Operate)
         .names(&["name"])

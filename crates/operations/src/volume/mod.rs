@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Ports;
-use crate::common::{age_ms, fan_out_deadline, latest, node_name};
+use crate::common::{age_ms, latest, node_name};
 
 pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
     vec![
@@ -118,9 +118,10 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeR
     })
 }
 
-/// Waits briefly for VMs with this volume that are being deleted: people use it again right after `vm delete`.
+/// Waits for VMs with this volume that are being deleted: people use it again right after `vm delete`.
 pub(crate) async fn outwait_deleted_vms(call: &Call<Ports>, name: &str) -> Result<(), OpError> {
-    let (mut metadata, give_up) = (latest(call).await?, fan_out_deadline(call));
+    let mut metadata = latest(call).await?;
+    let give_up = crate::vm::create::deletion_deadline(call);
     let Some(id) = metadata.volumes.get(name).map(|volume| volume.id) else { return Ok(()) };
     while metadata.volume_users(id).any(|(vm, _)| vm.desired == VmDesired::Deleted) {
         match select(call.clock.sleep_until(give_up), call.context.core.metadata_after(metadata.applied)).await {

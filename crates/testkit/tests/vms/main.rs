@@ -1,6 +1,7 @@
 //! The longer tests of virtual machines: `make test-vms`.
 
 mod disks;
+mod endings;
 mod failover;
 mod host;
 mod images;

@@ -80,9 +80,11 @@ pub(crate) enum ControlCommand {
     Quit,
     /// Query the machine's status.
     Status,
+    /// Query how many writes, discards and flushes its disks have completed.
+    CountWrites,
 }
 
-/// The answer to a [`ControlCommand`]: the machine's status for [`ControlCommand::Status`], otherwise empty.
+/// The answer to a [`ControlCommand`]: the result of a query, otherwise empty.
 pub(crate) type ControlAnswer = Result<String, String>;
 
 /// A connection to a hypervisor's control interface, served by a task of its own, so that nothing else can block it.
@@ -124,10 +126,16 @@ impl Control {
 
     /// Sends `command` without waiting for an answer.
     pub(crate) fn request(&self, command: ControlCommand) {
-        let (answer, _) = oneshot::channel();
+        drop(self.send(command));
+    }
+
+    /// Sends `command`, and returns the channel on which its answer arrives.
+    pub(crate) fn send(&self, command: ControlCommand) -> oneshot::Receiver<ControlAnswer> {
+        let (answer, answers) = oneshot::channel();
         if let Err(error) = self.commands.try_send((command, answer)) {
             tracing::debug!(?command, %error, "the hypervisor does not accept commands");
         }
+        answers
     }
 }
 

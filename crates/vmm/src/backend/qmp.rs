@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{CONTROL_QUEUE, Control, ControlAnswer, ControlCommand, ControlEvent};
 
-/// One line from QEMU; its longest answers to what we ask are below 1 KiB.
+/// One line from QEMU; its longest answers to what we ask have about 2 KiB for each disk.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// How long greeting and negotiation may take.
 const NEGOTIATED_WITHIN: Duration = Duration::from_secs(5);
@@ -172,10 +172,7 @@ where
                         return Ok(());
                     }
                 }
-                Some(Message::Return { id, value }) => {
-                    let status = value["status"].as_str().unwrap_or_default().to_owned();
-                    answer(&mut pending, id, Ok(status));
-                }
+                Some(Message::Return { id, value }) => answer(&mut pending, id, Ok(result(&value))),
                 Some(Message::Error { id, description }) => answer(&mut pending, id, Err(description)),
                 Some(Message::Greeting) => {}
             },
@@ -195,6 +192,14 @@ where
     }
 }
 
+/// The machine's status, or for the statistics of disks the sum of their changes.
+fn result(value: &Value) -> String {
+    let Some(disks) = value.as_array() else { return value["status"].as_str().unwrap_or_default().to_owned() };
+    let counters = ["wr_operations", "unmap_operations", "flush_operations"];
+    let counts = disks.iter().flat_map(|disk| counters.map(|name| disk["stats"][name].as_u64()));
+    counts.flatten().fold(0, u64::wrapping_add).to_string()
+}
+
 fn answer(pending: &mut BTreeMap<u64, oneshot::Sender<ControlAnswer>>, id: Option<u64>, answer: ControlAnswer) {
     if let Some(reply) = id.and_then(|id| pending.remove(&id)) {
         let _ = reply.send(answer);
@@ -207,6 +212,7 @@ fn execute(command: ControlCommand) -> &'static str {
         ControlCommand::PowerDown => "system_powerdown",
         ControlCommand::Quit => "quit",
         ControlCommand::Status => "query-status",
+        ControlCommand::CountWrites => "query-blockstats",
     }
 }
 

@@ -19,6 +19,7 @@ use compute::ImageKind;
 
 pub use self::copy::CopyProgress;
 pub use self::incoming::IncomingVolume;
+pub(crate) use self::root::has_kept_root;
 use self::store::Reservation;
 pub(crate) use self::store::VolumeStore;
 pub use self::tasks::VolumeWork;

@@ -55,6 +55,12 @@ pub(super) async fn prepare(directory: &Path, disks: &Disks, image: &ImageRef, f
     Ok(disk)
 }
 
+/// Whether the last start of the VM in `directory` was given a root disk that is kept.
+pub(crate) fn has_kept_root(directory: &Path) -> bool {
+    let mut files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    files.any(|file| file.file_name().to_string_lossy().starts_with(KEPT))
+}
+
 async fn qemu_img(verb: &str, path: &Path, bytes: u64) -> io::Result<()> {
     let bytes = bytes.to_string();
     let mut arguments = [verb, "-q", "-f", "qcow2"].map(OsStr::new).to_vec();

@@ -27,7 +27,7 @@ pub(crate) async fn save(directory: &Path, spec: &StartVm, node: &str, secrets: 
         .map_err(|error| format!("cannot write the set-up of the VM: {error}"))
 }
 
-pub(super) fn load(directory: &Path) -> Option<Setup> {
+pub(crate) fn load(directory: &Path) -> Option<Setup> {
     wire::decode(&fs::read(directory.join(SETUP_FILE)).ok()?).ok()
 }
 
