@@ -108,6 +108,9 @@ impl Backups {
             saved.start = saved.start.max(read.log_start_offset);
             saved.end = saved.end.max(saved.start);
             for batch in &read.batches {
+                if saved.end >= end {
+                    break;
+                }
                 let header = BatchHeader::parse(batch)?;
                 // Compaction has been here, perhaps for a newer value that lies behind the end.
                 if header.base_offset > saved.end || header.record_count <= header.last_offset_delta {
