@@ -107,3 +107,35 @@ def test_a_dialog_by_keyboard(console):
     console.check("dialog-result")
     page.keyboard.press("Escape")
     expect(button).to_be_focused()
+
+
+@pytest.mark.long
+def test_forms_that_change_something_show_what_is_there(cluster, console, tmp_path):
+    def change(path, field, old, new):
+        page = console.open(f"operations/{path}")
+        expect(page.locator(f"[name={field}]")).to_have_value(old)
+        page.locator(f"[name={field}]").fill(new)
+        page.locator("main [type=submit]").click()
+        expect(page.get_by_text("Answered")).to_be_visible()
+
+    cluster.call("topic.create", name="tuned", partitions=2, config={"retention.ms": "60000"})
+    change("topic.grow?name=tuned", "partitions", "2", "3")
+    change("topic.configure?name=tuned", "config", "retention.ms=60000", "max.message.bytes=2000")
+    settings = cluster.call("topic.describe", name="tuned")["settings"]
+    assert [it["name"] for it in settings if it["source"] == "topic"] == ["max.message.bytes"]
+    cluster.call("topic.delete", name="tuned")
+
+    cluster.call("cluster.configure", config={"log.retention.ms": "-1"})
+    change("cluster.configure", "config", "log.retention.ms=-1", "log.retention.ms=default")
+
+    cluster.call("volume.create", name="grown", size="64M")
+    cluster.call("volume.wait", name="grown")
+    change("volume.grow?name=grown", "size", "64M", "80M")
+    cluster.call("volume.delete", name="grown")
+
+    store = {"store": str(tmp_path), "passphrase": "a long passphrase"}
+    before = cluster.call("backup.schedule", keep=30, keep_for="90d", at="2100-01-01T03:00:00Z", **store)["schedule"]
+    change("backup.schedule", "every", "1d", "6h")
+    after = cluster.call("backup.status")["schedule"]
+    assert after == before | {"every_ms": 6 * 3_600_000, "next_in_ms": pytest.approx(before["next_in_ms"], abs=60_000)}
+    cluster.call("backup.unschedule")

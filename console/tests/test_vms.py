@@ -133,6 +133,34 @@ def test_a_vm_that_fits_nowhere_is_edited(cluster, console):
     expect(page.get_by_role("alert")).to_contain_text("picky")
 
 
+def test_editing_a_vm_keeps_what_was_not_changed(cluster, console):
+    def settings():
+        return cluster.call("manifest.export", only="vms", prefix="edited", with_values="true")["vms"][0]
+
+    script = ["sh", "-c", "echo 1\necho 2", ""]
+    given = {"publish": ["18080:80"], "env": ["A=1", "B=2"], "workdir": "/tmp", "egress": ["none"], "command": script}
+    cluster.call("vm.create", name="edited", node_label={"gpu": "yes"}, cpus=2, **given)
+    before = settings()
+    console.open("vms/edited")
+    form = console.form("Edit", workdir="", egress="")
+    expect(form.locator("[name=cpus]")).to_have_value("2")
+    for name, old, new in [("publish", ":80", ":80\n18443:443"), ("env", "B=(hidden)", "C=3"), ("command", "2", "3")]:
+        field = form.locator(f"[name={name}]")
+        field.fill(field.input_value().replace(old, new))
+    form.locator("[type=submit]").click()
+    expect(form.get_by_role("alert")).to_contain_text("all or none")
+    form.locator("[name=egress]").fill("none")
+    form.locator("[type=submit]").click()
+    expect(form).to_have_count(0)
+    del before["workdir"]
+    assert settings() == before | {
+        "publish": ["127.0.0.1:18080:80", "127.0.0.1:18443:443"],
+        "env": ["A=1", "C=3"],
+        "command": ["sh", "-c", "echo 1\necho 3", ""],
+    }
+    cluster.call("vm.delete", name="edited")
+
+
 @pytest.mark.long
 def test_a_volume_with_a_snapshot(cluster, console):
     page = console.open("volumes")

@@ -3,13 +3,15 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { session } from "../api";
 import type { Spec, Values } from "../api/catalog";
-import { Age, CopyButton, Problem, Prose, Text } from "../components";
+import { Age, CopyButton, Loaded, Problem, Prose, Text } from "../components";
 import { label } from "../format";
 import { Consequences, destroys } from "./Consequences";
 import { commandLine, curl } from "./commands";
-import { type Draft, toInput } from "./draft";
+import type { Draft } from "./draft";
+import { EDITORS } from "./editors";
 import { Field } from "./Field";
 import { Result } from "./Result";
+import { toChange, useCurrent } from "./useCurrent";
 import { useRun } from "./useRun";
 
 /** A form with more fields folds the optional ones away. */
@@ -47,7 +49,7 @@ function Equivalents({ spec, input }: { spec: Spec; input: Values }) {
   );
 }
 
-function arrange({ spec, initial, prominent }: Props) {
+function arrange({ spec, prominent }: Props, initial: Draft) {
   const all = Object.keys(spec.fields);
   const optional = prominent ?? (all.length > UNFOLDED_MAX ? [] : all);
   const wanted = new Set([...spec.command.positional, ...spec.required, ...optional, ...Object.keys(initial)]);
@@ -56,15 +58,24 @@ function arrange({ spec, initial, prominent }: Props) {
 
 export function OperationForm(props: Props) {
   const { spec, fixed = [] } = props;
-  const [draft, setDraft] = useState(props.initial);
-  const [{ shown, folded }] = useState(() => arrange(props));
-  const { input, error: unreadable } = toInput(spec, draft);
-  const run = useRun(spec, props.onDone);
+  const [initial] = useState(props.initial);
+  const [typed, setTyped] = useState(initial);
+  const [saves, setSaves] = useState(0);
+  const run = useRun(spec, (output) => {
+    setSaves(saves + 1);
+    props.onDone?.(output);
+  });
+  // A button that brings values of its own, such as one setting of a topic, changes only those.
+  const editor = Object.keys(initial).every((name) => name === "name") ? EDITORS[spec.name] : undefined;
+  const current = useCurrent(spec, editor, typed.name ?? "", saves);
+  const draft = { ...current.draft, ...typed };
+  const { shown, folded } = arrange(props, { ...initial, ...current.draft });
+  const { input, error: unreadable } = toChange(spec, editor, current.draft ?? {}, draft);
   const form = useRef<HTMLFormElement>(null);
   const submit = (event?: Event) => {
     event?.preventDefault();
     if (unreadable) run.fail(unreadable);
-    else if (!run.running) run.start(input);
+    else if (current.draft && !run.running) run.start(input);
   };
   useEffect(() => {
     if (props.runAtOnce) submit();
@@ -77,7 +88,7 @@ export function OperationForm(props: Props) {
   const culprit = run.error?.field?.split(/[.[]/)[0] ?? "";
   const field = (name: string) => {
     const onText = (text: string) => {
-      setDraft({ ...draft, [name]: text });
+      setTyped({ ...typed, [name]: text });
       props.onDraft?.({ ...draft, [name]: text });
     };
     return (
@@ -105,8 +116,9 @@ export function OperationForm(props: Props) {
             <Prose text={spec.docs.replaceAll("\n", " ")} />
           </p>
         )}
-        {shown.map(field)}
-        {folded.length > 0 && (
+        {shown.filter((name) => current.draft || name === "name").map(field)}
+        {!current.draft && <Loaded live={{ error: current.error, everyMs: 0 }}>{() => null}</Loaded>}
+        {current.draft && folded.length > 0 && (
           <details>
             <summary>More options</summary>
             <div class="stack">{folded.map(field)}</div>

@@ -29,9 +29,12 @@ export function isSecret(spec: Spec, field: string): boolean {
   return spec.command.stdin === field && !/^(kv|topic)\./.test(spec.name);
 }
 
+/** Lines cannot hold a list with an item that is blank or has several lines, such as a script in a command. */
+const needsJson = (value: unknown) => Array.isArray(value) && value.some((item) => /^\s*$|[\r\n]/.test(String(item)));
+
 export function toDraft(spec: Spec, input: Values): Draft {
   const text = (field: string, value: unknown) =>
-    kindOf(spec.fields[field] ?? {}) === "json" ? toJson(value, 2) : texts(value).join("\n");
+    kindOf(spec.fields[field] ?? {}) === "json" || needsJson(value) ? toJson(value, 2) : texts(value).join("\n");
   const given = Object.entries(input).filter(([, value]) => value != null);
   return Object.fromEntries(given.map(([field, value]) => [field, text(field, value)]));
 }
@@ -46,6 +49,7 @@ function parse(schema: Schema, text: string): unknown {
     case "number":
       return /^-?\d{1,20}(\.\d+)?$/.test(text.trim()) ? parseNumber(text.trim()) : text;
     case "array":
+      if (/^\[\n +"/.test(text)) return parseJson(text);
       return lines.map((line) => parse(schema.items ?? {}, line));
     case "object":
       return Object.fromEntries(
