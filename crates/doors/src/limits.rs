@@ -1,7 +1,7 @@
 //! The limits that this crate enforces. Those that several crates share are in [`base::limits`].
 
 use base::Millis;
-use base::limits::KV_VALUE_BYTES_MAX;
+use base::limits::{KV_VALUE_BYTES_MAX, LARGE_BATCH_BYTES_MAX};
 
 /// Size of the body of an API request whose caller has not logged in.
 pub const API_ANONYMOUS_BODY_BYTES_MAX: usize = 16 << 10;
@@ -19,6 +19,11 @@ pub const API_WEBSOCKET_WINDOW: u64 = 32;
 pub const API_WEBSOCKET_SILENCE_MAX: Millis = Millis(90_000);
 /// Size of a manifest, or another text file that the command line reads.
 pub const TEXT_FILE_BYTES_MAX: u64 = 2 << 20;
+/// Size of a report that `muster recover --others` reads.
+pub const RECOVERY_REPORT_BYTES_MAX: u64 = 64 << 20;
+// A compressed record may have 64 MiB. JSON can double that, and `--format` repeats it.
+/// Size of an answer, or of one item of a stream, that the command line reads.
+pub const ANSWER_BYTES_MAX: u64 = 320 << 20;
 
 /// Bodies of the schema registry's requests and answers that one listener holds at once.
 pub const SERVICE_BODIES_BYTES_MAX: usize = 256 << 20;
@@ -27,6 +32,8 @@ pub const SERVICE_BODIES_BYTES_MAX: usize = 256 << 20;
 // are meant to come in base64.
 /// Size of the body of an API request.
 pub const API_BODY_BYTES_MAX: usize = 3 * KV_VALUE_BYTES_MAX + (64 << 10);
+/// Size of the body of an API request that writes records.
+pub const API_RECORDS_BODY_BYTES_MAX: usize = 3 * LARGE_BATCH_BYTES_MAX;
 /// Connections beyond these, each for one probe: whether a node is well is asked most when it has too much to do.
 pub const API_CONNECTIONS_RESERVED: usize = 32;
 /// Time that a client has to send the head of an API request.

@@ -2,7 +2,7 @@
 //! except the backup store of an administrator.
 
 use std::fs::File;
-use std::io::{Read, stdin};
+use std::io::{ErrorKind, stdin};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 
@@ -10,6 +10,7 @@ use clap::{Arg, ArgAction};
 use ops::{Local, Spec};
 use serde_json::{Value, json};
 
+use crate::files;
 use crate::limits::TEXT_FILE_BYTES_MAX;
 
 /// The id of `--env-file`, which has no field of its own.
@@ -38,13 +39,15 @@ pub(crate) fn arguments(how: Local, arg: Arg) -> Vec<Arg> {
 pub(crate) fn value(how: Local, given: &[String], env_files: &[String]) -> Result<Option<Value>, String> {
     let items: Vec<Value> = match how {
         Local::Time => return given.first().map(|time| crate::local_time::complete(time).map(Value::from)).transpose(),
-        Local::Text | Local::Secret => return given.first().map(|path| text(path).map(Value::from)).transpose(),
+        Local::Text => return given.first().map(|path| lines(path).map(Value::from)).transpose(),
+        Local::Secret => return given.first().map(|path| secret(path).map(Value::from)).transpose(),
         Local::Files => given.iter().map(|given| file(given)).collect::<Result<_, _>>()?,
         Local::Environment => {
             let mut all = Vec::new();
             for path in env_files {
-                let unreadable = |line| format!("cannot use {path}: line {line} is not NAME=VALUE");
-                all.extend(variables(&text(path)?).map_err(unreadable)?);
+                let unreadable =
+                    |line| format!("cannot use {path}: line {line} is not NAME=VALUE, or lacks a closing quote");
+                all.extend(variables(&lines(path)?).map_err(unreadable)?);
             }
             all.iter().chain(given).map(|variable| with_value(variable)).collect::<Result<_, _>>()?
         }
@@ -61,22 +64,35 @@ fn with_value(variable: &str) -> Result<Value, String> {
     Ok(format!("{variable}={value}").into())
 }
 
-/// The variables in a file, or the number of the first line that is none. Quotes around a value are dropped, and nothing is
-/// expanded.
+/// The variables in a file, or the number of the first line that is none. Quotes around a value and a comment after it are
+/// dropped, and nothing is expanded.
 fn variables(text: &str) -> Result<Vec<String>, usize> {
-    let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    // Files that were joined with `cat` have byte order marks in the middle.
+    let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
+    let lines = (1..).zip(lines).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     lines.map(|(number, line)| variable(line.strip_prefix("export ").unwrap_or(line)).ok_or(number)).collect()
 }
 
 fn variable(line: &str) -> Option<String> {
-    let (name, value) = line.split_once('=').map_or((line, None), |(name, value)| (name, Some(value.trim_start())));
+    let bare = line.match_indices('#').map(|(at, _)| &line[..at]).find(|before| before.ends_with(char::is_whitespace));
+    let bare = bare.unwrap_or(line).trim_end();
+    let (name, value) = bare.split_once('=').map_or((bare, None), |(name, value)| (name, Some(value.trim_start())));
     let name = Some(name.trim()).filter(|name| !name.is_empty() && !name.contains(char::is_whitespace))?;
     let Some(value) = value else { return Some(name.to_owned()) };
     let value = match value.chars().next() {
-        Some(quote @ ('"' | '\'')) => value[1..].strip_suffix(quote)?,
+        Some(quote @ ('"' | '\'')) => {
+            let rest = &line[bare.len() - value.len() + 1..];
+            let closes = |at: &usize| at + 1 == rest.len() || is_comment(&rest[at + 1..]);
+            &rest[..rest.match_indices(quote).map(|(at, _)| at).find(closes)?]
+        }
         _ => value,
     };
     Some(format!("{name}={value}"))
+}
+
+/// Whether the rest of a line is a comment. As in a shell, a `#` inside a word begins none.
+fn is_comment(rest: &str) -> bool {
+    rest.starts_with(char::is_whitespace) && rest.trim_start().starts_with('#')
 }
 
 fn file(given: &str) -> Result<Value, String> {
@@ -92,26 +108,31 @@ fn file(given: &str) -> Result<Value, String> {
 }
 
 fn text(path: &str) -> Result<String, String> {
-    let text = ops::decode_text(&read(path, TEXT_FILE_BYTES_MAX)?.0).replace("\r\n", "\n");
-    match text.lines().position(|line| line.contains(['\0', char::REPLACEMENT_CHARACTER])) {
-        Some(at) => Err(format!("cannot use {path}: line {} is not text; save the file as UTF-8", at + 1)),
-        None => Ok(text),
+    files::text(&read(path, TEXT_FILE_BYTES_MAX)?.0).map_err(|error| format!("cannot use {path}: {error}"))
+}
+
+/// Text in which every line ends in LF.
+fn lines(path: &str) -> Result<String, String> {
+    Ok(text(path)?.replace('\r', "\n"))
+}
+
+/// Text without its last line ends. A CR inside stays: a passphrase must keep opening what it has encrypted.
+fn secret(path: &str) -> Result<String, String> {
+    match text(path)?.trim_end_matches(['\r', '\n']) {
+        "" => Err(format!("cannot use {path}: it is empty")),
+        secret => Ok(secret.to_owned()),
     }
 }
 
 /// Content and mode. `-` is standard input.
 fn read(path: &str, bytes_max: u64) -> Result<(Vec<u8>, u32), String> {
-    let mut content = Vec::new();
     let opened = if path == "-" { stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) };
-    let mode = opened.and_then(|file| {
-        (&file).take(bytes_max + 1).read_to_end(&mut content)?;
-        Ok(file.metadata()?.permissions().mode())
-    });
-    let mode = mode.map_err(|error| format!("cannot read {path}: {error}"))?;
-    if content.len() as u64 > bytes_max {
-        return Err(format!("cannot use {path}: it is larger than {} KiB", bytes_max >> 10));
-    }
-    Ok((content, mode))
+    let read =
+        opened.and_then(|file| Ok((files::read_at_most(&file, bytes_max)?, file.metadata()?.permissions().mode())));
+    read.map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => format!("cannot use {path}: it is larger than {} KiB", bytes_max >> 10),
+        _ => format!("cannot read {path}: {error}"),
+    })
 }
 
 #[cfg(test)]
@@ -122,6 +143,8 @@ mod tests {
     fn environment_files_are_read_as_people_write_them() {
         let text = "# comment\r\n\r\nA=1\r\n export B = \" two \"\nC='$x'\nD=\nE=a=b#c\nHOME";
         assert_eq!(variables(text).unwrap(), ["A=1", "B= two ", "C=$x", "D=", "E=a=b#c", "HOME"]);
+        let noted = "A=x  # note\nB=#fff\nC= # none\nD='a # b'\t# it's 'd'\nHOME # a=b\n\u{feff}E=\"a\"#b\"";
+        assert_eq!(variables(noted).unwrap(), ["A=x", "B=#fff", "C=", "D=a # b", "HOME", "E=a\"#b"]);
         for wrong in ["=1", "two words", "A=\"open", "A='"] {
             assert_eq!(variables(&format!("A=1\n\n{wrong}")), Err(3), "{wrong}");
         }

@@ -455,6 +455,9 @@ async fn too_much_is_refused() {
     let head = format!("GET /v1/things/{} HTTP/1.1", "x".repeat(doors::limits::API_HEAD_BYTES_MAX));
     let (status, _) = server.send(&head, "").await;
     assert!([414, 431].contains(&status), "{status}");
+    let padded = |bytes| format!("GET /v1/things/a HTTP/1.1\r\nx-padding: {}", "x".repeat(bytes));
+    assert_eq!(server.send(&padded(doors::limits::API_HEAD_BYTES_MAX), "").await.0, 431);
+    assert_ne!(server.send(&padded(65_000), "").await.0, 431);
     // Two that follow a stream fill the listener; a third is told so, until they go.
     let held = [server.following().await, server.following().await];
     let (status, problem) = server.send("GET /healthz HTTP/1.1", "").await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use base::{ErrorCode, Millis};
 use data_encoding::HEXLOWER;
 use doors::http::{HttpCall, request_for};
+use doors::limits::ANSWER_BYTES_MAX;
 use doors::rest::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
 use ops::{Idempotency, OpError, Spec};
 use serde_json::Value;
@@ -18,10 +19,6 @@ use ureq::unversioned::resolver::DefaultResolver;
 pub(crate) use self::connection::handshake;
 use self::route::{Channel, Route};
 
-/// One line of a stream, at most; items are bounded by the API itself.
-const LINE_BYTES_MAX: u64 = 4 << 20;
-/// A whole answer, at most: of what the API itself bounds in items the longest is far below.
-const ANSWER_BYTES_MAX: u64 = 64 << 20;
 /// How long a call may take beyond the deadline that it asked for.
 const GRACE: Duration = Duration::from_secs(5);
 /// What every release recommends to a caller of a path that it does not know.
@@ -225,6 +222,7 @@ impl Client {
                 ErrorCode::Unreachable,
                 format!("no node answers at {address}: start one with `muster up`, or name another with --api"),
             ),
+            ureq::Error::BodyExceedsLimit(_) => answer_too_large(),
             ureq::Error::Timeout(_) => {
                 OpError::new(ErrorCode::DeadlineExceeded, format!("the node at {address} did not answer in time"))
                     .hint(MAYBE_DONE)
@@ -243,7 +241,7 @@ impl Iterator for Items {
             return None;
         }
         let mut line = Vec::new();
-        let read = (&mut self.lines).take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
+        let read = (&mut self.lines).take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line);
         let broken = |why: String| {
             let failed = OpError::new(ErrorCode::Unreachable, format!("the connection broke off: {why}"));
             Some(Err(failed.hint("run it again when the node is back, or name another node with --api")))
@@ -256,6 +254,10 @@ impl Iterator for Items {
             Err(error) => {
                 self.over = true;
                 broken(error.to_string())
+            }
+            Ok(bytes) if bytes as u64 == ANSWER_BYTES_MAX => {
+                self.over = true;
+                Some(Err(answer_too_large()))
             }
             Ok(_) => match serde_json::from_slice::<Value>(&line) {
                 Ok(value) => match value.get("error") {
@@ -272,6 +274,12 @@ impl Iterator for Items {
             },
         }
     }
+}
+
+fn answer_too_large() -> OpError {
+    let limit = ops::human::bytes(ANSWER_BYTES_MAX as usize);
+    OpError::new(ErrorCode::TooLarge, format!("the node's answer is too large: the command line reads up to {limit}"))
+        .hint("ask for less at once")
 }
 
 /// A new key for a call that would be done again, or fail, if it were sent twice; `None` for any other.

@@ -48,7 +48,7 @@ fn save(directory: &Path, stem: &str, pem: &str, mode: u32) -> io::Result<PathBu
         match OpenOptions::new().write(true).create_new(true).mode(mode).open(&path) {
             Ok(mut file) => return file.write_all(pem.as_bytes()).map(|()| path),
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            Err(_) if path.is_file() && std::fs::read(&path).is_ok_and(|there| there == pem.as_bytes()) => {
+            Err(_) if path.is_file() && doors::files::read_small(&path).is_ok_and(|there| there == pem.as_bytes()) => {
                 return Ok(path);
             }
             Err(_) => {}

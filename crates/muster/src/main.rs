@@ -28,9 +28,11 @@ mod remote;
 mod service;
 mod signals;
 mod start;
+mod stdin;
 #[cfg(target_env = "gnu")]
 mod sys;
 mod terminal;
+mod vm_state;
 
 use std::process::ExitCode;
 

@@ -20,6 +20,9 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let found = during("reading the log", || inspect(data_dir))?;
     let report = found.report();
     let compared = compare(&report, &others);
+    if let Some(shortened) = &report.shortened {
+        terminal::complain(&format!("warning: {shortened}; a recovery goes on without them"));
+    }
     if !args.get_flag("yes") {
         let objections = json!({ "refused_because": compared.refusals, "others_have_more": compared.warnings });
         return match format {
@@ -100,8 +103,12 @@ fn earlier(report: &Report) -> String {
 }
 
 /// Another survivor's report, as `--output json` prints it.
-fn read(path: &PathBuf) -> anyhow::Result<Report> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+pub(crate) fn read(path: &PathBuf) -> anyhow::Result<Report> {
+    let bytes = std::fs::File::open(path)
+        .and_then(|file| doors::files::read_at_most(file, doors::limits::RECOVERY_REPORT_BYTES_MAX));
+    let text = bytes
+        .and_then(|bytes| doors::files::text(&bytes))
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let what = "is not a report: make one on the other survivor with `muster recover --data-dir DIR --output json`";
     serde_json::from_str(&text).with_context(|| format!("{} {what}", path.display()))
 }

@@ -11,9 +11,9 @@ use doors::render::{self, Format};
 use node::{Config, ConfigError, Node, SETTINGS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::writer::MakeWriterExt;
+use tracing_subscriber::{EnvFilter, reload};
 
 use crate::terminal::misuse;
 use crate::{remote, terminal};
@@ -45,11 +45,7 @@ pub(crate) fn join(args: &ArgMatches) -> anyhow::Result<()> {
 
 pub(crate) fn join_token(args: &ArgMatches) -> anyhow::Result<String> {
     Ok(match args.get_one::<String>("token").map(String::as_str) {
-        Some("-") => {
-            let mut line = String::new();
-            std::io::stdin().read_line(&mut line).context("cannot read the token from standard input")?;
-            line
-        }
+        Some("-") => crate::stdin::first_line(std::io::stdin().lock())?,
         Some(token) => token.to_owned(),
         None => bail!("a token is needed: make one with `muster token create`"),
     })
@@ -62,7 +58,7 @@ pub(crate) fn node(args: &ArgMatches) -> anyhow::Result<()> {
     if !args.get_flag("check") {
         return start(args, read);
     }
-    log_to_stderr()?;
+    drop(log_to_stderr()?);
     let settings = read()?.shown();
     terminal::print(match remote::format(args) {
         Format::Human => settings.iter().map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join("\n"),
@@ -96,11 +92,16 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
     if let Some(parent) = args.get_one::<i32>("parent") {
         end_with(*parent)?;
     }
-    log_to_stderr()?;
+    let set_log_level = log_to_stderr()?;
     let config = Config { console: crate::console::FILES, ..config()? };
     open_many_files();
     let (format, began) = (output_format(args), Instant::now());
-    node::run(config, |node| announce(format, began, node))?;
+    node::run(config, |node| {
+        if let Err(error) = node.follow_log_level(set_log_level) {
+            tracing::warn!(%error, "cannot follow the cluster's log.level");
+        }
+        announce(format, began, node);
+    })?;
     Ok(())
 }
 
@@ -123,15 +124,46 @@ fn open_many_files() {
     }
 }
 
-fn log_to_stderr() -> anyhow::Result<()> {
+/// Applies the cluster's `log.level`, or with `None` goes back to `MUSTER_LOG`.
+type SetLogLevel = Box<dyn Fn(Option<&str>) + Send>;
+
+fn log_level_setter<S: 'static>(filter: reload::Handle<EnvFilter, S>, told: String) -> SetLogLevel {
+    Box::new(move |level| {
+        let directives = level.map_or(told.clone(), |level| with_level(&told, level));
+        if let Err(error) = log_filter(&directives).and_then(|new| filter.reload(new).map_err(|it| it.to_string())) {
+            tracing::warn!(error, "cannot change the log level");
+        }
+    })
+}
+
+/// Replaces the general level, and keeps the levels of single parts.
+fn with_level(told: &str, level: &str) -> String {
+    let told = if told.trim().is_empty() { LOG_DEFAULT } else { told };
+    let of_parts = told.split(',').filter(|directive| directive.trim().parse::<LevelFilter>().is_err());
+    [level].into_iter().chain(of_parts).collect::<Vec<_>>().join(",")
+}
+
+fn log_to_stderr() -> anyhow::Result<SetLogLevel> {
     let told = std::env::var(LOG_ENV).unwrap_or_default();
     let filter = log_filter(&told).map_err(|problem| misuse(format!("{LOG_ENV}={told}: {problem}")))?;
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr.and(|| node::RecentLog));
     let started = match log_format().as_str() {
-        "" | "text" => log.fmt_fields(crate::escape::LogFields).with_ansi(terminal::shows_colours()).try_init(),
+        "" | "text" => {
+            let log =
+                log.fmt_fields(crate::escape::LogFields).with_ansi(terminal::shows_colours()).with_filter_reloading();
+            let filter = log.reload_handle();
+            log.try_init().map(|()| log_level_setter(filter, told))
+        }
         "json" => {
             log_panics();
-            log.json().flatten_event(true).with_span_list(false).map_event_format(crate::escape::LogLine).try_init()
+            let log = log
+                .json()
+                .flatten_event(true)
+                .with_span_list(false)
+                .map_event_format(crate::escape::LogLine)
+                .with_filter_reloading();
+            let filter = log.reload_handle();
+            log.try_init().map(|()| log_level_setter(filter, told))
         }
         other => return Err(misuse(format!("{LOG_FORMAT_ENV} must be text or json, is {other:?}"))),
     };
@@ -207,6 +239,12 @@ fn announce(format: Format, began: Instant, node: &Node) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_clusters_level_keeps_the_levels_of_parts() {
+        assert_eq!(with_level("", "debug"), "debug,iroh=warn,noq=warn");
+        assert_eq!(with_level("kafka=trace, WARN", "info"), "info,kafka=trace");
+    }
 
     #[test]
     fn unknown_log_levels_are_refused() {

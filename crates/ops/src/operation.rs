@@ -252,6 +252,12 @@ impl<C: Send + Sync + 'static> Operation<C> {
     }
 
     #[must_use]
+    pub fn carries_records(mut self) -> Self {
+        self.spec.carries_records = true;
+        self
+    }
+
+    #[must_use]
     pub fn trailing(mut self, field: &'static str) -> Self {
         self.spec.trailing = Some(field);
         self
@@ -303,6 +309,7 @@ fn spec(
         short: &[],
         follow_up: None,
         stdin: None,
+        carries_records: false,
         trailing: None,
         local: &[],
         human: Human::Fields,

@@ -40,7 +40,7 @@ pub struct Invocation {
     pub credentials: Credentials,
     /// Unchecked.
     pub input: Value,
-    /// How long the caller will wait; cut at the operation's longest deadline.
+    /// How long the caller will wait. More than the operation's longest deadline is refused.
     pub deadline: Option<Millis>,
     /// Unchecked; ignored by operations that are idempotent anyway.
     pub idempotency_key: Option<String>,
@@ -105,13 +105,14 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             Ok(once) => once,
             Err(error) => return Err(account.fail(error)),
         };
-        let prepared = match operation.prepare(invocation.input) {
-            Ok(prepared) if spec.waits_long() && spec.guard != Guard::Public => {
-                until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials))
-            }
-            Ok(prepared) => prepared,
-            Err(error) => return Err(account.fail(error)),
-        };
+        let prepared =
+            match check_deadline(spec, invocation.deadline).and_then(|()| operation.prepare(invocation.input)) {
+                Ok(prepared) if spec.waits_long() && spec.guard != Guard::Public => {
+                    until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials))
+                }
+                Ok(prepared) => prepared,
+                Err(error) => return Err(account.fail(error)),
+            };
         account.record.stage = Stage::RateLimit;
         let permit = match self.permit(&principal, &invocation.credentials, spec, account.started) {
             Ok(permit) => permit,
@@ -131,7 +132,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             _ => None,
         };
         account.record.stage = Stage::Run;
-        let allowed = allowed_time(&spec.limits, invocation.deadline);
+        let allowed = invocation.deadline.unwrap_or(spec.limits.deadline);
         let call = Call {
             context: Arc::clone(&self.context),
             clock: Arc::clone(&self.clock),
@@ -342,8 +343,13 @@ fn once_of<C: Send + Sync + 'static>(
     Ok(heeds.then(|| Once::of(name, spec.name, key, &invocation.input)))
 }
 
-fn allowed_time(limits: &Limits, asked: Option<Millis>) -> Millis {
-    asked.unwrap_or(limits.deadline).min(limits.deadline_max)
+fn check_deadline(spec: &Spec, asked: Option<Millis>) -> Result<(), OpError> {
+    let Limits { deadline_max, .. } = spec.limits;
+    if asked.is_none_or(|asked| asked <= deadline_max) {
+        return Ok(());
+    }
+    let message = format!("the deadline of {} can be at most {}", spec.name, crate::human::duration(deadline_max.0));
+    Err(OpError::new(ErrorCode::InvalidArgument, message).hint("name a shorter deadline, or none"))
 }
 
 fn panicked(operation: &str, panic: &(dyn std::any::Any + Send)) -> OpError {

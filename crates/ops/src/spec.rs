@@ -300,6 +300,8 @@ pub struct Spec {
     pub follow_up: Option<FollowUp>,
     /// The input field that the command line reads from standard input if it is `-`.
     pub stdin: Option<&'static str>,
+    /// Whether its request may be as large as a batch of records, which is more than other requests may be.
+    pub carries_records: bool,
     /// The input field, a list, that takes the words after `--`.
     pub trailing: Option<&'static str>,
     pub local: &'static [(&'static str, Local)],

@@ -210,13 +210,16 @@ fn an_undeclared_error_is_marked() {
 }
 
 #[test]
-fn a_deadline_is_cut_at_the_longest_allowed() {
+fn a_deadline_is_kept_or_refused() {
     let bench = bench();
-    for (asked, expect) in [(None, "50 ms"), (Some(Millis(7)), "7 ms"), (Some(Millis(1 << 40)), "100 ms")] {
+    let too_long = Invocation { deadline: Some(Millis(101)), ..call("thing.do", "operator", json!({"what": "hang"})) };
+    assert!(bench.invoke(too_long).unwrap_err().message.starts_with("the deadline of thing.do can be at most 100"));
+    bench.last();
+    for (asked, expect) in [(None, "50 ms"), (Some(Millis(7)), "7 ms"), (Some(Millis(100)), "100 ms")] {
         let invocation = Invocation { deadline: asked, ..call("thing.do", "operator", json!({"what": "hang"})) };
         assert_eq!(bench.invoke(invocation).unwrap_err().message, format!("thing.do did not finish within {expect}"));
         // What is asked inside gives up at the deadline, and its reason must come before that.
-        let allowed = asked.map_or(50, |asked| asked.0.min(100));
+        let allowed = asked.map_or(50, |asked| asked.0);
         let until = Mono(0).plus(Millis(allowed)).plus(ops::limits::OPERATION_LAST_WORD);
         assert_eq!(bench.clock.until.load(Ordering::SeqCst), until.0);
         bench.last();

@@ -32,7 +32,8 @@ pub(crate) fn encode(marker: &Marker, wall: Wall) -> Bytes {
     let record =
         Record { key: Some(key.freeze()), value: Some(value.freeze()), timestamp: wall.0, ..Record::default() };
     let stamp = ProducerStamp { id: marker.producer_id, epoch: marker.epoch, base_sequence: -1 };
-    record::encode(&[record], Some(stamp), CONTROL | TRANSACTIONAL).expect("one small record fits into a batch")
+    record::encode(&[record], Some(stamp), CONTROL | TRANSACTIONAL, base::limits::RECORD_BATCH_BYTES_MAX)
+        .expect("one small record fits into a batch")
 }
 
 /// Reads a control batch.

@@ -5,7 +5,7 @@ use std::io::Read;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use base::limits::RECORD_BATCH_BYTES_MAX;
+use base::limits::{LARGE_BATCH_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 
 use crate::batch::{self, BatchError, BatchHeader, Compression, HEADER_BYTES};
 use crate::compression;
@@ -48,10 +48,22 @@ pub enum EncodeError {
 /// # Errors
 /// No records, or a batch above [`RECORD_BATCH_BYTES_MAX`].
 pub fn encode_batch(records: &[Record], producer: Option<ProducerStamp>) -> Result<Bytes, EncodeError> {
+    encode_batch_within(records, producer, RECORD_BATCH_BYTES_MAX)
+}
+
+/// The same for a topic with a limit of its own.
+///
+/// # Errors
+/// No records, or a batch above `bytes_max` or [`LARGE_BATCH_BYTES_MAX`].
+pub fn encode_batch_within(
+    records: &[Record],
+    producer: Option<ProducerStamp>,
+    bytes_max: usize,
+) -> Result<Bytes, EncodeError> {
     if producer.is_some_and(|stamp| stamp.id < 0 || stamp.epoch < 0 || stamp.base_sequence < 0) {
         return Err(EncodeError::Producer);
     }
-    encode(records, producer, 0)
+    encode(records, producer, 0, bytes_max.min(LARGE_BATCH_BYTES_MAX))
 }
 
 /// The same with any attributes, and for control batches, which have no sequence.
@@ -59,6 +71,7 @@ pub(crate) fn encode(
     records: &[Record],
     producer: Option<ProducerStamp>,
     attributes: i16,
+    bytes_max: usize,
 ) -> Result<Bytes, EncodeError> {
     let first = records.first().ok_or(EncodeError::Empty)?;
     let stamp = producer.unwrap_or(ProducerStamp { id: -1, epoch: -1, base_sequence: -1 });
@@ -70,7 +83,7 @@ pub(crate) fn encode(
     out.put_i8(2);
     out.put_u32(0); // Checksum, set below.
     out.put_i16(attributes);
-    let too_large = |bytes| EncodeError::TooLarge { bytes, max: RECORD_BATCH_BYTES_MAX };
+    let too_large = |bytes| EncodeError::TooLarge { bytes, max: bytes_max };
     let count = i32::try_from(records.len()).map_err(|_| too_large(records.len()))?;
     out.put_i32(count - 1);
     out.put_i64(first.timestamp);
@@ -84,12 +97,12 @@ pub(crate) fn encode(
         body.clear();
         put_record(&mut body, record, record.timestamp.wrapping_sub(first.timestamp), delta as i64);
         put_varint(&mut out, body.len() as i64);
-        if out.len() + body.len() > RECORD_BATCH_BYTES_MAX {
+        if out.len() + body.len() > bytes_max {
             return Err(too_large(out.len() + body.len()));
         }
         out.extend_from_slice(&body);
     }
-    let length = (out.len() - 12) as i32; // Bounded by RECORD_BATCH_BYTES_MAX.
+    let length = (out.len() - 12) as i32; // Bounded by LARGE_BATCH_BYTES_MAX.
     out[8..12].copy_from_slice(&length.to_be_bytes());
     let crc = batch::crc(&out);
     out[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -9,17 +9,18 @@ use base::ErrorCode;
 use futures::{Stream, StreamExt};
 use ops::{OpError, Spec};
 use serde_json::Value;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::origin;
 use super::problem::{BODY_TOO_LARGE, BODY_TOO_SLOW, NOT_JSON, Problem};
 use crate::limits::{
     API_ANONYMOUS_BODY_BYTES_MAX, API_BODIES_BYTES_MAX, API_BODY_BYTES_MAX, API_BODY_TIMEOUT, API_JSON_VALUES_MAX,
+    API_RECORDS_BODY_BYTES_MAX,
 };
 
 /// How long the rest of a refused body is read and dropped. Most clients only look for an answer once they have sent it all.
 const DISCARD_FOR: Duration = Duration::from_secs(2);
-const SEND_LESS: &str = "send less in one request; large amounts of data belong in a topic";
+const SEND_LESS: &str = "send less in one request";
 
 /// The memory for the bodies that are arriving at one listener: one permit for each byte.
 #[derive(Clone)]
@@ -31,26 +32,32 @@ impl Bodies {
     }
 
     /// Reads a whole body. A large one gets memory only if `logged_in` succeeds, so strangers cannot use it up.
+    /// A body above the usual limit stays counted for as long as the caller keeps the permit.
     pub async fn read(
         &self,
         body: Body,
+        limit: usize,
         logged_in: impl Future<Output = Result<(), OpError>>,
-    ) -> Result<Vec<u8>, Problem> {
+    ) -> Result<(Vec<u8>, Option<SemaphorePermit<'_>>), Problem> {
         let declared = body.size_hint().exact().map(|length| usize::try_from(length).unwrap_or(usize::MAX));
         let mut chunks = body.into_data_stream();
         let whole = async {
-            if let Some(length) = declared.filter(|length| *length > API_BODY_BYTES_MAX) {
-                return Err(too_large(&ops::human::bytes(length)));
+            if let Some(length) = declared.filter(|length| *length > limit) {
+                return Err(too_large(&ops::human::bytes(length), limit));
             }
             let mut bytes = Vec::new();
             if ends_within(API_ANONYMOUS_BODY_BYTES_MAX, &mut chunks, &mut bytes).await? {
-                return Ok(bytes);
+                return Ok((bytes, None));
             }
             logged_in.await?;
-            let length = declared.unwrap_or(API_BODY_BYTES_MAX);
-            let _memory = self.0.acquire_many(length as u32).await;
+            let length = declared.unwrap_or(limit);
+            let memory = self.0.acquire_many(length as u32).await;
             bytes.reserve_exact(length.saturating_sub(bytes.len()));
-            if ends_within(length, &mut chunks, &mut bytes).await? { Ok(bytes) } else { Err(too_large("more")) }
+            if !ends_within(length, &mut chunks, &mut bytes).await? {
+                return Err(too_large("more", limit));
+            }
+            let kept = memory.ok().filter(|_| bytes.len() > API_BODY_BYTES_MAX);
+            Ok((bytes, kept))
         };
         let Ok(whole) = tokio::time::timeout(Duration::from_millis(API_BODY_TIMEOUT.0), whole).await else {
             let message = format!("the request body did not arrive within {API_BODY_TIMEOUT}");
@@ -61,6 +68,10 @@ impl Bodies {
         }
         whole
     }
+}
+
+pub(super) fn bytes_max(spec: &Spec) -> usize {
+    if spec.carries_records { API_RECORDS_BODY_BYTES_MAX } else { API_BODY_BYTES_MAX }
 }
 
 /// Appends to `bytes` until the body ends or they exceed `limit`.
@@ -77,8 +88,8 @@ async fn ends_within(
     Ok(false)
 }
 
-fn too_large(size: &str) -> Problem {
-    let message = format!("the request body has {size}, the limit is {}", ops::human::bytes(API_BODY_BYTES_MAX));
+fn too_large(size: &str, limit: usize) -> Problem {
+    let message = format!("the request body has {size}, the limit is {}", ops::human::bytes(limit));
     BODY_TOO_LARGE.problem(message, SEND_LESS)
 }
 
@@ -111,9 +122,12 @@ pub(super) fn parse(spec: &Spec, headers: &HeaderMap, bytes: &[u8]) -> Result<Op
             Err(BODY_TOO_LARGE
                 .problem(format!("the request body has more than {API_JSON_VALUES_MAX} values"), SEND_LESS))
         }
-        (false, true) => serde_json::from_slice(bytes).map(Some).map_err(|error| {
-            OpError::new(ErrorCode::InvalidArgument, format!("the body is not valid JSON: {error}")).into()
-        }),
+        // A file that `curl --data-binary` sends may begin with a byte order mark.
+        (false, true) => {
+            serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).map(Some).map_err(|error| {
+                OpError::new(ErrorCode::InvalidArgument, format!("the body is not valid JSON: {error}")).into()
+            })
+        }
     }
 }
 

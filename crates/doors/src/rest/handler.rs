@@ -126,11 +126,13 @@ async fn call<C: Send + Sync + 'static>(
         input: Value::Null,
     };
     let logged_in = async { door.pipeline.authorize(&invocation.credentials, name, None).await.map(drop) };
-    let body = body::parse(spec, &parts.headers, &bodies.read(body, logged_in).await?).inspect_err(|problem| {
+    let (bytes, _memory) = bodies.read(body, body::bytes_max(spec), logged_in).await?;
+    let body = body::parse(spec, &parts.headers, &bytes).inspect_err(|problem| {
         if problem.error.code == ErrorCode::PermissionDenied {
             door.pipeline.report_refusal(invocation.credentials.clone(), name, &problem.error);
         }
     })?;
+    drop(bytes);
     let busy = Connection::of(&parts.extensions).activity.busy();
     let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = input_from(spec, path, query(&parts.uri)?, body)?;

@@ -241,6 +241,7 @@ impl Serving {
         http.timer(TokioTimer::new())
             .header_read_timeout(header_timeout)
             .keep_alive(!probes_only)
+            .max_header_size(API_HEAD_BYTES_MAX)
             .max_buf_size(API_HEAD_BYTES_MAX);
         let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service).with_upgrades());
         let ended = tokio::select! {

@@ -54,7 +54,11 @@ impl Route {
 
     /// With what the environment and the stored logins provide.
     pub fn find(api: &str) -> Result<Route, OpError> {
-        let token = variable(TOKEN_ENV);
+        check_address(api)?;
+        let token = setting(TOKEN_ENV);
+        if token.as_deref() == Some("") {
+            return Err(set_but_empty(TOKEN_ENV, "act with your own rights"));
+        }
         if token.as_ref().is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic())) {
             return Err(invalid(format!("{TOKEN_ENV} must contain only the token, without spaces or line breaks")));
         }
@@ -98,15 +102,35 @@ fn is_local(address: &str) -> bool {
     resolve(address).into_iter().any(|target| target.ip().is_loopback() || doors::socket::connect(target).is_some())
 }
 
+/// An environment variable without the white space around it. It is empty after `NAME=$(cat missing-file)`.
+pub(crate) fn setting(name: &str) -> Option<String> {
+    Some(std::env::var_os(name)?.to_string_lossy().trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+/// The same for a variable that restricts nothing, so that an empty one can count as not set.
 pub(crate) fn variable(name: &str) -> Option<String> {
-    let value = std::env::var_os(name)?.to_string_lossy().trim_start_matches('\u{feff}').trim().to_owned();
-    Some(value).filter(|value| !value.is_empty())
+    setting(name).filter(|value| !value.is_empty())
+}
+
+/// A command that was meant for one cluster must not fall back to another.
+pub(crate) fn check_address(api: &str) -> Result<(), OpError> {
+    if api.is_empty() { Err(set_but_empty("--api or MUSTER_API", "ask your last login or this host")) } else { Ok(()) }
+}
+
+fn set_but_empty(name: &str, otherwise: &str) -> OpError {
+    invalid(format!("{name} is set, but empty"))
+        .hint(format!("check where its value comes from, or unset it to {otherwise}"))
 }
 
 pub(crate) fn trust_from_environment() -> Result<Option<Trust>, OpError> {
     if let Some(list) = variable(FINGERPRINT_ENV) {
         let pins = list.split(',').map(str::parse).collect::<Result<_, _>>();
         return Ok(Some(Trust::Pinned(pins.map_err(|error| invalid(format!("{FINGERPRINT_ENV}: {error}")))?)));
+    }
+    if variable(AUTHORITY_ENV).is_none()
+        && let Some(name) = [FINGERPRINT_ENV, AUTHORITY_ENV].into_iter().find(|name| setting(name).is_some())
+    {
+        return Err(set_but_empty(name, "trust your stored login or this host's authorities"));
     }
     let pem = variable(AUTHORITY_ENV).map(|path| node::read_pem(path.as_ref())).transpose();
     Ok(pem.map_err(|error| invalid(format!("{AUTHORITY_ENV}: {error}")))?.map(Trust::Authorities))

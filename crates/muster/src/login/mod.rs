@@ -13,6 +13,8 @@ use ops::{OpError, Registry};
 use serde_json::{Value, json};
 use tls::{Fingerprint, Trust};
 
+#[cfg(test)]
+pub(crate) use self::prompt::piped_secret;
 use self::store::Login;
 use crate::client::route::{self, Channel, Route};
 use crate::client::{Client, handshake};
@@ -45,7 +47,7 @@ pub(crate) fn login(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Re
         logins.insert(0, login.clone());
     })?;
     for name in [route::TOKEN_ENV, crate::command::API_ENV] {
-        if route::variable(name).is_some_and(|value| value != address) && remote::format(args) == Format::Human {
+        if route::setting(name).is_some_and(|value| value != address) && remote::format(args) == Format::Human {
             terminal::complain(&format!("note: {name} is set, and takes precedence over this login"));
         }
     }
@@ -71,6 +73,7 @@ pub(crate) fn logout(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::R
 
 fn address(args: &ArgMatches) -> anyhow::Result<String> {
     let route = Route::anonymous(&args.get_one::<String>("address").cloned().unwrap_or_else(|| remote::api(args)));
+    route::check_address(&route.address)?;
     if route.address.contains(['/', '@', ' ']) {
         return Err(terminal::misuse("the address must be HOST or HOST:PORT; run an invitation's line without quotes"));
     }

@@ -2,6 +2,8 @@
 
 use std::io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin};
 
+use doors::files;
+
 use crate::guest::tty::RawMode;
 use crate::terminal::misuse;
 
@@ -21,17 +23,18 @@ pub(super) fn user() -> anyhow::Result<String> {
 
 /// The first line of standard input. A terminal does not show it.
 pub(super) fn secret(what: &str) -> anyhow::Result<String> {
-    let mut input = stdin().lock().take(ANSWER_BYTES_MAX);
-    let mut bytes = Vec::new();
-    if let Some(raw) = RawMode::enter() {
-        write!(stderr(), "{what}: ")?;
-        bytes = typed(input)?;
-        drop(raw);
-        writeln!(stderr())?;
-    } else {
-        input.read_to_end(&mut bytes)?;
-    }
-    let line = ops::decode_text(&bytes).lines().next().filter(|line| !line.is_empty()).map(str::to_owned);
+    let Some(raw) = RawMode::enter() else { return piped_secret(what, stdin()) };
+    write!(stderr(), "{what}: ")?;
+    let bytes = typed(stdin().lock().take(ANSWER_BYTES_MAX + 1))?;
+    drop(raw);
+    writeln!(stderr())?;
+    piped_secret(what, &bytes[..])
+}
+
+pub(crate) fn piped_secret(what: &str, input: impl Read) -> anyhow::Result<String> {
+    let text = files::read_at_most(input, ANSWER_BYTES_MAX).and_then(|bytes| files::text(&bytes));
+    let text = text.map_err(|error| misuse(format!("cannot read the {what}: {error}")))?;
+    let line = text.split(['\n', '\r']).next().filter(|line| !line.is_empty()).map(str::to_owned);
     line.ok_or_else(|| misuse(format!("no {what} was given: type it, or pass it on standard input")))
 }
 

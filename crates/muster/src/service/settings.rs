@@ -27,7 +27,7 @@ impl Settings {
     }
 
     pub fn read() -> anyhow::Result<Settings> {
-        let bytes = std::fs::read(FILE).with_context(|| format!("cannot read {FILE}"))?;
+        let bytes = doors::files::read_small(FILE).with_context(|| format!("cannot read {FILE}"))?;
         Ok(Settings(ops::decode_text(&bytes).to_string()))
     }
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use base::Wall;
-use tls::Identity;
 use tls::limits::PEM_BYTES_MAX;
+use tls::{ClientAuthorities, Identity};
 
 use crate::config::Config;
 
@@ -61,6 +61,13 @@ fn parse([certificate, key]: &[PathBuf; 2], texts: &[String; 2]) -> Result<Ident
     })
 }
 
+/// The authorities that `tls_client_ca` has now; none if it is not set.
+pub(super) fn client_authorities(config: &Config) -> Result<ClientAuthorities, String> {
+    let Some(path) = &config.tls_client_ca else { return Ok(ClientAuthorities::default()) };
+    ClientAuthorities::from_pem(&read_pem(path)?)
+        .map_err(|error| format!("cannot use the client authorities in {}: {error}", path.display()))
+}
+
 /// The text of a file with certificates or a key.
 ///
 /// # Errors
@@ -71,5 +78,5 @@ pub fn read_pem(path: &Path) -> Result<String, String> {
     if !file.is_file() || file.len() > PEM_BYTES_MAX as u64 {
         return Err(format!("{} must be a PEM file of at most {}", path.display(), ops::human::bytes(PEM_BYTES_MAX)));
     }
-    Ok(ops::decode_text(&std::fs::read(path).map_err(failed)?))
+    Ok(ops::decode_text(&std::fs::read(path).map_err(failed)?).replace("\r\n", "\n").replace('\r', "\n"))
 }

@@ -9,8 +9,9 @@ use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use stream::record::encode_batch_within;
 use stream::topic::{WriteRefused, WriteRules};
-use stream::{ProducerStamp, Record, encode_batch};
+use stream::{ProducerStamp, Record};
 
 use super::records::{given, partition_of};
 use crate::Ports;
@@ -21,6 +22,8 @@ use crate::rights;
 /// Producer ids of calls with an Idempotency-Key begin here: those of Kafka's producers, which begin with a session of the
 /// cluster, never come so far.
 const OF_CALLS: i64 = 1 << 62;
+/// The encoded size of a record without key, value and headers.
+const RECORD_BYTES_MIN: usize = 7;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -73,6 +76,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .limits(LIMITS)
         .positional(&["name", "value"])
         .stdin("value")
+        .carries_records()
         .human(Human::Text(text))
 }
 
@@ -85,6 +89,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         .map_err(|reason| OpError::field("name", format!("cannot be written to: {reason}")))?;
     let metadata = super::metadata_with(&call, &input.name).await?;
     let topic = super::find(&metadata, &input.name)?;
+    let rules = WriteRules::of(&metadata.topic_config(topic));
+    let too_large = too_large(&input, rules.batch_bytes_max);
+    if overhead_bytes(&input) > rules.batch_bytes_max {
+        return Err(too_large);
+    }
     let values = values(&input)?;
     let key = input.key.map(|key| given("key", key, input.encoding)).transpose()?;
     let mut name = [0; 16];
@@ -107,8 +116,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     // A call that is repeated is a producer that sends its batch again.
     let id = OF_CALLS | (name >> 66) as i64;
     let stamp = call.once.as_ref().map(|_| ProducerStamp { id, epoch: 0, base_sequence: 0 });
-    let batch = encode_batch(&records, stamp).map_err(|error| OpError::new(ErrorCode::TooLarge, error.to_string()))?;
-    let rules = WriteRules::of(&topic.config);
+    let batch = encode_batch_within(&records, stamp, rules.batch_bytes_max).map_err(|_| too_large)?;
     if rules.keyed && key.is_none() {
         return Err(OpError::field("key", "is required, because the topic is compacted (cleanup.policy)"));
     }
@@ -131,6 +139,23 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         }
         _ => Err(unexpected()),
     }
+}
+
+/// The least that the records take beside keys and values. It is checked first, since empty lines take memory too.
+fn overhead_bytes(input: &Input) -> usize {
+    let records = input.value.as_ref().filter(|_| input.lines).map_or(1, |value| value.lines().count());
+    let headers: usize = input.header.iter().map(|(name, value)| name.len() + value.len()).sum();
+    records.saturating_mul(RECORD_BYTES_MIN + headers)
+}
+
+fn too_large(input: &Input, bytes_max: usize) -> OpError {
+    let what = if input.lines { "the lines are written as one batch, which is" } else { "the record is" };
+    let message = format!("{what} too large: max.message.bytes of the topic allows {bytes_max}");
+    OpError::new(ErrorCode::TooLarge, message).hint(format!(
+        "write less at once, or allow up to {} with `muster topic configure {} --config max.message.bytes=N`",
+        base::limits::LARGE_BATCH_BYTES_MAX,
+        input.name
+    ))
 }
 
 /// The value of each record.

@@ -63,7 +63,7 @@ impl<C: Send + Sync + 'static> FromRequest<Arc<Pipeline<C>>> for Visit<C> {
         } else {
             credentials.foreign_origin |= origin::check(&parts.headers).is_err();
             let too_large = OpError::new(ErrorCode::TooLarge, "the form is too large for a login");
-            Bodies::new().read(body, std::future::ready(Err(too_large))).await?
+            Bodies::new().read(body, crate::limits::API_BODY_BYTES_MAX, std::future::ready(Err(too_large))).await?.0
         };
         let fields = url::form_urlencoded::parse(&fields).into_owned().collect();
         let https = is_https(credentials.tls, &parts.headers);
@@ -116,7 +116,8 @@ impl<C: Send + Sync + 'static> Visit<C> {
             return failed("this login took too long, or was not started in this browser: start again".into());
         };
         if let Some(error) = self.field("error") {
-            return failed(format!("the issuer refused the login: {}", ops::human::shorten(error, 40)));
+            let remedy = auth::sso::remedy(error);
+            return failed(format!("the issuer refused the login: {}; {remedy}", ops::human::shorten(error, 40)));
         }
         let (code, state) = (self.field("code"), self.field("state"));
         let input = json!({ "secret": secret, "code": code, "state": state, "redirect_uri": self.redirect_uri() });
