@@ -34,6 +34,6 @@ pub use directory::{fingerprint, pack};
 pub use error::Error;
 pub use import::{Built, import};
 pub use job::{Job, Status};
-pub use registry::{Remote, registry_of};
+pub use registry::{IDENTITY_TOKEN_USER, Remote, repository_of};
 pub use scratch::{Scratch, is_zero};
 pub use store::Store;

@@ -1,5 +1,7 @@
 //! What an import may use.
 
+use std::time::Duration;
+
 /// An upload, all layers of an image with what they unpack to, or the finished file.
 pub const IMAGE_BYTES_MAX: u64 = 64 << 30;
 /// Compressed data may grow by this factor, and by [`EXPANSION_FREE_BYTES`] beyond. Real layers grow by 2 to 5.
@@ -18,3 +20,7 @@ pub const CONFIG_BYTES_MAX: usize = 32 << 10;
 pub const DISK_BYTES_MAX: u64 = 1 << 40;
 /// Left free for the node's log and its VMs, but no more than a quarter of the file system.
 pub const RESERVE_BYTES: u64 = 1 << 30;
+/// How long a failing request to a registry is repeated, and the longest `Retry-After` that is waited for.
+pub const REGISTRY_RETRY_MAX: Duration = Duration::from_secs(60);
+/// How long a registry is tried that has not answered at all.
+pub const REGISTRY_CONTACT_MAX: Duration = Duration::from_secs(5);

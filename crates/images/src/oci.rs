@@ -169,6 +169,15 @@ pub(crate) fn verify(data: &Section, digest: &str, job: &Job) -> Result<()> {
     if found == expected { Ok(()) } else { Err(mismatch(digest)) }
 }
 
+/// The digest of a document, which must be the `expected` one if that is known.
+pub(crate) fn digest_of(document: &[u8], expected: Option<&str>) -> Result<String> {
+    let algorithm = expected.map(split_digest).transpose()?.map_or("sha256", |(algorithm, _)| algorithm);
+    let hash =
+        if algorithm == "sha256" { Sha256::digest(document).to_vec() } else { Sha512::digest(document).to_vec() };
+    let found = format!("{algorithm}:{}", hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
+    expected.filter(|expected| *expected != found).map_or(Ok(found), |expected| Err(mismatch(expected)))
+}
+
 pub(crate) fn mismatch(digest: &str) -> Error {
     invalid(format!("it is damaged: the content of {digest} does not match its digest"))
 }

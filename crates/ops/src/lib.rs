@@ -27,6 +27,7 @@ mod operation;
 mod pipeline;
 mod quantity;
 mod registry;
+pub mod retry;
 mod schema;
 mod spec;
 mod text;

@@ -11,6 +11,15 @@ use crate::Remote;
 
 /// Pulls from a registry on loopback that answers as Docker Hub does. `send` writes each body, and is given its path.
 fn pull(send: impl Fn(&str, &[u8], &mut TcpStream) -> io::Result<()> + Sync) -> Result<ImageRef> {
+    pull_as("a", |_| None, send)
+}
+
+/// The same with another user. `interfere` gets each path, and may replace the response by a status.
+fn pull_as(
+    user: &str,
+    interfere: impl Fn(&str) -> Option<&'static str> + Sync,
+    send: impl Fn(&str, &[u8], &mut TcpStream) -> io::Result<()> + Sync,
+) -> Result<ImageRef> {
     let (bench, listener, layers) = (Bench::new(), TcpListener::bind("127.0.0.1:0").unwrap(), [tar("a=1")]);
     let (address, config) = (listener.local_addr().unwrap(), config("amd64", &layers));
     let manifest = json!({ "config": Tar::new().blob(&config), "layers": [Tar::new().blob(&layers[0])] }).to_string();
@@ -18,14 +27,25 @@ fn pull(send: impl Fn(&str, &[u8], &mut TcpStream) -> io::Result<()> + Sync) -> 
     let answer = |mut stream: TcpStream| {
         let mut request = BufReader::new(&stream);
         // Not an attempt at TLS.
-        if !request.fill_buf()?.starts_with(b"G") {
+        if !request.fill_buf()?.first().is_some_and(u8::is_ascii_uppercase) {
             return Ok(());
         }
         let lines: Vec<String> =
-            request.lines().map_while(io::Result::ok).take_while(|line| !line.is_empty()).collect();
+            (&mut request).lines().map_while(io::Result::ok).take_while(|line| !line.is_empty()).collect();
         let has = |credentials| lines.iter().any(|line| line.ends_with(credentials));
         let path = lines[0].split([' ', '?']).nth(1).unwrap();
+        let number = |name| lines.iter().find_map(|line| line.strip_prefix(name)?.trim_end_matches('-').parse().ok());
+        let mut form = vec![0; number("content-length: ").unwrap_or(0)];
+        io::Read::read_exact(&mut request, &mut form)?;
+        let refreshes =
+            String::from_utf8_lossy(&form).contains("service=test&grant_type=refresh_token&refresh_token=b&");
+        let from = number("range: bytes=").unwrap_or(0);
+        let other = interfere(path);
         let (status, body): (&str, &[u8]) = match path {
+            _ if other == Some("401") => (&challenge, b""),
+            _ if other == Some("206") => ("206 Part", &layers[0][from..]),
+            _ if other.is_some() => (other.unwrap_or_default(), b""),
+            "/token" if refreshes => ("200 OK", br#"{"access_token": "opaque"}"#),
             "/token" if has("Basic YTpi") => ("200 OK", br#"{"token": "opaque"}"#),
             "/layer" => ("200 OK", &layers[0]),
             _ if !has("Bearer opaque") => (&challenge, b""),
@@ -41,8 +61,9 @@ fn pull(send: impl Fn(&str, &[u8], &mut TcpStream) -> io::Result<()> + Sync) -> 
         scope.spawn(|| {
             listener.incoming().take_while(|_| !over.load(Ordering::SeqCst)).for_each(|it| drop(it.and_then(answer)))
         });
-        let pull =
-            || Remote::find(&format!("{address}/app"), Some(("a".into(), "b".into())), false, &job)?.pull(&bench.store);
+        let pull = || {
+            Remote::find(&format!("{address}/app"), Some((user.into(), "b".into())), false, &job)?.pull(&bench.store)
+        };
         let built = scope.spawn(pull).join();
         over.store(true, Ordering::SeqCst);
         drop(TcpStream::connect(address));
@@ -74,4 +95,62 @@ fn endless_answers_are_cut_off() {
         assert_eq!(refused.unwrap_err().code(), code);
         assert!(sent.into_inner() < 512, "all of {endless} was read");
     }
+}
+
+fn whole(_: &str, body: &[u8], stream: &mut TcpStream) -> io::Result<()> {
+    stream.write_all(body)
+}
+
+#[test]
+fn a_layer_is_resumed_however_often_it_breaks_off() {
+    let in_parts = |path: &str, body: &[u8], stream: &mut TcpStream| {
+        stream.write_all(if path == "/layer" { &body[..body.len().min(200)] } else { body })
+    };
+    let image = pull_as("a", |path| (path == "/layer").then_some("206"), in_parts);
+    assert_eq!(image.unwrap(), pull(whole).unwrap());
+}
+
+#[test]
+fn a_pull_outlasts_trouble_at_every_step() {
+    for (place, status, pause_ms) in [
+        ("/v2/", "502 No", 100),
+        ("/token", "503 No", 100),
+        ("/v2/app/manifests/latest", "500 No", 100),
+        ("/v2/app/manifests/latest", "401", 0),
+        ("/layer", "429 No\r\nretry-after: 1", 1_000),
+    ] {
+        let times = std::sync::Mutex::new(Vec::new());
+        let once = |path: &str| {
+            let mut times = (path == place).then(|| times.lock().unwrap())?;
+            times.push(std::time::Instant::now());
+            (times.len() == 1).then_some(status)
+        };
+        pull_as("a", once, whole).unwrap();
+        let times = times.into_inner().unwrap();
+        assert!((times[1] - times[0]).as_millis() >= pause_ms, "{place}");
+    }
+}
+
+#[test]
+fn an_outage_of_the_token_service_is_no_wrong_login() {
+    let outage = pull_as("a", |path| (path == "/token").then_some("503 No\r\nretry-after: 3600"), whole);
+    let said = outage.unwrap_err().to_string();
+    assert!(said.contains("token service") && said.ends_with("try again in 3600 s"), "{said}");
+    assert_eq!(pull_as("stranger", |_| None, whole).unwrap_err().code(), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn an_identity_token_is_exchanged() {
+    pull_as(crate::IDENTITY_TOKEN_USER, |_| None, whole).unwrap();
+}
+
+#[test]
+fn what_does_not_match_its_digest_is_refused() {
+    let altered = pull(|path, body, stream| {
+        stream.write_all(&if path == "/layer" { body.to_ascii_uppercase() } else { body.to_vec() })
+    });
+    assert!(altered.unwrap_err().to_string().contains("does not match its digest"));
+    let digest = format!("sha256:{}", sha256(b"{}"));
+    assert_eq!(crate::oci::digest_of(b"{}", None).unwrap(), digest);
+    assert!(crate::oci::digest_of(b"[]", Some(&digest)).is_err());
 }

@@ -95,8 +95,13 @@ impl Importer<'_> {
     }
 
     fn pull(self, mut input: Value) -> Result<Value, OpError> {
-        credentials::add(&mut input)?;
-        self.follow("image.pull", &input)
+        let problems = credentials::add(&mut input)?;
+        self.follow("image.pull", &input).map_err(|error| match error.code {
+            ErrorCode::PermissionDenied | ErrorCode::NotFound if !problems.is_empty() => {
+                error.hint(problems.join("; "))
+            }
+            _ => error,
+        })
     }
 
     fn import(mut self, mut input: Value) -> Result<Value, OpError> {

@@ -15,9 +15,8 @@ use super::progress::Progress;
 use crate::client::Client;
 
 const PART_BYTES: usize = 1 << 20;
-/// Of a part that did not arrive.
-const RETRIES: usize = 3;
-const RETRY_PAUSE: Duration = Duration::from_millis(300);
+/// How long a part that does not arrive is sent again.
+const RETRY_MAX: Duration = Duration::from_secs(10);
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 /// Returns the id of the upload.
@@ -44,11 +43,13 @@ pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Prog
         if offset > 0 && part.len() == PART_BYTES && images::is_zero(part) {
             return Ok(());
         }
-        let (input, mut retries) = (json!({ "upload": id, "offset": offset, "data": BASE64.encode(part) }), 0..RETRIES);
+        let input = json!({ "upload": id, "offset": offset, "data": BASE64.encode(part) });
+        let mut first_failure = None;
         loop {
             match client.value(spec, &input) {
-                Err(error) if offset > 0 && is_passing(&error) && retries.next().is_some() => {
-                    std::thread::sleep(RETRY_PAUSE)
+                Err(error) if offset > 0 && is_passing(&error) => {
+                    let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
+                    std::thread::sleep(ops::retry::pause(failing_for, RETRY_MAX, None).ok_or(error)?);
                 }
                 outcome => return outcome.map(drop),
             }

@@ -1,0 +1,217 @@
+//! Requests to one registry: bounded in time and size, and repeated while it is in trouble.
+
+use std::cell::RefCell;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use base::ErrorCode;
+use oci_client::Reference;
+use reqwest::{Client, RequestBuilder, Response, StatusCode};
+use serde_json::Value;
+use tokio::runtime::Runtime;
+
+use super::login::Authorization;
+use crate::error::{Error, Result, quoted};
+use crate::job::Job;
+use crate::limits::{DOCUMENT_BYTES_MAX, REGISTRY_CONTACT_MAX, REGISTRY_RETRY_MAX};
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// For a whole manifest, or the next bytes of a layer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// Between looks at whether the job was cancelled.
+const CANCEL_CHECK: Duration = Duration::from_millis(500);
+
+/// A failed attempt.
+pub(super) struct Failure {
+    error: Error,
+    retry_after: Option<Duration>,
+}
+
+impl Failure {
+    pub fn is_transient(&self) -> bool {
+        self.error.code() == ErrorCode::Unreachable
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure { error, retry_after: None }
+    }
+}
+
+pub(super) type Attempt<T> = std::result::Result<T, Failure>;
+
+pub(super) struct Session<'a> {
+    pub client: Client,
+    /// Its own, so that a download takes no time from the node's tasks.
+    runtime: Runtime,
+    /// The URL of the registry's API, up to `/v2/`.
+    root: String,
+    pub reference: Reference,
+    pub login: Option<(String, String)>,
+    pub authorization: RefCell<Authorization>,
+    pub job: &'a Job,
+}
+
+impl<'a> Session<'a> {
+    pub fn open(reference: Reference, login: Option<(String, String)>, insecure: bool, job: &'a Job) -> Result<Self> {
+        // It fails if there is one already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let host = reference.registry().split(':').next().unwrap_or_default();
+        let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback());
+        let builder =
+            Client::builder().connect_timeout(CONNECT_WITHIN).user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")));
+        let client = if is_loopback { builder.no_proxy() } else { builder }.build().map_err(|error| {
+            std::io::Error::other(format!("cannot set up TLS ({}); install ca-certificates on the node", cause(&error)))
+        })?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let authorization = RefCell::new(Authorization::Anonymous);
+        let mut session = Session { client, runtime, root: String::new(), reference, login, authorization, job };
+        let (root, greeting) = session.retry(REGISTRY_CONTACT_MAX, || match session.greet("https") {
+            Err(_) if insecure || is_loopback => session.greet("http"),
+            greeted => greeted,
+        })?;
+        session.root = root;
+        let mut greeting = Some(greeting);
+        session.retry(REGISTRY_RETRY_MAX, || {
+            let greeting =
+                greeting.take().map_or_else(|| session.exchange(session.client.get(&session.root), ""), Ok)?;
+            session.log_in(&session.unless_in_trouble(greeting, "")?)
+        })?;
+        Ok(session)
+    }
+
+    fn greet(&self, scheme: &str) -> Attempt<(String, Response)> {
+        let root = format!("{scheme}://{}/v2/", self.reference.resolve_registry());
+        let response = self.exchange(self.client.get(&root), "")?;
+        Ok((root, response))
+    }
+
+    /// Repeats `attempt` until it has failed for as long as `patience`.
+    pub fn retry<T>(&self, patience: Duration, mut attempt: impl FnMut() -> Attempt<T>) -> Result<T> {
+        let mut first_failure = None;
+        loop {
+            let Failure { error, retry_after } = match attempt() {
+                Err(failure) if failure.is_transient() => failure,
+                outcome => return outcome.map_err(|failure| failure.error),
+            };
+            let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
+            let Some(pause) = ops::retry::pause(failing_for, patience, retry_after) else { return Err(error) };
+            tracing::warn!(%error, ?pause, "a request to a registry failed and is repeated");
+            let began = Instant::now();
+            while let Some(left) = pause.checked_sub(began.elapsed()) {
+                self.job.advance(0)?;
+                // The runtime has to run, or it would not notice that idle connections are closed.
+                self.runtime.block_on(async { tokio::time::sleep(left.min(CANCEL_CHECK)).await });
+            }
+        }
+    }
+
+    /// Gets a path below the repository. A token that has expired meanwhile is renewed.
+    pub fn get(&self, path: &str, header: Option<(&str, &str)>) -> Attempt<Response> {
+        let url = format!("{}{}/{path}", self.root, self.reference.repository());
+        let send = || {
+            let request = header.iter().fold(self.client.get(&url), |it, (name, value)| it.header(*name, *value));
+            self.send(self.authorized(request), "")
+        };
+        let mut response = send()?;
+        // A host to which the registry redirects must not ask for the registry's password.
+        let is_own = url::Url::parse(&url).is_ok_and(|url| url.origin() == response.url().origin());
+        if response.status() == StatusCode::UNAUTHORIZED && is_own {
+            self.log_in(&response)?;
+            response = send()?;
+        }
+        if response.status().is_success() { Ok(response) } else { Err(self.refusal(response).into()) }
+    }
+
+    /// Fails if the server does not answer or is in trouble. `subject` continues "the registry NAME" in errors.
+    pub fn send(&self, request: RequestBuilder, subject: &str) -> Attempt<Response> {
+        self.unless_in_trouble(self.exchange(request, subject)?, subject)
+    }
+
+    fn exchange(&self, request: RequestBuilder, subject: &str) -> Result<Response> {
+        self.wait(async { request.send().await })?.map_err(|error| {
+            let what = format!("{subject}cannot be reached from the node: {}", cause(&error.without_url()));
+            self.failed(ErrorCode::Unreachable, &what)
+        })
+    }
+
+    fn unless_in_trouble(&self, response: Response, subject: &str) -> Attempt<Response> {
+        let status = response.status();
+        if !matches!(status.as_u16(), 408 | 429 | 500 | 502..) {
+            return Ok(response);
+        }
+        let retry_after = ops::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
+        let when = retry_after.map_or("later".to_owned(), |pause| format!("in {} s", pause.as_secs()));
+        let (_, said) = self.complaint(response);
+        let what = format!("{subject}answers with HTTP status {status}{said}; try again {when}");
+        Err(Failure { error: self.failed(ErrorCode::Unreachable, &what), retry_after })
+    }
+
+    /// Reads a manifest, a token or an error.
+    pub fn body(&self, mut response: Response) -> Result<Vec<u8>> {
+        self.wait(async {
+            let mut body = Vec::new();
+            while let Some(chunk) = response.chunk().await.map_err(|error| self.broke_off(&error))? {
+                body.extend_from_slice(&chunk);
+                if body.len() as u64 > DOCUMENT_BYTES_MAX {
+                    return Err(self.failed(ErrorCode::TooLarge, "sends an answer that is too long"));
+                }
+            }
+            Ok(body)
+        })?
+    }
+
+    pub fn wait<T>(&self, answer: impl Future<Output = T>) -> Result<T> {
+        let mut answer = Box::pin(answer);
+        let began = Instant::now();
+        while began.elapsed() < ANSWER_WITHIN {
+            if let Ok(answer) = self.runtime.block_on(async { tokio::time::timeout(CANCEL_CHECK, &mut answer).await }) {
+                return Ok(answer);
+            }
+            self.job.advance(0)?;
+        }
+        Err(self.failed(ErrorCode::Unreachable, &format!("did not answer within {} s", ANSWER_WITHIN.as_secs())))
+    }
+
+    /// The code of the first error in a response, and its message as the end of a sentence.
+    fn complaint(&self, response: Response) -> (String, String) {
+        let body: Value = serde_json::from_slice(&self.body(response).unwrap_or_default()).unwrap_or_default();
+        let error = &body["errors"][0];
+        let said = error["message"].as_str().map(|message| format!(": {}", quoted(message)));
+        (error["code"].as_str().unwrap_or_default().to_owned(), said.unwrap_or_default())
+    }
+
+    fn refusal(&self, response: Response) -> Error {
+        let status = response.status();
+        let (code, said) = self.complaint(response);
+        match (status.as_u16(), code.as_str()) {
+            (401 | 403, _) | (_, "DENIED" | "UNAUTHORIZED") => self.denied(),
+            (_, "BLOB_UNKNOWN") => {
+                self.failed(ErrorCode::FailedPrecondition, "lacks a part of the image: push it again")
+            }
+            (404, _) | (_, "MANIFEST_UNKNOWN" | "NAME_UNKNOWN") => {
+                self.failed(ErrorCode::NotFound, "has no such image: check the name and the tag")
+            }
+            _ => self.failed(ErrorCode::FailedPrecondition, &format!("answers with HTTP status {status}{said}")),
+        }
+    }
+
+    pub fn denied(&self) -> Error {
+        let what = "denies access: check the name, and log in with `docker login` or `muster image pull --username`";
+        self.failed(ErrorCode::PermissionDenied, what)
+    }
+
+    pub fn broke_off(&self, error: &reqwest::Error) -> Error {
+        self.failed(ErrorCode::Unreachable, &format!("broke off: {}", cause(error)))
+    }
+
+    pub fn failed(&self, code: ErrorCode, what: &str) -> Error {
+        Error::Registry { code, message: format!("the registry {} {what}", self.reference.registry()) }
+    }
+}
+
+/// The innermost error; those around it only say that a request failed.
+fn cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), cause)
+}
