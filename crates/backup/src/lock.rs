@@ -65,6 +65,10 @@ impl Store {
                 return Err(Error::Locked(other));
             }
         }
+        // Without another owner's lock, nothing that is older than ours is still being written.
+        let alone = locks.iter().all(|entry| entry.name.rsplit_once('.').is_some_and(|(holder, _)| holder == owner));
+        let margin_ms = if alone { 0 } else { STORE_LOCK_LIFETIME.as_millis() as i64 };
+        self.remove_unfinished(now.saturating_sub(margin_ms)).await;
         Ok(())
     }
 }

@@ -1,40 +1,34 @@
 //! Where the files of a store are, and plain access to them.
 
+mod s3;
+#[cfg(test)]
+mod tests;
+mod unfinished;
+
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
-use url::Url;
+use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 
-use crate::limits::{STORE_REQUEST_TIMEOUT, STORE_RETRY_MAX};
+pub use self::s3::S3Options;
+use crate::limits::{STORE_BACKUP_FILE_BYTES_MAX, STORE_CHUNK_BYTES_MAX, STORE_REQUEST_TIMEOUT};
 use crate::{Error, Result};
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const CHUNKS: &str = "chunks";
 pub(crate) const LOCKS: &str = "locks";
 
-const RETRIES_MAX: usize = 6;
 /// Of what a server answers.
 const REASON_CHARS_MAX: usize = 400;
-
-/// How S3 is reached. Not `Debug`, because of the key.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct S3Options {
-    /// `None`: Amazon's.
-    pub endpoint: Option<String>,
-    pub region: Option<String>,
-    pub access_key_id: Option<String>,
-    pub secret_access_key: Option<String>,
-}
 
 /// Where a store is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +81,9 @@ pub(crate) struct Entry {
 #[derive(Clone)]
 pub struct Store {
     objects: Arc<dyn ObjectStore>,
+    /// The same bucket, with a checksum on each PUT. Buckets with Object Lock require one.
+    with_checksums: Option<Arc<dyn ObjectStore>>,
+    checksums_refused: Arc<AtomicBool>,
     /// As it may be shown.
     pub(crate) name: String,
     directory: Option<PathBuf>,
@@ -100,9 +97,12 @@ impl Store {
     /// # Errors
     /// Options that do not fit the location; a directory that cannot be used.
     pub async fn at(name: &str, options: &S3Options, create: bool) -> Result<Store> {
+        let mut with_checksums = None;
         let (objects, directory): (Arc<dyn ObjectStore>, _) = match Location::parse(name)? {
             Location::S3 { bucket, prefix } => {
-                (Arc::new(PrefixStore::new(s3(&bucket, options)?, Path::parse(prefix).unwrap_or_default())), None)
+                let builder = s3::builder(&bucket, options)?;
+                with_checksums = Some(below(&prefix, builder.clone().with_checksum_algorithm(Checksum::SHA256))?);
+                (below(&prefix, builder)?, None)
             }
             Location::Directory(_) if *options != S3Options::default() => {
                 return invalid("endpoint, region and access keys are only for a store in S3");
@@ -112,8 +112,15 @@ impl Store {
                 (Arc::new(crate::codec::blocking(move || directory(&name, &opened, create)).await?), Some(path))
             }
         };
-        let hidden = [&options.secret_access_key, &options.access_key_id].into_iter().flatten().cloned().collect();
-        Ok(Store { objects, name: name.to_owned(), directory, hidden })
+        let hidden = options.secrets().cloned().collect();
+        Ok(Store {
+            objects,
+            with_checksums,
+            checksums_refused: Arc::default(),
+            name: name.to_owned(),
+            directory,
+            hidden,
+        })
     }
 
     /// Keeps other users of the host out of a new store, whatever the mode of its directory.
@@ -126,12 +133,15 @@ impl Store {
 
     /// `None` if there is no such file.
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
-        let path = Path::from(path);
-        self.request("read from", async { found(async { self.objects.get(&path).await?.bytes().await }.await) }).await
+        let opened = self.request("read from", async { found(self.objects.get(&Path::from(path)).await) }).await?;
+        let Some(file) = opened else { return Ok(None) };
+        check_size(path, file.meta.size)?;
+        self.request("read from", file.bytes()).await.map(Some)
     }
 
     /// The first bytes of a file that has at least so many.
     pub(crate) async fn head(&self, path: &str, bytes: u64) -> Result<Option<Bytes>> {
+        check_size(path, bytes)?;
         if bytes == 0 {
             return Ok(Some(Bytes::new()));
         }
@@ -140,7 +150,24 @@ impl Store {
 
     /// Whole or not at all, and durable on return.
     pub(crate) async fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()> {
-        self.request("write to", self.objects.put(&Path::from(path), bytes.into())).await.map(drop)
+        if check_size(path, bytes.len() as u64).is_err() {
+            return invalid(&format!(
+                "{path} would be too large to be read again; back up less, as with `--without-volumes`"
+            ));
+        }
+        let path = Path::from(path);
+        let payload = PutPayload::from(bytes);
+        if let Some(objects) = self.with_checksums.as_ref().filter(|_| !self.checksums_refused.load(Ordering::Relaxed))
+        {
+            match self.request("write to", objects.put(&path, payload.clone())).await {
+                // The request's signature covers the content in either case.
+                Err(Error::Failed { reason, .. }) if s3::refuses_checksums(&reason) => {
+                    self.checksums_refused.store(true, Ordering::Relaxed);
+                }
+                outcome => return outcome.map(drop),
+            }
+        }
+        self.request("write to", self.objects.put(&path, payload)).await.map(drop)
     }
 
     pub(crate) async fn delete(&self, path: &str) -> Result<()> {
@@ -177,7 +204,8 @@ impl Store {
             }
             Err(_) => "it does not answer".to_owned(),
         };
-        Err(Error::Failed { action, store: self.name.clone(), reason: reason.chars().take(REASON_CHARS_MAX).collect() })
+        let reason = reason.chars().take(REASON_CHARS_MAX).collect::<String>() + s3::remedy(&reason);
+        Err(Error::Failed { action, store: self.name.clone(), reason })
     }
 }
 
@@ -224,38 +252,16 @@ fn directory(name: &str, path: &std::path::Path, create: bool) -> Result<LocalFi
     }
 }
 
-fn s3(bucket: &str, options: &S3Options) -> Result<object_store::aws::AmazonS3> {
-    // Without both, the library would ask the cloud's metadata service for the credentials of the host.
-    let (Some(id), Some(secret)) = (&options.access_key_id, &options.secret_access_key) else {
-        return invalid("a store in S3 needs `--access-key-id` and `--secret-access-key-file`");
-    };
-    if [id, secret].iter().any(|key| key.is_empty() || !key.chars().all(|c| c.is_ascii_graphic())) {
-        return invalid("an access key is one word of ASCII characters");
+fn below(prefix: &str, bucket: AmazonS3Builder) -> Result<Arc<dyn ObjectStore>> {
+    let bucket = bucket.build().map_err(|error| Error::Invalid(format!("cannot use S3: {error}")))?;
+    Ok(Arc::new(PrefixStore::new(bucket, Path::parse(prefix).unwrap_or_default())))
+}
+
+/// Files are read into memory, so a wrong one must not be read whatever its size.
+fn check_size(path: &str, bytes: u64) -> Result<()> {
+    let bytes_max = if path.starts_with(BACKUPS) { STORE_BACKUP_FILE_BYTES_MAX } else { STORE_CHUNK_BYTES_MAX };
+    if bytes > bytes_max {
+        return Err(Error::Damaged { file: path.to_owned(), problem: "is larger than any that muster writes" });
     }
-    let region = options.region.as_deref().unwrap_or("us-east-1");
-    if !is_word(region) {
-        return invalid("a region is a name such as eu-central-1");
-    }
-    // It fails if there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let client = ClientOptions::new().with_timeout(STORE_REQUEST_TIMEOUT).with_connect_timeout(Duration::from_secs(10));
-    let mut builder = AmazonS3Builder::new()
-        .with_bucket_name(bucket)
-        .with_region(region)
-        .with_access_key_id(id)
-        .with_secret_access_key(secret)
-        .with_disable_bulk_delete(true)
-        .with_retry(RetryConfig { max_retries: RETRIES_MAX, retry_timeout: STORE_RETRY_MAX, ..RetryConfig::default() })
-        .with_client_options(client);
-    if let Some(endpoint) = &options.endpoint {
-        let plain = |url: &Url| {
-            url.username().is_empty() && url.password().is_none() && url.query().or(url.fragment()).is_none()
-        };
-        let Some(url) = Url::parse(endpoint).ok().filter(|url| matches!(url.scheme(), "http" | "https") && plain(url))
-        else {
-            return invalid("an endpoint is a URL such as https://s3.example.org, without a user or a password");
-        };
-        builder = builder.with_allow_http(url.scheme() == "http").with_endpoint(url.as_str().trim_end_matches('/'));
-    }
-    builder.build().map_err(|error| Error::Invalid(format!("cannot use S3: {error}")))
+    Ok(())
 }

@@ -11,6 +11,7 @@ use metadata::BackupJobKind;
 use operations::{BackupAction, BackupRequest, BackupStep, BackupView, HostCall, RunBackup, StoreAccess};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::create::Creation;
 use super::job::Progress;
 use super::{Backups, Failure, Result};
 use crate::services::{Stream, read_frame, write_frame};
@@ -39,6 +40,7 @@ pub(super) fn view(summary: Summary, encrypted: bool) -> BackupView {
         size_bytes,
         added_bytes,
         problem,
+        complete: (summary.number > 0).then_some(!summary.incomplete),
     }
 }
 
@@ -101,14 +103,12 @@ impl Backups {
                 // A mistake in the call is the caller's to see, and no failed backup.
                 let repository = self.open_for_backups(&access, options.unencrypted_secrets).await?;
                 self.job(BackupJobKind::Backup, progress, |_| {
-                    self.create(&repository, &access, (&options, false), progress)
+                    self.create(&access, Creation { repository: &repository, options: &options, every: None, progress })
                 })
                 .await
             }
             BackupAction::Verify(name) => {
-                progress
-                    .unless_cancelled(super::verify::run(&self.open(&access).await?, name.as_deref(), progress))
-                    .await
+                progress.unless_cancelled(self.verify(&self.open(&access).await?, name.as_deref(), progress)).await
             }
             BackupAction::Restore(options) => self.restore(&self.open(&access).await?, &options, progress).await,
             BackupAction::Delete(name) => {
@@ -127,6 +127,20 @@ impl Backups {
         Ok(Repository::open(self.store(access, false).await?, access.passphrase.as_deref()).await?)
     }
 
+    /// The backup of that name, or the latest.
+    pub(super) async fn find(&self, repository: &Repository, name: Option<&str>) -> Result<backup::Backup> {
+        match name {
+            Some(name) => Ok(repository.backup(name).await?),
+            None => Ok(repository.latest(&self.handle.cluster().to_string()).await?),
+        }
+    }
+
+    pub(super) fn note_origin(&self, summary: &Summary, progress: &Progress) {
+        if summary.cluster != self.handle.cluster().to_string() {
+            progress.note(format!("this backup is of another cluster, {}", summary.cluster));
+        }
+    }
+
     async fn open_for_backups(&self, access: &StoreAccess, unencrypted_secrets: bool) -> Result<Repository> {
         let passphrase = access.passphrase.as_deref();
         match Repository::open(self.store(access, true).await?, passphrase).await {
@@ -140,13 +154,16 @@ impl Backups {
     }
 
     async fn store(&self, access: &StoreAccess, create: bool) -> Result<Store> {
-        let StoreAccess { store, endpoint, region, access_key_id, secret_access_key, .. } = access.clone();
+        let StoreAccess {
+            store, endpoint, region, access_key_id, secret_access_key, session_token, virtual_host, ..
+        } = access.clone();
         let name = store.unwrap_or_default();
         if create && matches!(Location::parse(&name)?, Location::Directory(path) if path.starts_with(&self.data_dir)) {
             let message = "the store is inside the node's data directory, and would be lost with it; choose another";
             return Err(Failure::new(ErrorCode::InvalidArgument, message));
         }
-        Ok(Store::at(&name, &S3Options { endpoint, region, access_key_id, secret_access_key }, create).await?)
+        let options = S3Options { endpoint, region, access_key_id, secret_access_key, session_token, virtual_host };
+        Ok(Store::at(&name, &options, create).await?)
     }
 
     /// Frees the space of what no backup needs. If it cannot, the next backup tries again.

@@ -45,6 +45,13 @@ pub struct StoreAccess {
     /// The secret of that key.
     #[schemars(length(max = 1_024))]
     pub secret_access_key: Option<String>,
+    /// The session token of a temporary key.
+    #[schemars(length(max = 16_384))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
+    /// Address the bucket as BUCKET.HOST, not as HOST/BUCKET.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub virtual_host: bool,
 }
 
 /// What is to be done with a store.
@@ -135,4 +142,6 @@ pub struct BackupView {
     pub added_bytes: u64,
     /// Why it cannot be used. The other fields are then empty.
     pub problem: Option<String>,
+    /// False if the cluster could not read some records. Null if release 0.2.0 made it and may have left some out.
+    pub complete: Option<bool>,
 }

@@ -48,7 +48,12 @@ pub(super) fn operation() -> Operation<Ports> {
             command: "muster backup schedule --store /var/backups/muster --at 03:00 --keep 14",
             says: "every night, to a directory of this node",
         }])
-        .local(&[("passphrase", Local::Secret), ("secret_access_key", Local::Secret), ("at", Local::Time)])
+        .local(&[
+            ("passphrase", Local::Secret),
+            ("secret_access_key", Local::Secret),
+            ("session_token", Local::Secret),
+            ("at", Local::Time),
+        ])
         .idempotency(Idempotency::Idempotent)
         .audited(&["every", "keep", "keep_for", "unencrypted_secrets"])
         .human(Human::Text(text))

@@ -1,6 +1,6 @@
 //! Which store a call means, and which node reaches it.
 
-use base::{ErrorCode, NodeId};
+use base::{ClusterVersion, ErrorCode, NodeId};
 use futures::{StreamExt, stream};
 use metadata::{BACKUP_STORE_PURPOSE, Metadata};
 use ops::{Call, Local, OpError, Operation, Permission, Scope, Typed};
@@ -11,11 +11,11 @@ use crate::common::{failure, find_node, latest, node_name, unexpected, within};
 
 /// What all operations on a store have in common.
 pub(super) fn on_store(operation: Operation<Ports>) -> Operation<Ports> {
-    operation
-        .permission(Permission::Admin)
-        .scope(Scope::Owner)
-        .errors(super::ERRORS)
-        .local(&[("passphrase", Local::Secret), ("secret_access_key", Local::Secret)])
+    operation.permission(Permission::Admin).scope(Scope::Owner).errors(super::ERRORS).local(&[
+        ("passphrase", Local::Secret),
+        ("secret_access_key", Local::Secret),
+        ("session_token", Local::Secret),
+    ])
 }
 
 pub(super) struct Store {
@@ -31,7 +31,10 @@ pub(super) struct Store {
 impl Store {
     pub async fn find(call: &Call<Ports>, given: StoreAccess) -> Result<Store, OpError> {
         let metadata = latest(call).await?;
-        if let Some(reason) = metadata.too_early(base::ClusterVersion::V3) {
+        // An older node would ignore these two.
+        let since =
+            if given.session_token.is_some() || given.virtual_host { ClusterVersion::V4 } else { ClusterVersion::V3 };
+        if let Some(reason) = metadata.too_early(since) {
             return Err(OpError::new(ErrorCode::UnsupportedVersion, reason));
         }
         let (access, node) = match given.store {
@@ -88,8 +91,13 @@ fn scheduled(
 
 /// Without the line ending that `echo` and editors add to a file.
 fn trimmed(mut access: StoreAccess) -> StoreAccess {
-    for secret in [&mut access.passphrase, &mut access.secret_access_key].into_iter().flatten() {
-        secret.truncate(secret.trim_end_matches(['\r', '\n']).len());
+    if let Some(passphrase) = &mut access.passphrase {
+        passphrase.truncate(passphrase.trim_end_matches(['\r', '\n']).len());
+    }
+    for word in
+        [&mut access.access_key_id, &mut access.secret_access_key, &mut access.session_token].into_iter().flatten()
+    {
+        *word = word.trim().to_owned();
     }
     access
 }

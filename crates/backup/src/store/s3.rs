@@ -1,0 +1,168 @@
+//! The client of a store in S3.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use object_store::aws::AmazonS3Builder;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+};
+use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use tokio::time::Instant;
+use url::Url;
+
+use super::{invalid, is_word};
+use crate::Result;
+use crate::limits::{STORE_CONTACT_MAX, STORE_REQUEST_TIMEOUT, STORE_RETRY_AFTER_MAX, STORE_RETRY_MAX};
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const BACKOFF: BackoffConfig =
+    BackoffConfig { init_backoff: Duration::from_millis(200), max_backoff: Duration::from_secs(4), base: 3.0 };
+
+/// How S3 is reached. Not `Debug`, because of the key.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct S3Options {
+    /// `None`: Amazon's.
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    pub access_key_id: Option<String>,
+    pub secret_access_key: Option<String>,
+    /// Temporary keys come with one.
+    pub session_token: Option<String>,
+    /// The bucket is a part of the host name, and not of the path.
+    pub virtual_host: bool,
+}
+
+impl S3Options {
+    /// The credentials, longest kind first.
+    pub(super) fn secrets(&self) -> impl Iterator<Item = &String> {
+        [&self.session_token, &self.secret_access_key, &self.access_key_id].into_iter().flatten()
+    }
+}
+
+pub(super) fn builder(bucket: &str, options: &S3Options) -> Result<AmazonS3Builder> {
+    // Without both, the library would ask the cloud's metadata service for the credentials of the host.
+    let (Some(id), Some(secret)) = (&options.access_key_id, &options.secret_access_key) else {
+        return invalid("a store in S3 needs `--access-key-id` and `--secret-access-key-file`");
+    };
+    if options.secrets().any(|key| key.is_empty() || !key.chars().all(|c| c.is_ascii_graphic())) {
+        return invalid("an access key is one word of ASCII characters, and so is a session token");
+    }
+    let region = options.region.as_deref().unwrap_or("us-east-1");
+    if !is_word(region) {
+        return invalid("a region is a name such as eu-central-1");
+    }
+    // It fails if there is one already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let client = ClientOptions::new().with_timeout(STORE_REQUEST_TIMEOUT).with_connect_timeout(CONNECT_WITHIN);
+    let mut builder = AmazonS3Builder::new()
+        .with_bucket_name(bucket)
+        .with_region(region)
+        .with_access_key_id(id)
+        .with_secret_access_key(secret)
+        .with_virtual_hosted_style_request(options.virtual_host)
+        .with_disable_bulk_delete(true)
+        .with_retry(RetryConfig { backoff: BACKOFF, max_retries: usize::MAX, retry_timeout: STORE_RETRY_MAX })
+        .with_http_connector(Pacer::default())
+        .with_client_options(client);
+    if let Some(token) = &options.session_token {
+        builder = builder.with_token(token);
+    }
+    if let Some(given) = &options.endpoint {
+        let url = endpoint(given, options.virtual_host.then_some(bucket))?;
+        builder = builder.with_allow_http(url.scheme() == "http").with_endpoint(url.as_str().trim_end_matches('/'));
+    }
+    Ok(builder)
+}
+
+pub(super) fn endpoint(given: &str, subdomain: Option<&str>) -> Result<Url> {
+    let plain =
+        |url: &Url| url.username().is_empty() && url.password().is_none() && url.query().or(url.fragment()).is_none();
+    let Some(mut url) = Url::parse(given).ok().filter(|url| matches!(url.scheme(), "http" | "https") && plain(url))
+    else {
+        return invalid("an endpoint is a URL such as https://s3.example.org, without a user or a password");
+    };
+    if let Some(bucket) = subdomain {
+        let host = url.domain().map(|domain| format!("{bucket}.{domain}"));
+        if url.set_host(host.as_deref()).is_err() {
+            return invalid("`--virtual-host` needs an endpoint with a host name, not an IP address");
+        }
+    }
+    Ok(url)
+}
+
+/// Whether a PUT may have failed for its header `x-amz-checksum-sha256`, which some services do not support.
+pub(super) fn refuses_checksums(reason: &str) -> bool {
+    let reason = reason.to_ascii_lowercase();
+    ["unsupported", "not supported", "notimplemented", "invalidargument"].iter().any(|word| reason.contains(word))
+}
+
+/// What to do about an error of S3, as the end of a sentence.
+pub(super) fn remedy(reason: &str) -> &'static str {
+    let mentions = |words: &[&str]| words.iter().any(|word| reason.to_ascii_lowercase().contains(word));
+    if mentions(&["expiredtoken", "invalidtoken"]) {
+        "; give new keys, and their token with `--session-token-file`"
+    } else if mentions(&["invalidaccesskeyid"]) {
+        "; check `--access-key-id`; a temporary key also needs `--session-token-file`"
+    } else if mentions(&["virtual host", "virtual-host", "virtualhost", "pathstyle"]) {
+        "; add `--virtual-host`"
+    } else {
+        ""
+    }
+}
+
+/// Holds back all requests for as long as `Retry-After` asks. The library repeats requests, but ignores that header.
+#[derive(Clone, Debug, Default)]
+struct Pacer(Arc<Mutex<Pace>>);
+
+#[derive(Debug, Default)]
+struct Pace {
+    not_before: Option<Instant>,
+    has_answered: bool,
+}
+
+#[derive(Debug)]
+struct PacedClient {
+    client: HttpClient,
+    pacer: Pacer,
+    opened: Instant,
+}
+
+impl HttpConnector for Pacer {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let client = ReqwestConnector::default().connect(options)?;
+        Ok(HttpClient::new(PacedClient { client, pacer: self.clone(), opened: Instant::now() }))
+    }
+}
+
+type Exchange = std::result::Result<HttpResponse, HttpError>;
+
+impl HttpService for PacedClient {
+    fn call<'a: 'b, 'b>(&'a self, request: HttpRequest) -> BoxFuture<'b, Exchange> {
+        Box::pin(self.exchange(request))
+    }
+}
+
+impl PacedClient {
+    async fn exchange(&self, request: HttpRequest) -> Exchange {
+        let not_before = self.pace().not_before;
+        if let Some(time) = not_before {
+            tokio::time::sleep_until(time).await;
+        }
+        let response = self.client.execute(request).await.map_err(|error| {
+            // A mistyped endpoint is reported before the caller's deadline. The library does not repeat this kind of error.
+            let is_absent = !self.pace().has_answered && self.opened.elapsed() >= STORE_CONTACT_MAX;
+            if is_absent { HttpError::new(HttpErrorKind::Unknown, error) } else { error }
+        })?;
+        let asked = ops::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
+        let mut pace = self.pace();
+        pace.has_answered = true;
+        pace.not_before = pace.not_before.max(asked.map(|pause| Instant::now() + pause.min(STORE_RETRY_AFTER_MAX)));
+        Ok(response)
+    }
+
+    fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pacer.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,98 @@
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::lock::Lock;
+
+const STORED: &str = "200 OK\r\netag: \"1\"\r\n\r\n";
+
+/// A store at a server on loopback. `answer` gets the head of each request, and gives the response from its status on.
+async fn served(mut answer: impl FnMut(&str) -> &'static str + Send + 'static) -> Store {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let options = S3Options {
+        endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
+        access_key_id: Some("KEY-ID".into()),
+        secret_access_key: Some("SECRET".into()),
+        session_token: Some("SESSION".into()),
+        ..S3Options::default()
+    };
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut stream = BufReader::new(stream);
+            let mut head = String::new();
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            stream.write_all(format!("HTTP/1.0 {}", answer(&head)).as_bytes()).await.unwrap();
+        }
+    });
+    Store::at("s3://bucket", &options, false).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_put_has_a_checksum_unless_that_is_refused() {
+    let has_checksum =
+        |head: &str| head.contains("x-amz-checksum-sha256: 47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=");
+    let locked = served(move |head| if has_checksum(head) { STORED } else { "400 No\r\n\r\n" }).await;
+    locked.put("a", Vec::new()).await.unwrap();
+
+    let mut refusals = ["400 No\r\n\r\nUnsupported header 'x-amz-checksum-sha256' received"].into_iter();
+    let older =
+        served(move |head| if has_checksum(head) { refusals.next().unwrap_or("403 Again\r\n\r\n") } else { STORED })
+            .await;
+    older.put("a", Vec::new()).await.unwrap();
+    older.put("b", Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_session_token_is_sent_and_not_shown() {
+    let expired = "400 No\r\n\r\n<Code>ExpiredToken</Code><Message>SESSION is old</Message>";
+    let store = served(move |head| if head.contains("x-amz-security-token: SESSION") { expired } else { STORED }).await;
+    let said = store.put("a", Vec::new()).await.unwrap_err().to_string();
+    assert!(said.contains("ExpiredToken: ... is old; give new keys"), "{said}");
+}
+
+#[tokio::test]
+async fn retry_after_is_honoured() {
+    let mut troubles = ["503 Slow Down\r\nretry-after: 1\r\n\r\n"].into_iter();
+    let store = served(move |_| troubles.next().unwrap_or(STORED)).await;
+    let began = Instant::now();
+    store.put("a", Vec::new()).await.unwrap();
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test]
+#[ignore = "part of make test-long"]
+async fn an_outage_is_waited_for_as_long_as_stated() {
+    let store = served(|_| "503 Slow Down\r\n\r\n").await;
+    let began = Instant::now();
+    assert!(store.put("a", Vec::new()).await.unwrap_err().to_string().contains("503"));
+    assert!(began.elapsed() >= crate::limits::STORE_RETRY_MAX);
+}
+
+#[test]
+fn a_virtual_host_begins_with_the_bucket() {
+    assert_eq!(s3::endpoint("https://s3.example:9000", Some("b")).unwrap().as_str(), "https://b.s3.example:9000/");
+    assert!(s3::endpoint("http://127.0.0.1:9000", Some("b")).is_err());
+}
+
+#[tokio::test]
+async fn half_written_files_go_once_nobody_writes_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::at(folder.path().to_str().unwrap(), &S3Options::default(), true).await.unwrap();
+    let files = [("chunks/ab/ab", 9_000), ("chunks/ab/ab#1", 5), ("chunks/ab/ab#2", 9_000), ("backups/1#1", 9_000)];
+    let paths = files.map(|(name, age_s)| {
+        let path = folder.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::File::create(&path).unwrap().set_modified(SystemTime::now() - Duration::from_secs(age_s)).unwrap();
+        path
+    });
+    let left = || store.locked("me", Lock::Writing, async { Ok::<_, Error>(paths.each_ref().map(|it| it.exists())) });
+    store.put("locks/other.writing", Vec::new()).await.unwrap();
+    assert_eq!(left().await.unwrap(), [true, true, false, false]);
+    store.delete("locks/other.writing").await.unwrap();
+    assert_eq!(left().await.unwrap(), [true, false, false, false]);
+
+    std::fs::File::create(&paths[0]).unwrap().set_len(STORE_CHUNK_BYTES_MAX + 1).unwrap();
+    assert!(matches!(store.get("chunks/ab/ab").await, Err(Error::Damaged { .. })));
+}
