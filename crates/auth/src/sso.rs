@@ -70,3 +70,21 @@ pub struct Callback {
     pub code: String,
     pub state: String,
 }
+
+/// What an issuer's error code means for the user (RFC 6749, sections 4.1.2.1 and 5.2; RFC 8628, section 3.5).
+#[must_use]
+pub fn remedy(error: &str) -> &'static str {
+    match error {
+        "invalid_client" => "check the client id and secret of `muster sso configure`",
+        "unauthorized_client" | "unsupported_grant_type" | "unsupported_response_type" => {
+            "allow this flow for muster's client at the issuer, and check the client secret of `muster sso configure`"
+        }
+        "invalid_scope" => {
+            "give muster's client its scopes at the issuer, or name those that it has with `muster sso configure --scopes`"
+        }
+        "invalid_grant" | "expired_token" => "it has expired or was used already; start again",
+        "access_denied" => "you have declined, or the issuer does not let you use muster's client",
+        "server_error" | "temporarily_unavailable" => "try again later",
+        _ => "the issuer's log has the reason; compare its settings for the client with `muster sso show`",
+    }
+}

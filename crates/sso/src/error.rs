@@ -17,6 +17,9 @@ pub enum SsoError {
     UnknownKey,
     #[error("the login failed: {0}")]
     Login(String),
+    /// The issuer's error code.
+    #[error("the login failed: the issuer answers {}: {}", quoted(.0), auth::sso::remedy(.0))]
+    Refused(String),
     /// Device flow: the user has not finished yet.
     #[error("the login is not confirmed yet")]
     Pending,
@@ -26,13 +29,19 @@ pub enum SsoError {
 }
 
 impl SsoError {
+    pub(crate) fn is_refusal(&self, code: &str) -> bool {
+        matches!(self, SsoError::Refused(found) if found == code)
+    }
+
     /// The code under which interfaces report it.
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
             SsoError::Settings(_) => ErrorCode::InvalidArgument,
             SsoError::Unreachable { .. } => ErrorCode::Unreachable,
-            SsoError::Token(_) | SsoError::UnknownKey | SsoError::Login(_) => ErrorCode::Unauthenticated,
+            SsoError::Token(_) | SsoError::UnknownKey | SsoError::Login(_) | SsoError::Refused(_) => {
+                ErrorCode::Unauthenticated
+            }
             SsoError::Pending => ErrorCode::NotFound,
             SsoError::SlowDown => ErrorCode::Busy,
         }

@@ -55,8 +55,10 @@ pub(crate) fn client(issuer: &Url, ca: Option<&str>) -> Result<Client, SsoError>
 /// Sends a request to `url`, and reads the JSON of its answer.
 pub(crate) async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder) -> Result<T, SsoError> {
     let failed = |reason: String| SsoError::Unreachable { url: quoted(url), reason };
-    let request = request.header("accept", "application/json");
-    let mut answer = request.send().await.map_err(|error| failed(cause(&error)))?;
+    let (client, request) = request.header("accept", "application/json").build_split();
+    let request = request.map_err(|error| failed(cause(&error)))?;
+    let is_form = request.body().is_some();
+    let mut answer = client.execute(request).await.map_err(|error| failed(cause(&error)))?;
     let mut body = Vec::new();
     while let Some(chunk) = answer.chunk().await.map_err(|error| failed(cause(&error)))? {
         body.extend_from_slice(&chunk);
@@ -66,7 +68,11 @@ pub(crate) async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder
     }
     if !answer.status().is_success() {
         let refusal = oauth_error(&body).filter(|_| matches!(answer.status().as_u16(), 400 | 401 | 403 | 428 | 429));
-        return Err(refusal.unwrap_or_else(|| failed(format!("status {}", answer.status()))));
+        return Err(refusal.unwrap_or_else(|| match answer.status().as_u16() {
+            400 if is_form => SsoError::Refused("invalid_request".into()),
+            401 if is_form => SsoError::Refused("invalid_client".into()),
+            _ => failed(format!("status {}", answer.status())),
+        }));
     }
     // The parser's message could quote a token.
     serde_json::from_slice(&body).map_err(|_| failed("it is not the JSON that OpenID Connect specifies".into()))
@@ -76,14 +82,11 @@ pub(crate) async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder
 fn oauth_error(body: &[u8]) -> Option<SsoError> {
     let body: Value = serde_json::from_slice(body).ok()?;
     // The description is left out: some issuers repeat the code or the secret in it.
-    Some(SsoError::Login(match body["error"].as_str()? {
-        "authorization_pending" => return Some(SsoError::Pending),
-        "slow_down" => return Some(SsoError::SlowDown),
-        "invalid_client" => "the issuer does not accept the client id or secret of `muster sso configure`".into(),
-        "unauthorized_client" => "the issuer does not allow this flow for muster's client".into(),
-        "invalid_grant" | "expired_token" => "it has expired or was used already; start again".into(),
-        other => format!("the issuer answers {}", quoted(other)),
-    }))
+    Some(match body["error"].as_str()? {
+        "authorization_pending" => SsoError::Pending,
+        "slow_down" => SsoError::SlowDown,
+        other => SsoError::Refused(other.to_owned()),
+    })
 }
 
 fn cause(error: &reqwest::Error) -> String {

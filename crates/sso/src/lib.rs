@@ -9,6 +9,7 @@ mod http;
 mod issuer;
 pub mod limits;
 mod login;
+mod negotiation;
 mod token;
 
 pub use error::SsoError;

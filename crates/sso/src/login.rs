@@ -2,6 +2,11 @@
 //!
 //! `state` and `nonce` are hashes of the PKCE verifier. The caller keeps that one secret, and nodes keep nothing.
 
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
 use auth::sso::{Callback, Challenge, Subject};
 use base::Wall;
 use data_encoding::BASE64URL_NOPAD;
@@ -9,15 +14,21 @@ use openidconnect::PkceCodeChallenge;
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
 use crate::discovery::Discovery;
 use crate::http::{secure_url, send};
+use crate::negotiation::{self, ClientAuth};
 use crate::{Issuer, SsoError};
 
 const DEVICE_GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";
 /// RFC 8628's default.
 const DEVICE_INTERVAL_S: u64 = 5;
+/// A device login with PKCE has the secret `pkce:VERIFIER:DEVICE_CODE`.
+const WITH_VERIFIER: &str = "pkce:";
+/// The login page may be out of the node's reach, and that must not hold up a login for long.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
 struct DeviceAuthorization {
@@ -43,7 +54,25 @@ impl Issuer {
     pub async fn start(&self, redirect_uri: &str) -> Result<Challenge, SsoError> {
         secure_url("the redirect URI", redirect_uri)?;
         let discovery = self.discovery().await?;
-        let mut url = secure_url("the login page", offered(&discovery.authorization_endpoint, "logins")?)?;
+        let page = secure_url("the login page", offered(&discovery.authorization_endpoint, "logins")?)?;
+        let scopes = self.scopes(&discovery);
+        let (narrowest, wider) = scopes.split_last().expect("there is always `openid`");
+        for scope in wider {
+            if !self.refuses_scope(&self.challenge(page.clone(), redirect_uri, scope).url).await {
+                return Ok(self.challenge(page, redirect_uri, scope));
+            }
+        }
+        Ok(self.challenge(page, redirect_uri, narrowest))
+    }
+
+    /// Tries a login without a user (OpenID Connect Core, section 3.1.2.1). It always fails, and the error tells why.
+    async fn refuses_scope(&self, url: &str) -> bool {
+        let answer = self.client.get(format!("{url}&prompt=none")).timeout(PROBE_TIMEOUT).send().await;
+        let back = answer.ok().and_then(|answer| Url::parse(answer.headers().get("location")?.to_str().ok()?).ok());
+        back.is_some_and(|back| back.query_pairs().any(|(name, value)| name == "error" && value == "invalid_scope"))
+    }
+
+    fn challenge(&self, mut url: Url, redirect_uri: &str, scope: &str) -> Challenge {
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let secret = verifier.into_secret();
         let state = derive("state", &secret);
@@ -51,13 +80,13 @@ impl Issuer {
             ("response_type", "code"),
             ("client_id", &self.provider.client_id),
             ("redirect_uri", redirect_uri),
-            ("scope", &self.scope(&discovery)),
+            ("scope", scope),
             ("state", &state),
             ("nonce", &derive("nonce", &secret)),
             ("code_challenge", challenge.as_str()),
             ("code_challenge_method", "S256"),
         ]);
-        Ok(Challenge { url: url.into(), secret, state: Some(state), user_code: None, interval_s: None })
+        Challenge { url: url.into(), secret, state: Some(state), user_code: None, interval_s: None }
     }
 
     /// Begins a login that the user confirms in a browser on any device.
@@ -67,11 +96,33 @@ impl Issuer {
     pub async fn start_device(&self, client_secret: Option<&str>) -> Result<Challenge, SsoError> {
         let discovery = self.discovery().await?;
         let endpoint = offered(&discovery.device_authorization_endpoint, "the device flow")?;
-        let scope = self.scope(&discovery);
-        let device: DeviceAuthorization = self.post(&discovery, endpoint, client_secret, &[("scope", &scope)]).await?;
+        let with_scope = |scope: String| {
+            let ways = negotiation::for_devices(client_secret);
+            first_accepted(ways, negotiation::is_about_the_way, move |(auth, pkce)| {
+                self.authorize_device(endpoint, auth, pkce, scope.clone())
+            })
+        };
+        first_accepted(self.scopes(&discovery), |error| error.is_refusal("invalid_scope"), with_scope).await
+    }
+
+    async fn authorize_device(
+        &self,
+        endpoint: &str,
+        auth: ClientAuth<'_>,
+        pkce: bool,
+        scope: String,
+    ) -> Result<Challenge, SsoError> {
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let mut form = vec![("scope", scope.as_str())];
+        let mut secret = String::new();
+        if pkce {
+            form.extend([("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")]);
+            secret = format!("{WITH_VERIFIER}{}:", verifier.secret());
+        }
+        let device: DeviceAuthorization = self.post(endpoint, auth, &form).await?;
         let url = secure_url("the login page", &device.verification_uri_complete.unwrap_or(device.verification_uri))?;
         let (user_code, interval_s) = (Some(device.user_code), device.interval.or(Some(DEVICE_INTERVAL_S)));
-        Ok(Challenge { url: url.into(), secret: device.device_code, state: None, user_code, interval_s })
+        Ok(Challenge { url: url.into(), secret: secret + &device.device_code, state: None, user_code, interval_s })
     }
 
     /// Ends the login that has this [`Challenge::secret`]. The device flow has no callback.
@@ -95,11 +146,18 @@ impl Issuer {
                 ("redirect_uri", redirect_uri),
                 ("code_verifier", secret),
             ],
-            None => vec![("grant_type", DEVICE_GRANT), ("device_code", secret)],
+            None => match secret.strip_prefix(WITH_VERIFIER).and_then(|rest| rest.split_once(':')) {
+                Some((verifier, code)) => {
+                    vec![("grant_type", DEVICE_GRANT), ("device_code", code), ("code_verifier", verifier)]
+                }
+                None => vec![("grant_type", DEVICE_GRANT), ("device_code", secret)],
+            },
         };
         let discovery = self.discovery().await?;
         let endpoint = offered(&discovery.token_endpoint, "logins")?;
-        let tokens: Tokens = self.post(&discovery, endpoint, client_secret, &form).await?;
+        let ways = negotiation::for_tokens(client_secret, discovery.token_endpoint_auth_methods_supported.as_deref());
+        let tokens: Tokens =
+            first_accepted(ways, negotiation::is_about_the_way, |auth| self.post(endpoint, auth, &form)).await?;
         let mut claims = self.claims(&tokens.id_token, &self.provider.client_id, now).await?;
         claims.check_login(&self.provider.client_id, callback.map(|_| derive("nonce", secret)).as_deref())?;
         if let Some(url) = discovery.userinfo_endpoint.as_ref().filter(|_| claims.lacks_profile(&self.provider)) {
@@ -108,37 +166,44 @@ impl Issuer {
         claims.subject(&self.provider)
     }
 
-    /// Some issuers refuse scopes that they do not know, others leave out groups unless they are asked for.
-    fn scope(&self, discovery: &Discovery) -> String {
-        let usual = |scope: &&String| {
-            self.provider.scopes.is_empty() && ["profile", "email", "groups"].contains(&scope.as_str())
-        };
-        let scopes = discovery.scopes_supported.iter().flatten().filter(usual).chain(&self.provider.scopes);
-        scopes.filter(|scope| *scope != "openid").fold("openid".to_owned(), |all, scope| all + " " + scope)
+    fn scopes(&self, discovery: &Discovery) -> Vec<String> {
+        negotiation::scopes(&self.provider.scopes, discovery.scopes_supported.as_deref().unwrap_or_default())
     }
 
     /// Sends a form as muster's client (RFC 6749, section 2.3.1).
     async fn post<T: DeserializeOwned>(
         &self,
-        discovery: &Discovery,
         url: &str,
-        client_secret: Option<&str>,
+        auth: ClientAuth<'_>,
         form: &[(&str, &str)],
     ) -> Result<T, SsoError> {
         let (id, mut form) = (self.provider.client_id.as_str(), form.to_vec());
         let mut request = self.client.post(url).header("content-type", "application/x-www-form-urlencoded");
-        let methods = discovery.token_endpoint_auth_methods_supported.as_ref();
         let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
-        match client_secret {
-            Some(secret) if methods.is_none_or(|all| all.iter().any(|method| method == "client_secret_basic")) => {
-                request = request.basic_auth(encoded(id), Some(encoded(secret)));
-            }
-            Some(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
-            None => form.push(("client_id", id)),
+        match auth {
+            ClientAuth::Basic(secret) => request = request.basic_auth(encoded(id), Some(encoded(secret))),
+            ClientAuth::Form(secret) => form.extend([("client_id", id), ("client_secret", secret)]),
+            ClientAuth::Public => form.push(("client_id", id)),
         }
         let body = Serializer::new(String::new()).extend_pairs(form).finish();
         send(url, request.body(body)).await
     }
+}
+
+/// Tries each choice while the issuer's refusal `allows_another`. If it refuses all, the first refusal is returned.
+async fn first_accepted<C, T, F: Future<Output = Result<T, SsoError>>>(
+    choices: Vec<C>,
+    allows_another: fn(&SsoError) -> bool,
+    attempt: impl Fn(C) -> F,
+) -> Result<T, SsoError> {
+    let mut refusal = None;
+    for choice in choices {
+        match attempt(choice).await {
+            Err(error) if allows_another(&error) => refusal = refusal.or(Some(error)),
+            outcome => return outcome,
+        }
+    }
+    Err(refusal.expect("there is at least one choice"))
 }
 
 fn offered<'a>(endpoint: &'a Option<String>, what: &str) -> Result<&'a str, SsoError> {

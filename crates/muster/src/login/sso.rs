@@ -25,6 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(15 * 60);
 const TOO_LATE: &str = "the login was not completed within 15 minutes: start again";
 /// Added to the pause when the issuer asks for fewer requests (RFC 8628, section 3.5).
 const SLOW_DOWN: Duration = Duration::from_secs(5);
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
 const CONNECTIONS_MAX: usize = 64;
@@ -50,13 +51,17 @@ fn by_device(call: Call<'_>, format: Format) -> anyhow::Result<Value> {
         &format!("On any device, open this page and confirm the code {}", human::text(&started["user_code"])),
     );
     let mut pause = Duration::from_secs(started["interval_s"].as_u64().unwrap_or_default().clamp(1, 60));
+    let mut answered = Instant::now();
     while began.elapsed() < PATIENCE {
         std::thread::sleep(pause);
         match call("sso.finish", json!({ "secret": started["secret"] })) {
             Err(error) if error.code == ErrorCode::NotFound => {}
+            // The code stays valid while the issuer is briefly away.
+            Err(error) if error.code == ErrorCode::Unreachable && answered.elapsed() < OUTAGE_MAX => continue,
             Err(error) if error.code == ErrorCode::Busy => pause += SLOW_DOWN,
             login => return Ok(login?),
         }
+        answered = Instant::now();
     }
     bail!(TOO_LATE)
 }
@@ -75,7 +80,8 @@ async fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Resul
     let input =
         json!({ "secret": started["secret"], "code": query.get("code"), "state": state, "redirect_uri": redirect_uri });
     let login = match query.get("error").map(|error| human::shorten(error, 40)) {
-        Some(error) => Err(OpError::new(ErrorCode::Unauthenticated, format!("the issuer refused the login: {error}"))),
+        Some(error) => Err(OpError::new(ErrorCode::Unauthenticated, format!("the issuer refused the login: {error}"))
+            .hint(auth::sso::remedy(&error))),
         None => call("sso.finish", input),
     };
     match &login {

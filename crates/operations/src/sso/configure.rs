@@ -28,7 +28,7 @@ struct Input {
     #[schemars(length(min = 1, max = 1024))]
     audience: Option<String>,
     /// Scopes to request besides `openid`, separated by spaces or commas. By default those of `profile`, `email` and `groups`
-    /// that the issuer offers.
+    /// that the issuer offers to the client.
     #[schemars(length(max = 1024))]
     scopes: Option<String>,
     /// The claim that names a user. By default `email` if it is verified, otherwise `sub`.
