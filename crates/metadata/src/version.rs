@@ -57,6 +57,9 @@ impl Command {
             Command::ReportVm { report, .. } if needs_options(report) => ClusterVersion::V3,
             Command::UpdateVm { .. } | Command::ExpireVm { .. } | Command::DeleteOrphanVm { .. } => ClusterVersion::V3,
             Command::ChangeAccess { .. } | Command::GrantOwnedLease { .. } => ClusterVersion::V3,
+            Command::ChangeWebhook { change: crate::WebhookChange::Create(target), .. } if target.format.is_some() => {
+                ClusterVersion::V4
+            }
             Command::OpenSession { .. }
             | Command::AdmitNode { .. }
             | Command::UpdateNode { .. }
@@ -81,6 +84,10 @@ impl Command {
             | Command::EvictVm { .. }
             | Command::RetireReplica { .. }
             | Command::SetClusterVersion { .. } => ClusterVersion::V1,
+            Command::EraseDeletedValues { .. }
+            | Command::ChangeBackups { change: crate::BackupChange::End(_, crate::BackupOutcome::Flawed { .. }) } => {
+                ClusterVersion::V4
+            }
             Command::ChangeSchemas { .. } | Command::ChangeBackups { .. } => ClusterVersion::V3,
             Command::ChangeVolume { .. } | Command::FinishVolumeTask { .. } => ClusterVersion::V3,
             // Below version 3 nothing is deleted, and records keep their own times.
@@ -93,6 +100,8 @@ impl Command {
             | Command::GrantLease { .. }
             | Command::EndLease { .. }
             | Command::HoldVersion { .. } => ClusterVersion::V2,
+            Command::ConfigureCluster { .. } | Command::CreateOffsetsTopic => ClusterVersion::V4,
+            Command::ChangeBeam { change, .. } => change.since(),
             Command::ReplaceReplica { .. }
             | Command::SetQuotas { .. }
             | Command::ChangeAlert { .. }
@@ -102,7 +111,6 @@ impl Command {
             | Command::DeleteAcls { .. }
             | Command::ChangeImages { .. }
             | Command::Reassign { .. }
-            | Command::ChangeBeam { .. }
             | Command::ConfigureBroker { .. }
             | Command::ChangeSecrets { .. }
             | Command::ChangeWebhook { .. }
@@ -180,6 +188,7 @@ impl Metadata {
         if (from..=version).contains(&ClusterVersion::V3) && from < ClusterVersion::V3 {
             self.bound_topics();
         }
+        self.release_vm_leases(context);
         let event = json!({ "event": "cluster.version", "version": version.0, "from": from.0 });
         self.publish(context, "cluster", event);
         CommandResult::Done

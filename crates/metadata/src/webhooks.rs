@@ -29,6 +29,17 @@ pub struct WebhookTarget {
     /// Name of the secret that is sent as a bearer token.
     #[n(4)]
     pub bearer_secret: Option<String>,
+    /// `None`: the whole event. Any other needs cluster version 4.
+    #[n(5)]
+    pub format: Option<WebhookFormat>,
+}
+
+/// The body of a webhook's requests, if it is not the whole event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum WebhookFormat {
+    /// An object with the single field `text`.
+    #[n(0)]
+    Text,
 }
 
 /// A webhook.

@@ -167,6 +167,8 @@ fn commands() -> Vec<Command> {
         },
         Command::GrowAssignedTopic { name: name(), partitions: 2, assignments: vec![vec![node]] },
         Command::ConfigureBroker { node: Some(node), changes: vec![("rate".into(), Some(5))] },
+        Command::ConfigureCluster { changes: vec![("log.level".into(), Some("warn".into())), (name(), None)] },
+        Command::CreateOffsetsTopic,
         Command::GrowTopic { name: name(), partitions: 4, replication_factor: Some(3) },
         Command::ConfigureTopic {
             name: name(),
@@ -188,6 +190,7 @@ fn commands() -> Vec<Command> {
         Command::FinishVolumeTask { name: name(), task: 7, failure: Some((ErrorCode::DiskFull, "why".into())) },
         Command::ChangeBeam { name: name(), change: metadata::BeamChange::Detach },
         Command::EndLease { lease: LeaseId(3), expired: true },
+        Command::EraseDeletedValues { through: 7 },
         Command::Once { key: OnceKey([4; 16]), command: Box::new(Command::DeleteTopic { name: name() }) },
         Command::ChangeSchemas { seen: 7, change: schema_changes()[1].clone() },
         Command::SetClusterVersion { version: V1 },
@@ -307,7 +310,12 @@ fn secrets_and_webhooks() {
         events: vec!["vm".into()],
         signing_secret: Some("sign".into()),
         bearer_secret: Some("token".into()),
+        format: None,
     });
+    let text = metadata::WebhookTarget { format: Some(metadata::WebhookFormat::Text), ..*target.clone() };
+    let change = WebhookChange::Create(Box::new(text));
+    fixtures.value(ClusterVersion::V4, "CreateText", &change);
+    assert_eq!(Command::ChangeWebhook { name: "name".into(), change }.since(), ClusterVersion::V4);
     let report = WebhookChange::Report { id: 7, sequence: 8, failure: Some("why".into()) };
     fixtures.each(|_| ClusterVersion::V3, &[WebhookChange::Create(target), WebhookChange::Delete, report]);
     fixtures.finish();
@@ -519,6 +527,11 @@ fn the_whole_state() {
     (of.cluster_version, of.version_hold) = (V2, Some(V2));
     with_keys(&mut of);
     check(V2, "state", &of);
+    let mut configured = Metadata::bootstrap(ClusterId([5; 16]), member(1), Wall(0));
+    configured.cluster_version = ClusterVersion::V4;
+    configured.cluster_settings.insert("log.retention.ms".into(), "-1".into());
+    configured.offsets_topic_id = Some(TopicId([6; 16]));
+    check(ClusterVersion::V4, "configured", &configured);
     fixtures.all_covered(&lifecycles);
     fixtures.all_covered(&wanted);
     fixtures.all_covered(&phases);

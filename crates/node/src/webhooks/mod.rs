@@ -19,6 +19,8 @@ use crate::vault::Vault;
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The longest pause that a receiver can ask for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// Keeps one task for each webhook while this node leads, so that a slow receiver holds up no other.
 pub(crate) async fn run(handle: NodeHandle, vault: Vault) {
@@ -85,12 +87,14 @@ impl Sender {
     /// Until the receiver has accepted it.
     async fn deliver(&mut self, sequence: u64, event: &Value) {
         let mut pause = RETRY_FIRST;
-        while let Err(reason) = request::post(&self.vault, &self.hook.target, event).await {
+        while let Err(request::Failure { reason, retry_after }) =
+            request::post(&self.vault, &self.hook.target, event).await
+        {
             if self.hook.failure.as_ref() != Some(&reason) {
                 tracing::warn!(webhook = self.name, reason, "cannot send an event; trying again");
                 self.report(sequence, Some(reason)).await;
             }
-            sleep(pause).await;
+            sleep(retry_after.unwrap_or_default().clamp(pause, RETRY_AFTER_MAX)).await;
             pause = (pause * 2).min(RETRY_MAX);
         }
         self.report(sequence, None).await;

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
-use metadata::{WEBHOOK_URL_PURPOSE, WebhookTarget};
+use metadata::{WEBHOOK_URL_PURPOSE, WebhookFormat, WebhookTarget};
 use ring::hmac;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::vault::Vault;
 
@@ -21,10 +21,22 @@ static CLIENT: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| {
     builder.redirect(reqwest::redirect::Policy::none()).timeout(ANSWER_WITHIN).build().map_err(cause)
 });
 
-/// An error holds neither the URL nor anything that the receiver wrote.
-pub(super) async fn post(vault: &Vault, target: &WebhookTarget, event: &Value) -> Result<(), String> {
+/// Why an event was not accepted.
+pub(super) struct Failure {
+    /// It holds neither the URL nor anything that the receiver wrote.
+    pub reason: String,
+    pub retry_after: Option<Duration>,
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Failure {
+        Failure { reason, retry_after: None }
+    }
+}
+
+pub(super) async fn post(vault: &Vault, target: &WebhookTarget, event: &Value) -> Result<(), Failure> {
     let url = vault.open(WEBHOOK_URL_PURPOSE, &target.url).map_err(|error| error.message)?;
-    let body = body(event);
+    let body = body(event, target.format);
     let mut request = CLIENT.clone()?.post(&*String::from_utf8_lossy(&url)).header("Content-Type", "application/json");
     if let Some(name) = &target.signing_secret {
         let key = hmac::Key::new(hmac::HMAC_SHA256, vault.secret_text(name).await?.as_bytes());
@@ -34,16 +46,26 @@ pub(super) async fn post(vault: &Vault, target: &WebhookTarget, event: &Value) -
     if let Some(name) = &target.bearer_secret {
         request = request.bearer_auth(vault.secret_text(name).await?);
     }
-    let status = request.body(body).send().await.map_err(cause)?.status();
-    if status.is_success() { Ok(()) } else { Err(format!("the receiver answered {status}")) }
+    let response = request.body(body).send().await.map_err(cause)?;
+    let status = response.status();
+    let remedy = match status.as_u16() {
+        200..300 => return Ok(()),
+        400 if target.format.is_none() => "; for a chat service, create the webhook with `--format text`",
+        _ => "",
+    };
+    let retry_after = ops::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
+    Err(Failure { reason: format!("the receiver answered {status}{remedy}"), retry_after })
 }
 
 /// The event, and a line of `text` for chat services. That has only names and the summaries of alerts: a guest can
 /// choose the words of a reason.
-fn body(event: &Value) -> String {
+fn body(event: &Value, format: Option<WebhookFormat>) -> String {
     let words = ["event", "name", "vm", "topic", "volume", "webhook", "alert", "subject"];
     let words = words.map(|field| event[field].as_str()).into_iter().flatten().collect::<Vec<_>>().join(" ");
-    let mut body = event.clone();
+    let mut body = match format {
+        None => event.clone(),
+        Some(WebhookFormat::Text) => json!({}),
+    };
     body["text"] = event["summary"].as_str().map_or(words.clone(), |summary| format!("{words}: {summary}")).into();
     body.to_string()
 }
@@ -55,4 +77,16 @@ fn cause(error: reqwest::Error) -> String {
         cause = source;
     }
     cause.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_format_has_no_other_field() {
+        let event = json!({ "event": "alert.raised", "subject": "n3", "summary": "it is down", "sequence": 14 });
+        assert_eq!(body(&event, Some(WebhookFormat::Text)), r#"{"text":"alert.raised n3: it is down"}"#);
+        assert!(body(&event, None).contains(r#""sequence":14"#));
+    }
 }

@@ -1,12 +1,13 @@
 //! `webhook.create`: has events sent to a URL.
 
-use metadata::{Command, EVENTS, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookTarget, is_event_of};
+use metadata::{Command, EVENTS, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookFormat, WebhookTarget, is_event_of};
 use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use url::Url;
 
+use super::Format;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, failure};
 use crate::secret::check_name;
@@ -27,6 +28,9 @@ struct Input {
     signing_secret: Option<String>,
     /// Name of the secret to send as a bearer token.
     bearer_secret: Option<String>,
+    /// What is posted: `json` is the whole event, `text` only a line about it, as chat services want it.
+    #[serde(default)]
+    format: Format,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -54,7 +58,7 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let Input { name, url, event: events, signing_secret, bearer_secret } = input;
+    let Input { name, url, event: events, signing_secret, bearer_secret, format } = input;
     check_name("name", &name)?;
     for (field, secret) in [("signing_secret", &signing_secret), ("bearer_secret", &bearer_secret)] {
         secret.iter().try_for_each(|secret| check_name(field, secret))?;
@@ -66,7 +70,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let origin = url.origin().ascii_serialization();
     let url =
         call.context.vault.seal(WEBHOOK_URL_PURPOSE, url.as_str().as_bytes(), call.deadline).await.map_err(failure)?;
-    let target = Box::new(WebhookTarget { url, origin: origin.clone(), events, signing_secret, bearer_secret });
+    let format = (format == Format::Text).then_some(WebhookFormat::Text);
+    let target = Box::new(WebhookTarget { url, origin: origin.clone(), events, signing_secret, bearer_secret, format });
     command(&call, Command::ChangeWebhook { name: name.clone(), change: WebhookChange::Create(target) }).await?;
     Ok(Output { name, origin })
 }

@@ -4,6 +4,7 @@ use ops::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Per
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::Format;
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, latest};
 
@@ -19,6 +20,7 @@ struct WebhookView {
     origin: String,
     /// Empty for all.
     events: Vec<String>,
+    format: Format,
     /// Names of the secrets that it uses.
     secrets: Vec<String>,
     /// How long ago its receiver last accepted an event.
@@ -56,6 +58,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         name: name.clone(),
         origin: hook.target.origin.clone(),
         events: hook.target.events.clone(),
+        format: hook.target.format.map_or(Format::Json, |metadata::WebhookFormat::Text| Format::Text),
         secrets: hook.target.secrets().map(str::to_owned).collect(),
         delivered_ago_ms: hook.delivered.map(|then| age_ms(&call, then)),
         failure: hook.failure.clone(),
