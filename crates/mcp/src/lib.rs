@@ -3,6 +3,7 @@
 //! Invariants: this crate knows no particular operation, and grants nothing: the node checks the caller's permissions.
 //! An operation that changes something is neither listed nor called unless it is allowed. Every call ends.
 
+mod catalog;
 pub mod limits;
 mod server;
 mod stream;
@@ -14,7 +15,7 @@ use ops::{OpError, Spec};
 use serde_json::Value;
 
 pub use server::serve;
-pub use tools::{Tool, Tools};
+pub use tools::{Selection, Tool, Tools};
 
 /// Dropping it ends the stream.
 pub type Items = Box<dyn Iterator<Item = Result<Value, OpError>>>;

@@ -1,8 +1,10 @@
 //! The bounds of tool calls.
 
+/// Tools that are listed. Several clients refuse more than 128, their own included.
+pub const LISTED_MAX: usize = 100;
 /// Tool calls under way at once. More are answered `busy`.
 pub const CALLS_MAX: usize = 32;
-/// The largest result of an operation that does not stream.
+/// The largest result of an operation that does not stream, and the largest item of one that does.
 pub const RESULT_BYTES_MAX: usize = 2 << 20;
 /// A stream is cut after the item that reaches this size in all.
 pub const STREAM_BYTES_MAX: usize = 256 << 10;

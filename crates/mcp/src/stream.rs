@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::ErrorCode;
+use ops::OpError;
 use serde_json::{Value, json};
 
 use crate::Items;
 use crate::limits::{
-    CHANGE_WAIT_MS_DEFAULT, READ_WAIT_MS_DEFAULT, STREAM_BYTES_MAX, STREAM_ITEMS_DEFAULT, STREAM_ITEMS_MAX,
-    STREAM_WAIT_MS_MAX,
+    CHANGE_WAIT_MS_DEFAULT, READ_WAIT_MS_DEFAULT, RESULT_BYTES_MAX, STREAM_BYTES_MAX, STREAM_ITEMS_DEFAULT,
+    STREAM_ITEMS_MAX, STREAM_WAIT_MS_MAX,
 };
 
 const ITEMS_FIELD: &str = "stream_max_items";
@@ -47,7 +48,7 @@ impl Bounds {
     pub fn collect(&self, mut stream: Items, time_is_up: impl Fn() -> bool) -> Result<Value, Value> {
         let (mut items, mut bytes, mut skipped) = (VecDeque::<Value>::new(), 0, 0_u64);
         let ended = loop {
-            let item = match stream.next() {
+            let item = match stream.next().map(|item| item.and_then(bounded)) {
                 None => break "complete",
                 Some(Ok(item)) => item,
                 Some(Err(error)) if error.code == ErrorCode::Unreachable && time_is_up() => break "time_limit",
@@ -75,10 +76,17 @@ impl Bounds {
     }
 }
 
+fn bounded(item: Value) -> Result<Value, OpError> {
+    let bytes = item.to_string().len();
+    if bytes > RESULT_BYTES_MAX {
+        let message = format!("the next item is too large for a result: it has {}", ops::human::bytes(bytes));
+        return Err(OpError::new(ErrorCode::TooLarge, message).hint("continue behind it; the command line can show it"));
+    }
+    Ok(item)
+}
+
 #[cfg(test)]
 mod tests {
-    use ops::OpError;
-
     use super::*;
 
     fn bounds(read_only: bool) -> Bounds {
@@ -97,6 +105,8 @@ mod tests {
         let endless = || Box::new(std::iter::repeat(Ok(json!("x".repeat(STREAM_BYTES_MAX)))));
         assert_eq!(bounds(true).collect(endless(), || false).unwrap()["ended"], "size_limit");
         assert_eq!(bounds(false).collect(endless(), || true).unwrap()["ended"], "time_limit");
+        let huge = Box::new(std::iter::once(Ok(json!("x".repeat(RESULT_BYTES_MAX)))));
+        assert_eq!(bounds(true).collect(huge, || false).unwrap_err()["error"]["code"], "too_large");
     }
 
     #[test]

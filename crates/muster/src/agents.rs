@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::Millis;
 use clap::ArgMatches;
 use doors::render::Format;
-use mcp::{Backend, Items, Tools};
+use mcp::{Backend, Items, Selection, Tools};
 use operations::Ports;
 use ops::{Column, OpError, Registry, Spec};
 use serde_json::{Value, json};
@@ -14,9 +14,27 @@ use serde_json::{Value, json};
 use crate::client::{Answer, Client};
 use crate::{remote, terminal};
 
+/// The subjects and tools that are listed by default.
+const EVERYDAY: &[&str] = &[
+    "vm",
+    "topic",
+    "group",
+    "kv",
+    "beam",
+    "cluster_status",
+    "cluster_doctor",
+    "node_list",
+    "image_list",
+    "image_pull",
+    "volume_list",
+    "volume_create",
+    "backup_status",
+];
+
 pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
-    let allowed: Vec<&str> = args.get_many::<String>("allow").into_iter().flatten().map(String::as_str).collect();
-    let tools = Tools::new(registry.specs(), &allowed)?;
+    let given = |flag| args.get_many::<String>(flag).into_iter().flatten().map(String::as_str).collect::<Vec<_>>();
+    let tools =
+        Tools::new(registry.specs(), &Selection { allow: &given("allow"), only: &given("only"), everyday: EVERYDAY })?;
     if args.get_flag("list") {
         return list(&tools, remote::format(args));
     }
@@ -33,14 +51,20 @@ fn list(tools: &Tools, format: Format) -> anyhow::Result<()> {
         Column::plain("READ-ONLY", "/read_only"),
         Column::plain("SUMMARY", "/summary"),
     ];
-    let rows = tools
-        .offered()
-        .map(|tool| json!({ "name": tool.name, "read_only": tool.is_read_only(), "summary": tool.spec.summary }));
-    let rows: Vec<Value> = rows.collect();
-    terminal::print(match format {
-        Format::Human => ops::human::json_table(COLUMNS, &rows),
-        _ => doors::render::document(&json!({ "tools": rows }), format),
-    })
+    let unlisted: Vec<_> = tools.unlisted().map(mcp::Tool::row).collect();
+    if format != Format::Human {
+        let mut document = json!({ "tools": tools.rows() });
+        if format != Format::Csv {
+            document["unlisted"] = unlisted.into();
+        }
+        return terminal::print(doors::render::document(&document, format));
+    }
+    terminal::print(ops::human::json_table(COLUMNS, &tools.rows()))?;
+    if !unlisted.is_empty() {
+        let subjects = tools.unlisted_subjects().join(", ");
+        terminal::complain(&format!("tool_find has {} more; `--only SUBJECT` lists them: {subjects}", unlisted.len()));
+    }
+    Ok(())
 }
 
 struct Node {
@@ -65,5 +89,26 @@ impl Backend for Node {
             Answer::Items(items) => Box::new(items),
             Answer::Value(value) => Box::new(std::iter::once(Ok(value))),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_tools_are_listed_and_all_stay_callable() {
+        let registry = operations::registry().unwrap();
+        let tools = |allow, only| Tools::new(registry.specs(), &Selection { allow, only, everyday: EVERYDAY });
+        assert!(tools(&[], &[]).unwrap().rows().len() <= 40);
+        for (only, listed_max) in [(&[][..], 70), (&["all"], mcp::limits::LISTED_MAX)] {
+            let all = tools(&["all"], only).unwrap();
+            assert!(all.rows().len() <= listed_max);
+            assert_eq!(all.offered().count(), registry.specs().count());
+        }
+        let tokens = tools(&["all"], &["api-token"]).unwrap();
+        assert_eq!((tokens.rows().len(), tokens.offered().count()), (3, 3));
+        assert!(tools(&["user_grant"], &[]).unwrap().rows().iter().any(|row| row["name"] == "user_grant"));
+        assert!(tools(&[], &[""]).is_err());
     }
 }

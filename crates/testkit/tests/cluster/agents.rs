@@ -20,6 +20,7 @@ fn agents_get_what_is_allowed_and_permitted() {
         let put = |value: &str| json!({ "key": "colour", "value": value });
         let get = ("kv_get", json!({ "key": "colour" }), "/value", json!("blue"));
         let refused = ("kv_put", put("red"), "/error/code", json!("permission_denied"));
+        let secret = json!({ "name": "secret_put", "arguments": { "name": "s", "value": "v" } });
 
         let calls = [
             ("kv_put", put("blue"), "/key", json!("colour")),
@@ -31,22 +32,30 @@ fn agents_get_what_is_allowed_and_permitted() {
             ("kv_watch", json!({ "stream_wait_ms": 1_800_001 }), "/error/field", json!("stream_wait_ms")),
             ("topic_create", json!({ "name": "orders" }), "/name", json!("orders")),
             ("topic_consume", json!({ "name": "orders", "stream_wait_ms": 60_000 }), "/ended", json!("complete")),
+            // These are not listed.
+            ("secret_list", json!({}), "/secrets", json!([])),
+            ("tool_find", json!({ "name": "webhook" }), "/tools/0/name", json!("webhook_create")),
+            ("tool_find", json!({ "name": "secret_put" }), "/call_with", json!("tool_change")),
+            ("tool_read", secret.clone(), "/error/field", json!("name")),
+            ("tool_change", secret.clone(), "/name", json!("s")),
+            ("tool_read", json!({ "name": "secret_list" }), "/secrets/0/name", json!("s")),
         ];
         let tools = session(folder, node, json!({ "args": ["--allow", "all"] }), &calls)?;
-        let mut all = json!(operations);
-        all["topic_consume"] = false.into();
-        all["manifest_export"] = false.into();
-        ensure!(tools == all, "{tools}");
+        let read_only =
+            ["vm_list", "tool_read", "topic_consume", "tool_change", "secret_list"].map(|name| &tools[name]);
+        ensure!(json!(read_only) == json!([true, true, false, false, null]), "{tools}");
 
         let in_group = ("topic_consume", json!({ "name": "orders", "group": "g" }), "/error/field", json!("group"));
+        let denied = |tool, arguments| (tool, arguments, "/error/code", json!("permission_denied"));
         // With the handshake of older clients.
         let tools = session(
             folder,
             node,
-            json!({ "args": ["--allow", "lock,vm.stop"], "mode": "legacy" }),
-            &[refused.clone(), get.clone(), in_group],
+            json!({ "args": ["--allow", "lock,vm.stop", "--only", "kv,lock,secret,topic,vm"], "mode": "legacy" }),
+            &[refused.clone(), get.clone(), in_group, denied("tool_change", secret), denied("node_list", json!({}))],
         )?;
         operations.retain(|name, read_only| *read_only == true || name.starts_with("lock_") || name == "vm_stop");
+        operations.retain(|name, _| ["kv_", "lock_", "secret_", "topic_", "vm_"].iter().any(|it| name.starts_with(it)));
         ensure!(tools == json!(operations), "{tools}");
         let by_default = node.cli_json(&["mcp", "--list"])?;
         ensure!(by_default["tools"].as_array().context("no tools")?.iter().all(|tool| tool["read_only"] == true));
