@@ -39,7 +39,7 @@ pub struct StartId {
     pub incarnation: VmIncarnation,
 }
 
-/// Whether a start depends on a lease. While its guest lives, this only moves forward.
+/// Whether a start depends on a lease. While its guest lives, this only moves forward, unless the cluster shrinks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Fencing {

@@ -11,6 +11,7 @@ pub mod limits;
 mod options;
 mod placement;
 mod reconciler;
+pub mod relocation;
 pub mod service;
 mod vm;
 mod volume;

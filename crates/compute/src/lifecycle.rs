@@ -15,8 +15,10 @@ use base::{ErrorCode, NodeId, VmEpoch, VmIncarnation, Wall};
 use crate::limits::VM_RESTARTS_MAX;
 use crate::{Assignment, GUEST_SHUTDOWN, VmDesired, VmPhase, VmRecord, VmReport, VmReportEvent, service};
 
+/// The reason of a VM that was stopped while it was pending or had failed.
+pub(crate) const NEVER_RAN: &str = "stopped before it ran";
 /// A run shorter than this counts as a start that failed.
-const SHORT_RUN_MS: i64 = 60_000;
+pub(crate) const SHORT_RUN_MS: i64 = 60_000;
 
 /// The result of a request or report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +58,7 @@ pub fn stop(vm: &mut VmRecord, now: Wall) -> Outcome {
         (VmDesired::Stopped, _) => Outcome::Same,
         (VmDesired::Running, VmPhase::Pending | VmPhase::Failed) => {
             vm.desired = VmDesired::Stopped;
-            enter(vm, VmPhase::Stopped, "stopped before it ran".into(), now)
+            enter(vm, VmPhase::Stopped, NEVER_RAN.into(), now)
         }
         (VmDesired::Running, _) => {
             vm.desired = VmDesired::Stopped;
@@ -179,7 +181,7 @@ pub fn recovered(vm: &mut VmRecord, survivor: NodeId, epoch: VmEpoch, now: Wall)
 }
 
 /// It no longer has a node.
-fn unassigned(vm: &mut VmRecord, reason: &str, now: Wall) -> Outcome {
+pub(crate) fn unassigned(vm: &mut VmRecord, reason: &str, now: Wall) -> Outcome {
     mark(Mark::VmMovedAway);
     vm.assignment = None;
     vm.leaves = false;

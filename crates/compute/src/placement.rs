@@ -29,6 +29,8 @@ pub struct Demand<'a> {
     pub volumes_on: Option<NodeId>,
     /// Chosen only if no other node will do.
     pub avoid: Option<NodeId>,
+    /// Nodes on which its start has just failed. They come last of all.
+    pub failed_on: Vec<NodeId>,
     /// For a VM that moves: the nodes with its image. On any other it stays down until the image is copied.
     pub image_on: Vec<NodeId>,
 }
@@ -99,7 +101,8 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
         let here = host.siblings(spec);
         let in_zone = host.zone.as_deref().map_or(here, |zone| zones[zone]);
         let (avoided, fetches) = (demand.avoid == Some(host.node), !demand.image_on.contains(&host.node));
-        (avoided, in_zone, here, fetches, Reverse(host.free_mib(spec)), host.used_cpus, host.node)
+        let has_failed = demand.failed_on.contains(&host.node);
+        (has_failed, avoided, in_zone, here, fetches, Reverse(host.free_mib(spec)), host.used_cpus, host.node)
     };
     let Some(host) = able.into_iter().min_by_key(rank) else {
         return Placement::Nowhere { reason: format!("no node can take it: {}", refusals.join("; ")) };
@@ -222,7 +225,10 @@ mod tests {
     }
 
     fn chosen(spec: &VmSpec, hosts: &[Host]) -> Result<u64, String> {
-        match place(&Demand { spec, root_on: None, volumes_on: None, avoid: None, image_on: Vec::new() }, hosts) {
+        match place(
+            &Demand { spec, root_on: None, volumes_on: None, avoid: None, failed_on: Vec::new(), image_on: Vec::new() },
+            hosts,
+        ) {
             Placement::On { node, .. } => Ok(node.0),
             Placement::Nowhere { reason } => Err(reason),
         }

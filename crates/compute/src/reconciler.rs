@@ -3,13 +3,14 @@
 //! It remembers its actions and the reports on them, so that each action is requested once. After a restart it only knows
 //! the VMs that are reported as still running.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::simulation::{Mark, mark};
 use base::{Mono, NodeId, VmEpoch, VmId, VmIncarnation};
 
 use crate::{
-    HeldLeases, ImageKind, StartId, VmAction, VmDesired, VmLease, VmPhase, VmRecord, VmReport, VmReportEvent, VmStart,
+    Fencing, HeldLeases, ImageKind, StartId, VmAction, VmDesired, VmLease, VmPhase, VmRecord, VmReport, VmReportEvent,
+    VmStart,
 };
 
 /// How long a guest may take to power off before it is killed.
@@ -55,6 +56,8 @@ pub struct Reconciler {
     /// Restarts that wait, and until when.
     pauses: BTreeMap<StartId, Mono>,
     wake_at: Option<Mono>,
+    /// Starts whose guests have been told that they need no lease.
+    unlimited: BTreeSet<StartId>,
 }
 
 impl Reconciler {
@@ -71,6 +74,24 @@ impl Reconciler {
             (vm.epoch, vm.incarnation) == (start.epoch, start.incarnation)
                 && matches!(vm.state, Local::Up | Local::Stopping)
         })
+    }
+
+    /// Whether the guest of that start runs without a deadline, and must not be given one.
+    #[must_use]
+    pub fn is_unlimited(&self, start: StartId) -> bool {
+        self.unlimited.contains(&start)
+    }
+
+    /// Lifts the deadlines of guests that no longer need a lease, once each. An adopted guest may still have one.
+    pub fn lift_deadlines<'a>(&mut self, me: NodeId, table: impl Iterator<Item = &'a VmRecord>) -> Vec<VmAction> {
+        let mut actions = Vec::new();
+        for vm in table.filter(|vm| vm.is_on(me) && vm.service.is_some() && vm.fencing() == Fencing::Off) {
+            let has_guest = matches!(vm.phase, VmPhase::Running | VmPhase::Stopping) && self.runs(vm.start_id());
+            if has_guest && self.unlimited.insert(vm.start_id()) {
+                actions.push(VmAction::Renew { vm: vm.id, epoch: vm.epoch, lease: VmLease::Unlimited });
+            }
+        }
+        actions
     }
 
     /// Whether the pause before a restart has ended since the last call of [`Reconciler::reconcile`].
@@ -119,6 +140,9 @@ impl Reconciler {
             }
         }
         self.pauses.retain(|start, _| mine.get(&start.vm).is_some_and(|vm| vm.start_id() == *start));
+        self.unlimited.retain(|start| {
+            mine.get(&start.vm).is_some_and(|vm| vm.start_id() == *start && vm.fencing() == Fencing::Off)
+        });
         self.wake_at = self.pauses.values().copied().filter(|end| *end > now).min();
         self.local.retain(|id, local| local.state != Local::Gone || mine.contains_key(id));
         for (id, local) in &mut self.local {
@@ -160,6 +184,9 @@ impl Reconciler {
                 (VmPhase::Starting | VmPhase::Restarting, None | Some(Local::Down)) if !current => {
                     let pause_ends = *self.pauses.entry(vm.start_id()).or_insert(now.plus(vm.restart_pause()));
                     let lease = self.leases.of(vm, now).filter(|_| pause_ends <= now)?;
+                    if lease == VmLease::Unlimited {
+                        self.unlimited.insert(vm.start_id());
+                    }
                     Some(self.act(vm, Local::Up, VmAction::Start(start(vm, lease))))
                 }
                 // An older start still runs: it must end before the next one begins.
@@ -303,6 +330,21 @@ mod tests {
         assert_eq!(vm.incarnation, VmIncarnation(3));
         let steps = reconciler.reconcile(NodeId(1), [&vm].into_iter(), Mono(0));
         assert_eq!(steps, [Step::Act(VmAction::Start(start(&vm, VmLease::Unlimited)))]);
+    }
+
+    #[test]
+    fn a_deadline_is_lifted_once_each_time_a_lease_ends() {
+        let mut reconciler = Reconciler::default();
+        let mut vm = assigned();
+        tell(&mut reconciler, &mut vm, 1, VmReportEvent::Ready);
+        for (fencing, lifted) in
+            [(Fencing::On, 0), (Fencing::Off, 1), (Fencing::Off, 0), (Fencing::Requested, 0), (Fencing::Off, 1)]
+        {
+            vm.service.get_or_insert_default().fencing = fencing;
+            reconciler.reconcile(NodeId(1), [&vm].into_iter(), Mono(0));
+            assert_eq!(reconciler.lift_deadlines(NodeId(1), [&vm].into_iter()).len(), lifted);
+            assert_eq!(reconciler.is_unlimited(vm.start_id()), fencing == Fencing::Off);
+        }
     }
 
     #[test]

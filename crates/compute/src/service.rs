@@ -8,6 +8,8 @@ use crate::lifecycle::{self, Outcome, count_restart, enter, next_incarnation, st
 use crate::limits::VM_RESTARTS_MAX;
 use crate::{Fencing, GUEST_SHUTDOWN, LEASE_NODES_MIN, Restart, StartId, VmDesired, VmPhase, VmRecord, VmSpec};
 
+/// How long a VM has to run before its settings count as working.
+pub const STABLE_AFTER: Millis = Millis(5_000);
 /// The longest pause before a restart.
 const RESTART_PAUSE_MAX: Millis = Millis(60_000);
 /// Characters that are kept of a text that a guest may have written.
@@ -33,6 +35,12 @@ pub struct Service {
     /// Where its lease expired, until it runs again. Such a node may answer and still be unable to run anything.
     #[n(5)]
     pub lost_on: Option<NodeId>,
+    /// The settings that a rollback restores. Since cluster version 4.
+    #[n(6)]
+    pub previous: Option<Box<VmSpec>>,
+    /// The nodes that could not start it, while others are being tried. Since cluster version 4.
+    #[n(7)]
+    pub failed_starts: Option<Vec<crate::relocation::FailedStart>>,
 }
 
 /// The end of a start.
@@ -73,6 +81,12 @@ impl VmSpec {
     #[must_use]
     pub fn keeps_root(&self) -> bool {
         self.options.as_ref().is_some_and(|options| options.disks.keep_root)
+    }
+
+    /// Its image, unless that is built in.
+    #[must_use]
+    pub fn imported_image(&self) -> Option<&crate::ImageRef> {
+        self.options.as_ref()?.image.as_ref()
     }
 
     /// The lease with which it is deleted.
@@ -123,6 +137,28 @@ impl VmRecord {
         })
     }
 
+    /// The node on whose reports its phase depends. A VM that has ended stays so without its node.
+    #[must_use]
+    pub fn reporting_node(&self) -> Option<NodeId> {
+        self.assignment
+            .filter(|_| !matches!(self.phase, VmPhase::Stopped | VmPhase::Failed))
+            .map(|assignment| assignment.node)
+    }
+
+    /// Whether it runs, passes its health check if it has one, and its node has reported no trouble.
+    #[must_use]
+    pub fn is_well(&self) -> bool {
+        self.phase == VmPhase::Running
+            && self.reason.is_empty()
+            && self.health().is_none_or(|health| health == "healthy")
+    }
+
+    /// The settings that a rollback restores.
+    #[must_use]
+    pub fn previous_spec(&self) -> Option<&VmSpec> {
+        self.service.as_ref()?.previous.as_deref()
+    }
+
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.service.as_ref().map_or(0, |service| service.revision)
@@ -133,6 +169,9 @@ impl VmRecord {
 pub fn settle(vm: &mut VmRecord, before: StartId, nodes: usize) {
     let (begins, fails_over) = (vm.start_id() != before, vm.spec.no_failover(nodes).is_none());
     let Some(service) = &mut vm.service else { return };
+    if matches!(vm.phase, VmPhase::Running | VmPhase::Stopped | VmPhase::Failed) {
+        service.failed_starts = None;
+    }
     if vm.assignment.is_none() || matches!(vm.phase, VmPhase::Stopped | VmPhase::Failed) {
         (service.fencing, service.healthy) = (Fencing::Off, None);
         // Only a user starts it from these phases, who wants to be told at once if that fails.
@@ -145,6 +184,32 @@ pub fn settle(vm: &mut VmRecord, before: StartId, nodes: usize) {
         if fails_over && service.fencing == Fencing::Off {
             service.fencing = Fencing::Requested;
         }
+    }
+}
+
+/// Frees a running guest of its lease, in a cluster that has become too small for failover. Since cluster version 4.
+pub fn release_lease(vm: &mut VmRecord) {
+    if let Some(service) = vm.service.as_mut().filter(|_| vm.phase == VmPhase::Running) {
+        service.fencing = Fencing::Off;
+    }
+}
+
+/// Keeps the settings for a rollback, before an update replaces them. Settings that do not work never displace earlier
+/// ones. Since cluster version 4.
+pub fn keep_for_rollback(vm: &mut VmRecord, now: Wall) {
+    let proven_after = if vm.restarts == 0 { STABLE_AFTER.0.cast_signed() } else { lifecycle::SHORT_RUN_MS };
+    let works = match vm.phase {
+        VmPhase::Stopping | VmPhase::Stopped if vm.desired == VmDesired::Stopped => {
+            vm.restarts == 0 && vm.reason != lifecycle::NEVER_RAN
+        }
+        _ => vm.is_well() && now.0 - vm.changed.0 >= proven_after,
+    };
+    let service = vm.service.get_or_insert_default();
+    if works || service.previous.is_none() {
+        let mut spec = vm.spec.clone();
+        // A VM cannot go back to having no options. The default ones do not fail over either.
+        spec.options.get_or_insert_default();
+        service.previous = Some(Box::new(spec));
     }
 }
 
@@ -173,6 +238,7 @@ pub fn update(vm: &mut VmRecord, revision: u64, spec: &VmSpec, stay_on: Option<N
     vm.spec = spec.clone();
     let service = vm.service.get_or_insert_default();
     service.revision += 1;
+    service.failed_starts = None;
     if restarts {
         (service.has_run, vm.restarts) = (false, 0);
     }
@@ -242,6 +308,6 @@ pub(crate) fn fenced(vm: &mut VmRecord) -> Outcome {
     Outcome::Same
 }
 
-fn shortened(text: &str) -> String {
+pub(crate) fn shortened(text: &str) -> String {
     text.trim().chars().take(REASON_CHARS_MAX).collect()
 }

@@ -160,7 +160,7 @@ pub enum VmAction {
         start: crate::StartId,
         until: Mono,
     },
-    /// Kill it if it runs, and remove its files.
+    /// End it if it runs, and remove its files.
     Remove {
         vm: VmId,
         epoch: VmEpoch,

@@ -3,16 +3,14 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+pub(crate) use compute::is_closed_to_guests as is_forbidden;
 use compute::{EgressHosts, EgressRule, Protocol};
 
 use crate::expiring::Expiring;
 use crate::limits::{ANSWERED_FLOWS_MAX, LEARNED_ADDRESSES_MAX, LEARNED_FOR};
-use crate::packet::{Flow, GATEWAY, GUEST, NETMASK, Transport, vm_at};
+use crate::packet::{Flow, Transport, vm_at};
 use crate::protocol::Guard;
 
-/// The metadata services of Alibaba, Azure and Oracle that are not link-local.
-const CLOUD_METADATA: [Ipv4Addr; 3] =
-    [Ipv4Addr::new(100, 100, 100, 200), Ipv4Addr::new(168, 63, 129, 16), Ipv4Addr::new(192, 0, 0, 192)];
 /// Added to the time, it still tells older entries from newer ones.
 const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 pub(crate) const VM_DOMAIN: &str = ".muster";
@@ -122,16 +120,6 @@ impl Policy {
     pub fn on_daemon_lost(&mut self) {
         self.guard_is_current = false;
     }
-}
-
-/// Addresses that no rule opens. Linux takes 0.0.0.0 for loopback.
-pub(crate) fn is_forbidden(address: Ipv4Addr) -> bool {
-    address.octets()[0] == 0
-        || address.is_loopback()
-        || address.is_link_local()
-        || address.is_multicast()
-        || [Ipv4Addr::BROADCAST, GUEST, GATEWAY, GUEST | !NETMASK].contains(&address)
-        || CLOUD_METADATA.contains(&address)
 }
 
 fn names(rule: &EgressRule, name: &str) -> bool {

@@ -120,6 +120,7 @@ impl Metadata {
         self.nodes.remove(&node);
         self.broker_settings.remove(&Some(node));
         self.forget_image_copies(node);
+        self.release_vm_leases(context);
         // Its commands that are still under way are refused, never applied late.
         let sessions: Vec<_> = self.sessions.iter().filter(|(_, s)| s.node == node).map(|(id, _)| *id).collect();
         sessions.iter().for_each(|id| drop(self.sessions.remove(id)));

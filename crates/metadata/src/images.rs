@@ -135,9 +135,14 @@ impl Metadata {
         }
     }
 
-    /// The VMs that boot imported images.
+    /// The VMs that boot imported images, now or after a rollback.
     pub fn image_users(&self) -> impl Iterator<Item = (&VmRecord, &ImageRef)> {
-        self.vms.values().filter_map(|vm| Some((vm, vm.spec.options.as_ref()?.image.as_ref()?)))
+        self.vms.values().flat_map(|vm| {
+            let current = vm.spec.imported_image();
+            let previous = vm.previous_spec().and_then(compute::VmSpec::imported_image);
+            let other = previous.filter(|previous| current.is_none_or(|current| current.digest != previous.digest));
+            current.into_iter().chain(other).map(move |image| (vm, image))
+        })
     }
 
     /// The files that names, VMs or a restore refer to, by digest.

@@ -2,10 +2,10 @@
 
 use base::limits::{VM_CPUS_MAX, VM_MEMORY_MIB_MIN, VM_NAME_BYTES_MAX, VMS_MAX};
 use base::simulation::{Mark, mark};
-use base::{ErrorCode, NodeId, VmEpoch, VmId, VmIncarnation};
+use base::{ClusterVersion, ErrorCode, NodeId, VmEpoch, VmId, VmIncarnation};
 use compute::lifecycle::{self, Outcome};
 use compute::service::{self, Service};
-use compute::{StartId, VmDesired, VmPhase, VmRecord, VmReport, VmSpec};
+use compute::{StartId, VmDesired, VmPhase, VmRecord, VmReport, VmSpec, relocation};
 use serde_json::json;
 
 use crate::apply::{Context, refuse};
@@ -169,7 +169,13 @@ impl Metadata {
         if let Some(Err(refused)) = self.vms.get(&id).map(|vm| self.check_references(&vm.name, spec)) {
             return refused;
         }
-        self.change_vm_by_id(context, id, |vm| service::update(vm, revision, spec, stay_on, context.now))
+        let keeps_previous = self.cluster_version >= ClusterVersion::V4;
+        self.change_vm_by_id(context, id, |vm| {
+            if keeps_previous {
+                service::keep_for_rollback(vm, context.now);
+            }
+            service::update(vm, revision, spec, stay_on, context.now)
+        })
     }
 
     /// A node has joined: guests that began without leases may need them now.
@@ -179,6 +185,22 @@ impl Metadata {
                 self.change_vm_by_id(context, id, |_| Outcome::Same);
             }
         }
+    }
+
+    /// A node has left, or the cluster version has risen: running guests may no longer need their leases.
+    pub(crate) fn release_vm_leases(&mut self, context: Context) {
+        let released = self.vms.values().filter(|vm| self.needs_no_lease(vm)).map(|vm| vm.id);
+        for id in released.collect::<Vec<_>>() {
+            self.change_vm_by_id(context, id, |_| Outcome::Same);
+        }
+    }
+
+    /// Whether the cluster is too small for the VM to fail over. On a node that is being removed, its lease is waited out.
+    fn needs_no_lease(&self, vm: &VmRecord) -> bool {
+        let host = vm.assignment.and_then(|assignment| self.nodes.get(&assignment.node));
+        self.cluster_version >= ClusterVersion::V4
+            && self.nodes.len() < compute::LEASE_NODES_MIN
+            && host.is_some_and(|host| host.lifecycle != NodeLifecycle::Removing)
     }
 
     pub(crate) fn explain_vm(&mut self, context: Context, vm: VmId, reason: &str) -> CommandResult {
@@ -192,7 +214,14 @@ impl Metadata {
     }
 
     pub(crate) fn report_vm(&mut self, context: Context, node: NodeId, report: &VmReport) -> CommandResult {
-        self.change_vm_by_id(context, report.vm, |vm| lifecycle::report(vm, node, report, context.now))
+        if self.cluster_version < ClusterVersion::V4 {
+            return self.change_vm_by_id(context, report.vm, |vm| lifecycle::report(vm, node, report, context.now));
+        }
+        let active = self.nodes.values().filter(|record| record.lifecycle == NodeLifecycle::Active);
+        let hosts: Vec<_> =
+            active.filter(|it| !it.member.capabilities.hypervisors.is_empty()).map(|it| it.member.node).collect();
+        let name = self.member_name(node).to_owned();
+        self.change_vm_by_id(context, report.vm, |vm| relocation::report(vm, node, &name, report, &hosts, context.now))
     }
 
     pub(crate) fn change_vm_by_id(
@@ -210,6 +239,9 @@ impl Metadata {
         let before = vm.clone();
         let outcome = change(&mut vm);
         service::settle(&mut vm, before.start_id(), self.nodes.len());
+        if self.needs_no_lease(&vm) {
+            service::release_lease(&mut vm);
+        }
         if vm.revision() != before.revision() {
             self.publish_vm_event(context, &vm, "updated", vm.phase.as_str());
         }

@@ -2,6 +2,9 @@
 
 use minicbor::{Decode, Encode};
 
+/// The size of a root disk for which none is given.
+pub const ROOT_BYTES_DEFAULT: u64 = 10 << 30;
+
 /// The disks of a VM.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Disks {

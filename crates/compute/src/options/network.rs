@@ -14,6 +14,25 @@ pub const EGRESS_RULES_MAX: usize = 64;
 /// RFC 1035, section 2.3.4, for names written as text.
 const HOST_NAME_BYTES_MAX: usize = 253;
 
+/// The metadata services of Alibaba, Azure and Oracle that are not link-local.
+const CLOUD_METADATA: [Ipv4Addr; 3] =
+    [Ipv4Addr::new(100, 100, 100, 200), Ipv4Addr::new(168, 63, 129, 16), Ipv4Addr::new(192, 0, 0, 192)];
+/// The gateway, the guest itself and the broadcast address of every guest's own network.
+const OWN_NETWORK: [Ipv4Addr; 3] =
+    [Ipv4Addr::new(10, 0, 2, 2), Ipv4Addr::new(10, 0, 2, 15), Ipv4Addr::new(10, 0, 2, 255)];
+
+/// Whether no egress rule opens this address. Linux takes 0.0.0.0 for loopback.
+#[must_use]
+pub fn is_closed_to_guests(address: Ipv4Addr) -> bool {
+    address.octets()[0] == 0
+        || address.is_loopback()
+        || address.is_link_local()
+        || address.is_multicast()
+        || address.is_broadcast()
+        || OWN_NETWORK.contains(&address)
+        || CLOUD_METADATA.contains(&address)
+}
+
 /// The network of a VM.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Network {

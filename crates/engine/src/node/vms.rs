@@ -48,6 +48,11 @@ impl VmSide {
 
     /// The node's hypervisor side reports.
     pub fn reported(&mut self, report: VmReport) {
+        let start = compute::StartId { vm: report.vm, epoch: report.epoch, incarnation: report.incarnation };
+        if report.event == VmReportEvent::Fenced && self.reconciler.is_unlimited(start) {
+            // The deadline that it confirms has been lifted since.
+            return;
+        }
         self.reconciler.reported(&report);
         self.dirty = true;
         if is_health(&report) {
@@ -99,6 +104,11 @@ impl VmSide {
                 Step::Report(_) => {}
             }
         }
+        // A deadline must hold for as long as its confirmation can still be committed.
+        if self.reports.iter().all(|report| report.event != VmReportEvent::Fenced) {
+            let lifted = self.reconciler.lift_deadlines(view.me(), view.metadata.vms.values());
+            actions.extend(lifted.into_iter().map(|action| Action::Effect(Effect::Vm(action))));
+        }
     }
 
     fn report_next(&mut self, view: &View<'_>) -> Option<Action> {
@@ -146,7 +156,8 @@ impl VmSide {
         let granted = if let Ok(Reply::VmsRenewed(granted)) = outcome { granted } else { Vec::new() };
         let Some(until) = self.reconciler.leases.answered(&granted, view.now.mono) else { return Vec::new() };
         self.dirty = true;
-        let running = granted.into_iter().filter(|start| self.reconciler.runs(*start));
+        let running =
+            granted.into_iter().filter(|start| self.reconciler.runs(*start) && !self.reconciler.is_unlimited(*start));
         let actions = running.map(|start| match view.metadata.vms.get(&start.vm).map(|vm| vm.fencing()) {
             Some(Fencing::Requested) => VmAction::Fence { start, until },
             _ => VmAction::Renew { vm: start.vm, epoch: start.epoch, lease: VmLease::Until(until) },
