@@ -19,6 +19,8 @@ const MODULE_LIST: &str = "/lib/muster/modules/order";
 const CONSOLE_LEVEL: &str = "/proc/sys/kernel/printk";
 /// How long the port may take to appear after the modules were loaded: the kernel probes devices in the background.
 const PORT_APPEARS_WITHIN: Duration = Duration::from_secs(10);
+const DRIVERS_NEEDED: &str =
+    "the kernel needs the drivers virtio_mmio and virtio_console, built in or in `modules` beside it";
 
 pub fn mount_file_systems() {
     let none = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
@@ -99,7 +101,7 @@ pub fn load_modules() {
 /// Opens the virtio-serial port that leads to the host.
 pub fn find_port() -> io::Result<File> {
     let device = poll_for(PORT_APPEARS_WITHIN, port_device);
-    let missing = || io::Error::other(format!("there is no virtio port named {AGENT_PORT_NAME}"));
+    let missing = || io::Error::other(format!("there is no virtio port named {AGENT_PORT_NAME}; {DRIVERS_NEEDED}"));
     OpenOptions::new().read(true).write(true).open(device.ok_or_else(missing)?)
 }
 

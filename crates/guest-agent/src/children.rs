@@ -13,6 +13,9 @@ use rustix::process::{WaitId, WaitIdOptions, WaitOptions, WaitStatus, wait, wait
 use crate::sys;
 use crate::threads::Monitor;
 
+/// Ends the reason of a failure that followed a kill for lack of memory.
+pub const OUT_OF_MEMORY: &str = " after the guest ran out of memory; give the VM more with --memory-mib";
+
 static CHILDREN: Monitor<Children> = Monitor::new(Children { started: Vec::new(), any: false });
 
 struct Children {
@@ -24,6 +27,8 @@ struct Children {
 /// The leader of a process group.
 pub struct Child {
     pid: i32,
+    /// The count of [`oom_kills`] when it was started.
+    oom_kills_before: u64,
     exit: Monitor<Option<Exit>>,
     /// Readable once it has exited.
     pub exited: OwnedFd,
@@ -32,9 +37,15 @@ pub struct Child {
 impl Child {
     pub fn spawn(mut command: std::process::Command) -> io::Result<Arc<Child>> {
         let exited = eventfd(0, EventfdFlags::CLOEXEC)?;
+        let oom_kills_before = oom_kills();
         // Under the lock, so that it is not collected before it is listed.
         CHILDREN.update(|children| {
-            let child = Arc::new(Child { pid: command.spawn()?.id().cast_signed(), exit: Monitor::new(None), exited });
+            let child = Arc::new(Child {
+                pid: command.spawn()?.id().cast_signed(),
+                oom_kills_before,
+                exit: Monitor::new(None),
+                exited,
+            });
             children.started.push(Arc::clone(&child));
             children.any = true;
             Ok(child)
@@ -70,7 +81,7 @@ pub fn reap() {
         CHILDREN.update(|children| match wait(WaitOptions::NOHANG) {
             Ok(Some((pid, status))) => {
                 for child in children.started.extract_if(.., |child| child.pid == pid.as_raw_nonzero().get()) {
-                    child.exit.update(|exit| *exit = Some(exit_of(status)));
+                    child.exit.update(|exit| *exit = Some(exit_of(status, child.oom_kills_before)));
                     let _ = rustix::io::write(&child.exited, &1u64.to_ne_bytes());
                 }
             }
@@ -87,16 +98,21 @@ pub fn end_all(signal: i32, limit: Duration) {
     drop(CHILDREN.wait_at_most(limit, |children| !children.any));
 }
 
-fn exit_of(status: WaitStatus) -> Exit {
-    let Some(signal) = status.terminating_signal() else {
-        let code = status.exit_status().unwrap_or(1);
-        return Exit { code, reason: format!("exited with code {code}") };
+fn exit_of(status: WaitStatus, oom_kills_before: u64) -> Exit {
+    let code = status.exit_status().unwrap_or(1);
+    let mut exit = match status.terminating_signal() {
+        Some(signal) => Exit { code: 128 + signal, reason: format!("was killed by signal {signal}") },
+        None => Exit { code, reason: format!("exited with code {code}") },
     };
-    let cause = if signal == libc::SIGKILL && ran_out_of_memory() { " after the guest ran out of memory" } else { "" };
-    Exit { code: 128 + signal, reason: format!("was killed by signal {signal}{cause}") }
+    // The victim may have been a child of the process, which then fails with a code of its own.
+    if exit.code != 0 && oom_kills() > oom_kills_before {
+        exit.reason += OUT_OF_MEMORY;
+    }
+    exit
 }
 
-fn ran_out_of_memory() -> bool {
+/// How many processes the kernel has killed for lack of memory.
+fn oom_kills() -> u64 {
     let counters = std::fs::read_to_string("/proc/vmstat").unwrap_or_default();
-    counters.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count != "0")
+    counters.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok()).unwrap_or(0)
 }

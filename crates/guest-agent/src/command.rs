@@ -10,7 +10,7 @@ use guest_protocol::{Answer, Chunk, Process, Refusal, TerminalSize, Window};
 use rustix::event::PollFlags;
 use rustix::io::{Errno, write};
 
-use crate::children::Child;
+use crate::children::{Child, OUT_OF_MEMORY};
 use crate::spawn::{SETUP_FAILED, spawn};
 use crate::streams::{self, Streams};
 use crate::threads::{self, Monitor};
@@ -78,6 +78,9 @@ impl Command {
             output.open_streams == 0
         });
         if is_last {
+            if exit.reason.ends_with(OUT_OF_MEMORY) {
+                self.complain(&format!("the command {}", exit.reason));
+            }
             self.finish(exit.code);
         }
         drop(self);

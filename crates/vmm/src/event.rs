@@ -83,7 +83,7 @@ pub enum VmEventKind {
         /// The hypervisor's exit code, if it ended by itself and was our child.
         exit_code: Option<i32>,
     },
-    /// The verdict of the program's health check.
+    /// The verdict of the program's health check, or other trouble of a guest that still runs.
     Health {
         healthy: bool,
         /// What the last failed check said.
@@ -135,6 +135,10 @@ pub enum ExitReason {
     GuestReset,
     /// The guest's kernel panicked.
     GuestPanicked,
+    /// The guest crashed before its agent had connected.
+    BootFailed,
+    /// The guest's kernel panicked for lack of memory.
+    GuestOutOfMemory,
     /// The guest agent did not connect in time.
     AgentTimeout,
     /// The hypervisor was killed by a signal.
@@ -161,6 +165,8 @@ impl ExitReason {
             ExitReason::GuestShutdown => "guest-shutdown",
             ExitReason::GuestReset => "guest-reset",
             ExitReason::GuestPanicked => "guest-panicked",
+            ExitReason::BootFailed => "boot-failed",
+            ExitReason::GuestOutOfMemory => "guest-out-of-memory",
             ExitReason::AgentTimeout => "agent-timeout",
             ExitReason::Killed => "killed",
             ExitReason::HypervisorFailed => "hypervisor-failed",

@@ -139,6 +139,7 @@ async fn prepare(host: &Host, spec: &StartVm, progress: Progress) -> Result<(Opt
         Machine::Micro => Some(host.images.ensure(built_in, progress).await.map_err(|error| chain(&error))?),
         Machine::System => None,
     };
+    boot.iter().try_for_each(|boot| boot.check_drivers(options)).map_err(|error| chain(&error))?;
     let mut disks = disks::prepare(host, spec, image.as_deref()).await?;
     disks
         .extend(options.and(boot.as_ref()).map(|boot| Disk::read_only(&boot.modules, guest_protocol::modules::SERIAL)));

@@ -56,7 +56,7 @@ pub use disks::{CopyProgress, IncomingVolume, VolumeWork};
 pub use error::VmmError;
 pub use event::{Accelerator, AdoptedVm, AgentInfo, ExitReason, Hypervisor, StartVm, VmEvent, VmEventKind};
 pub use guest::{Guest, SecretSource, Terminal};
-pub use image::{IMAGE_MINIMAL, IMAGES, ImageError, check_kernel};
+pub use image::{IMAGE_MINIMAL, IMAGES, ImageError, check_kernel, fetch_kernel};
 pub use imported::ImageSource;
 pub use leftover::end_leftovers;
 pub use usage::Usage;

@@ -23,6 +23,7 @@ use crate::write_out::LastingDisks;
 
 /// How long to read what is left in a hypervisor's sockets after it has exited.
 const DRAIN_WITHIN: Duration = Duration::from_millis(500);
+const KERNEL_PANIC: &str = "Kernel panic - not syncing";
 const CONSOLE_READ_BYTES: usize = 4 << 10;
 /// The hypervisor's log is truncated above this size.
 const LOG_BYTES_MAX: u64 = 1 << 20;
@@ -38,6 +39,8 @@ pub(crate) struct Running {
     pub(crate) agent: AgentLink,
     pub(crate) session: Session,
     pub(crate) lasting: Option<LastingDisks>,
+    /// Its health check has succeeded.
+    pub(crate) healthy: bool,
     /// It was reported as ready.
     pub(crate) ready: bool,
     /// The guest's hello, once it came.
@@ -66,6 +69,8 @@ pub(crate) struct Cause {
     /// The reason that the hypervisor gave for its shutdown.
     shutdown: Option<String>,
     panicked: bool,
+    /// The last line in which the kernel or the agent said why it gave up.
+    complaint: Option<String>,
     disk_full: bool,
     /// The control connection ended, and why.
     control_closed: Option<String>,
@@ -113,6 +118,7 @@ impl Running {
             agent,
             session,
             lasting: LastingDisks::of(&directory),
+            healthy: false,
             ready: false,
             info: None,
             since: now,
@@ -158,6 +164,7 @@ impl Running {
                     self.session.guest.console.show(&self.chunk[..count]);
                     let mut lines = Vec::new();
                     self.lines.push(&self.chunk[..count], |line| lines.push(line));
+                    self.cause.read_console(&lines);
                     Happening::Lines(lines)
                 }
                 _ => {
@@ -197,6 +204,7 @@ impl Running {
             }
         }
         lines.extend(self.lines.finish());
+        self.cause.read_console(&lines);
         while self.cause.control_closed.is_none() {
             match tokio::time::timeout_at(deadline, self.control.events.recv()).await {
                 Ok(event) => self.cause.note(event),
@@ -214,6 +222,15 @@ impl Running {
             _ => text,
         };
         (reason, detail)
+    }
+
+    /// Why the guest did not boot, if it has ended before its agent connected. A whole system needs no agent.
+    pub(crate) fn boot_failure(&self) -> Option<String> {
+        if self.info.is_some() || self.adopted || self.session.root == Some(guest_protocol::Root::System) {
+            return None;
+        }
+        let cause = self.cause.complaint.as_deref().unwrap_or("its kernel may need more memory; see `muster vm logs`");
+        Some(format!("the guest did not boot: {cause}"))
     }
 
     /// True if the hypervisor closed its control connection longer than `patience` ago. It normally does so just before it
@@ -239,6 +256,16 @@ impl Running {
 }
 
 impl Cause {
+    fn read_console(&mut self, lines: &[String]) {
+        for line in lines {
+            let of_kernel = line.find(KERNEL_PANIC).map(|at| &line[at..]);
+            let of_agent = line.strip_prefix("muster: ").filter(|text| text.starts_with("cannot "));
+            if let Some(text) = of_kernel.or(of_agent) {
+                self.complaint = Some(crate::agent::printable(text));
+            }
+        }
+    }
+
     fn note(&mut self, event: Option<ControlEvent>) {
         match event {
             Some(ControlEvent::ShuttingDown { reason }) => self.shutdown = Some(reason),
@@ -254,6 +281,12 @@ impl Cause {
         let shutdown = self.shutdown.as_deref();
         if self.disk_full {
             return (ExitReason::HostDiskFull, "the host's disk is full".to_owned());
+        }
+        // mm/oom_kill.c panics with "System is deadlocked on memory" or "Out of memory".
+        if let Some(panic) = self.complaint.as_ref().filter(|it| it.starts_with(KERNEL_PANIC) && it.contains(" memory"))
+            && (self.panicked || matches!(shutdown, Some("guest-panic" | "guest-reset")))
+        {
+            return (ExitReason::GuestOutOfMemory, panic.clone());
         }
         if self.panicked || shutdown == Some("guest-panic") {
             return (ExitReason::GuestPanicked, "the guest's kernel panicked".to_owned());

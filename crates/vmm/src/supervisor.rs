@@ -449,7 +449,14 @@ impl Supervisor {
             self.outbox.push_line(self.record.epoch(), self.record.incarnation(), format!("muster: {UNCLEAN}"));
         }
         match ending.map(|ending| (ending.purpose, ending.step)) {
-            None => self.exited(reason, detail, exit_code),
+            None => match (running.boot_failure(), reason) {
+                // The agent has given up, and would do so again. A crash may be a matter of timing.
+                (Some(cause), ExitReason::GuestShutdown) => self.launched(Err(cause)),
+                (Some(cause), ExitReason::GuestPanicked | ExitReason::GuestReset) => {
+                    self.exited(ExitReason::BootFailed, cause, exit_code)
+                }
+                _ => self.exited(reason, detail, exit_code),
+            },
             Some((Purpose::Stop, _)) if unclean => self.exited(ExitReason::UncleanShutdown, detail, exit_code),
             Some((Purpose::Stop, step)) => {
                 self.settle();
@@ -578,19 +585,41 @@ impl Supervisor {
         let Phase::Running(running) = &mut self.phase else { return };
         match news {
             News::Ready => {
+                // The agent may have been reported as silent, by this daemon or an earlier one.
+                let is_back = (running.ready || running.adopted) && running.session.root.is_some();
+                let is_well = running.healthy || !running.session.has_health_check;
                 running.ready = true;
                 let agent = running.info.clone().unwrap_or_default();
                 self.report(VmEventKind::Ready { agent });
+                if is_back && is_well {
+                    self.report_health(None);
+                }
             }
             News::Output(output) => {
                 let lines = running.on_output(&output);
                 self.happened(Happening::Lines(lines));
             }
             _ if self.ending.is_some() => {}
-            News::Healthy => self.report(VmEventKind::Health { healthy: true, detail: String::new() }),
-            News::Unhealthy(detail) => self.report(VmEventKind::Health { healthy: false, detail }),
-            News::Finished(exit) => self.end(Purpose::Finish(exit), EndStep::Asked, FINISH_WITHIN),
+            News::Healthy => {
+                running.healthy = true;
+                self.report_health(None);
+            }
+            News::Unhealthy(detail) => {
+                running.healthy = false;
+                self.report_health(Some(detail));
+            }
+            News::Finished(exit) => {
+                // Powering off takes a while, during which the VM must not pass for a working one.
+                if exit.code != 0 && running.ready && !running.session.has_health_check {
+                    self.report_health(Some(exit.reason.clone()));
+                }
+                self.end(Purpose::Finish(exit), EndStep::Asked, FINISH_WITHIN);
+            }
         }
+    }
+
+    fn report_health(&mut self, trouble: Option<String>) {
+        self.report(VmEventKind::Health { healthy: trouble.is_none(), detail: trouble.unwrap_or_default() });
     }
 
     fn tick(&mut self) {
@@ -641,9 +670,12 @@ impl Supervisor {
         let quiet = now.duration_since(running.heard);
         if quiet > SILENT_AFTER && !running.silent {
             running.silent = true;
-            self.report(VmEventKind::Unready {
-                reason: format!("the guest agent has not answered for {} s", quiet.as_secs()),
-            });
+            let reason = format!("the guest agent has not answered for {} s", quiet.as_secs());
+            // The agent runs the health check, so its last verdict no longer counts.
+            if running.session.root.is_some() {
+                self.report_health(Some("the guest agent has stopped answering".to_owned()));
+            }
+            self.report(VmEventKind::Unready { reason });
         }
     }
 }

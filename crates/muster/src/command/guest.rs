@@ -1,4 +1,4 @@
-//! The arguments of `run`, `vm exec`, `vm cp` and `vm console`.
+//! The arguments of `run`, `vm exec`, `vm cp`, `vm console` and `image fetch-kernel`.
 
 use clap::{Arg, ArgAction, Command};
 use doors::cli::Detail;
@@ -24,6 +24,7 @@ pub(super) fn add(all: Command, registry: &Registry<Ports>, detail: Detail<'_>) 
             .args(arguments("exec", "vm.exec").into_iter().filter(|arg| !is_for_http(arg)))
             .args(stream_flags())
     };
+    let all = all.mut_subcommand("image", |image| image.subcommand(super::asks_no_node(fetch_kernel())));
     all.subcommand(run(arguments("run", "vm.create"))).mut_subcommand("vm", |vm| {
         vm.mut_subcommand("exec", exec).subcommand(cp()).subcommand(console(arguments("console", "vm.logs")))
     })
@@ -60,6 +61,18 @@ fn run(of_create: Vec<Arg>) -> Command {
             ("muster run minimal", "a shell in the built-in image"),
             ("muster run ./rootfs --egress none --timeout 30s -- ./job", "untrusted code"),
         ]))
+}
+
+fn fetch_kernel() -> Command {
+    Command::new("fetch-kernel")
+        .about("Download the guest kernel, for hosts that are offline or lack apt")
+        .long_about(
+            "Writes vmlinuz and its modules to a directory, and needs no node. It uses this machine's apt if that has a \
+             kernel. Otherwise it downloads from a Debian mirror, with curl, xz and tar.",
+        )
+        .arg(Arg::new("dir").required(true).value_name("DIR").value_parser(clap::value_parser!(std::path::PathBuf)).help("A new or empty directory"))
+        .arg(Arg::new("mirror").long("mirror").value_name("URL").help("A Debian mirror to use in place of apt [default without apt: https://deb.debian.org/debian]"))
+        .after_help(examples(&[("muster image fetch-kernel kernel", "then start nodes with --kernel kernel/vmlinuz")]))
 }
 
 fn cp() -> Command {

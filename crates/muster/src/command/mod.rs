@@ -128,6 +128,7 @@ pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) ->
 fn asks_nobody(matches: &ArgMatches) -> Option<&str> {
     match matches.subcommand()? {
         ("node", args) if args.subcommand().is_none() => Some("node --config"),
+        ("image", args) if args.subcommand_name() == Some("fetch-kernel") => Some("image fetch-kernel"),
         (
             verb @ ("up" | "join" | "dev" | "demo" | "recover" | "log" | "version" | "service" | "completion" | "man"),
             _,

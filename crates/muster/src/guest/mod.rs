@@ -5,6 +5,7 @@ mod attach;
 mod console;
 mod copy;
 mod events;
+mod kernel;
 pub(crate) mod private_node;
 mod process;
 mod run;
@@ -30,6 +31,7 @@ pub(crate) fn dispatch(registry: &Registry<Ports>, matches: &ArgMatches) -> Opti
     let api = || Api::new(registry, &remote::api(matches), matches);
     let (outcome, failure) = match matches.subcommand()? {
         ("run", args) => (run::run(registry, args), OWN_FAILURE),
+        ("image", args) => (kernel::fetch(args.subcommand_matches("fetch-kernel")?).map(|()| 0), 1),
         ("vm", args) => match args.subcommand()? {
             ("exec", args) => (exec(&api(), args), OWN_FAILURE),
             ("cp", args) => (copy::run(&api(), args).map(|()| 0), 1),

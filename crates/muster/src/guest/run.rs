@@ -32,6 +32,10 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let private = no_node.then(PrivateNode::start).transpose()?;
     let api = Api::new(registry, &private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
     let mut create = api.input("vm.create", args)?;
+    if create["keep_root"] == true {
+        let problem = "--keep-root would keep nothing: the root disk is deleted with the VM when the command ends";
+        bail!(ops::OpError::new(ErrorCode::InvalidArgument, problem).hint("use --volume, or `muster vm create`"));
+    }
     if create["name"].is_null() {
         create["name"] = json!(format!("{}run-{}", own_prefix(&api), super::random_id()?));
     }
@@ -97,6 +101,8 @@ fn keep(api: Api, lease: &Value) {
 
 fn wait_until_running(api: &Api, vm: &Value) -> anyhow::Result<()> {
     let began = Instant::now();
+    // A VM that one node cannot start waits for another.
+    let mut placed = began;
     let mut may_tell = std::io::IsTerminal::is_terminal(&std::io::stderr());
     loop {
         let state = api.retrying("vm.inspect", vm)?;
@@ -105,8 +111,8 @@ fn wait_until_running(api: &Api, vm: &Value) -> anyhow::Result<()> {
             "Starting" if began.elapsed() > SLOW_START && std::mem::take(&mut may_tell) => {
                 terminal::complain("muster: the node is fetching the guest's kernel or image");
             }
-            "Starting" | "Booting" => {}
-            "Pending" if began.elapsed() < PENDING_MAX => {}
+            "Starting" | "Booting" => placed = Instant::now(),
+            "Pending" if placed.elapsed() < PENDING_MAX => {}
             phase => bail!("the VM did not start ({phase}): {}", ops::human::text(&state["reason"])),
         }
         std::thread::sleep(LOOK_EVERY);

@@ -238,7 +238,10 @@ pub(crate) async fn forward_events(
             VmEventKind::Ready { .. } => VmReportEvent::Ready,
             VmEventKind::Exited { reason, detail, .. } => {
                 tracing::warn!(%vm, %incarnation, detail, "VM ended");
-                VmReportEvent::Exited { reason: reason.to_string() }
+                match reason {
+                    vmm::ExitReason::BootFailed => VmReportEvent::Exited { reason: detail },
+                    _ => VmReportEvent::Exited { reason: reason.to_string() },
+                }
             }
             VmEventKind::Failed { reason } => {
                 tracing::warn!(%vm, %incarnation, reason, "VM failed");

@@ -92,7 +92,8 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
     let cpu = match accelerator {
         Accelerator::Kvm => "host",
         // With `arat` the guest's timers need no periodic tick: an idle guest costs a fifth.
-        Accelerator::Tcg => "qemu64,+arat",
+        // The other flags complete x86-64-v2, without which the C library of RHEL 9 does not start.
+        Accelerator::Tcg => "qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt",
     };
     let machine = Machine::of(guest.options);
     let (accel, console) = match guest.options {
@@ -204,7 +205,12 @@ mod tests {
 
     #[test]
     fn the_command_line_is_the_one_that_was_measured() {
-        let boot = BootFiles { kernel: "/i/kernel".into(), initrd: "/i/initrd".into(), modules: "/i/modules".into() };
+        let boot = BootFiles {
+            kernel: "/i/kernel".into(),
+            initrd: "/i/initrd".into(),
+            modules: "/i/modules".into(),
+            missing_drivers: Vec::new(),
+        };
         let guest = Guest {
             directory: Path::new("/vms/7"),
             token: "muster-vm-7",
@@ -225,7 +231,8 @@ mod tests {
         assert_eq!(
             line(Accelerator::Tcg),
             "-nodefaults -no-user-config -display none -S -name muster-vm-7 -pidfile hypervisor.pid \
-             -M microvm -no-reboot -accel tcg -cpu qemu64,+arat -smp 2 -m 128 -device pvpanic -action panic=exit-failure \
+             -M microvm -no-reboot -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
+             -smp 2 -m 128 -device pvpanic -action panic=exit-failure \
              -chardev socket,id=control,path=control.sock,server=on,wait=off -mon chardev=control,mode=control \
              -chardev socket,id=console,path=console.sock,server=on,wait=off -serial chardev:console \
              -chardev socket,id=agent,path=agent.sock,server=on,wait=off -device virtio-serial-device \

@@ -7,11 +7,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use compute::{Disks, ImageKind, ImageRef};
+use compute::{Disks, ImageKind, ImageRef, ROOT_BYTES_DEFAULT};
 
 use super::{Disk, Format, files};
 
-const BYTES_DEFAULT: u64 = 10 << 30;
 /// A root disk that lasts for one start. A kept one has this name until it is complete.
 const FRESH: &str = "root.disk";
 /// Followed by a hash of the image's digest: changes make sense only on top of the image that they were made to.
@@ -32,7 +31,7 @@ pub(super) async fn prepare(directory: &Path, disks: &Disks, image: &ImageRef, f
     files::check_space(directory, 0)?;
 
     let mut disk = Disk { ephemeral: !disks.keep_root, ..Disk::writable(path, "root") };
-    let mut bytes = disks.root_bytes.unwrap_or(BYTES_DEFAULT).next_multiple_of(1 << 20);
+    let mut bytes = disks.root_bytes.unwrap_or(ROOT_BYTES_DEFAULT).next_multiple_of(1 << 20);
     if image.kind == ImageKind::System {
         (disk.format, disk.backing) = (Format::Qcow2, Some(file.to_owned()));
         bytes = bytes.max(virtual_bytes(file)?);
@@ -124,7 +123,7 @@ mod tests {
         let image = image("a", ImageKind::Container);
         let disk = prepare(folder.path(), &Disks::default(), &image, Path::new("")).await.unwrap();
         let file = disk.path.metadata().unwrap();
-        assert_eq!(file.len(), BYTES_DEFAULT);
+        assert_eq!(file.len(), ROOT_BYTES_DEFAULT);
         assert!(file.blocks() * 512 < 4 << 20, "{} blocks", file.blocks());
     }
 

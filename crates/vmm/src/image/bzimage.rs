@@ -9,6 +9,7 @@ const SETUP_SECTORS_AT: usize = 0x1f1;
 const BOOT_FLAG_AT: usize = 0x1fe;
 const HEADER_MAGIC_AT: usize = 0x202;
 const VERSION_AT: usize = 0x206;
+const KERNEL_VERSION_AT: usize = 0x20e;
 const PAYLOAD_OFFSET_AT: usize = 0x248;
 const PAYLOAD_LENGTH_AT: usize = 0x24c;
 /// The first boot protocol that says where the payload is.
@@ -56,6 +57,14 @@ pub(crate) fn check_header(header: &[u8]) -> Result<(), BzImageError> {
     let is_bzimage = u16_at(header, BOOT_FLAG_AT) == Some(0xaa55)
         && header.get(HEADER_MAGIC_AT..HEADER_MAGIC_AT + 4) == Some(b"HdrS".as_slice());
     if is_bzimage { Ok(()) } else { Err(BzImageError::NotAKernel) }
+}
+
+/// The release that a bzImage names in its first sectors, such as `6.1.0-59-amd64`.
+pub(crate) fn release(setup: &[u8]) -> Option<&str> {
+    setup.get(HEADER_MAGIC_AT..)?.strip_prefix(b"HdrS")?;
+    let at = usize::from(u16_at(setup, KERNEL_VERSION_AT).filter(|at| *at != 0)?) + SECTOR_BYTES;
+    let word = setup.get(at..)?.split(|byte| b" \0".contains(byte)).next()?;
+    str::from_utf8(word).ok().filter(|word| !word.is_empty())
 }
 
 /// The vmlinux in `kernel`. None if `kernel` boots as it is: a vmlinux, or a bzImage with another kind of compression.

@@ -89,7 +89,7 @@ fn has_its_end(elf: &[u8]) -> bool {
 }
 
 /// The packages that hold the current kernel. The first gives it its name.
-fn resolve() -> Result<Vec<String>, ImageError> {
+pub(super) fn resolve() -> Result<Vec<String>, ImageError> {
     let show = |package: &str| {
         let mut command = Command::new("apt-cache");
         command.args(["show", "--no-all-versions", package]);
@@ -99,7 +99,7 @@ fn resolve() -> Result<Vec<String>, ImageError> {
         .ok_or_else(|| failed(format!("apt is missing, or knows neither {}", META_PACKAGES.join(" nor "))))
 }
 
-fn download(packages: &[String], into: &Path) -> Result<(), ImageError> {
+pub(super) fn download(packages: &[String], into: &Path) -> Result<(), ImageError> {
     let mut command = Command::new("apt-get");
     // Without this, apt as root wants the directory to be readable by its user `_apt`.
     command.args(["-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=2", "-o", "Acquire::http::Timeout=30"]);
@@ -107,7 +107,7 @@ fn download(packages: &[String], into: &Path) -> Result<(), ImageError> {
     run(command).map(drop)
 }
 
-fn unpack(scratch: &Path, finished: &Path) -> Result<(), ImageError> {
+pub(super) fn unpack(scratch: &Path, finished: &Path) -> Result<(), ImageError> {
     let tree = scratch.join("tree");
     let files = std::fs::read_dir(scratch).map_err(io_error(scratch))?.flatten().map(|entry| entry.path());
     for package in files.filter(|path| path.extension().is_some_and(|extension| extension == "deb")) {
@@ -141,7 +141,7 @@ fn find_in(directory: &Path, matches: impl Fn(&str) -> bool) -> Result<PathBuf, 
 }
 
 /// Runs a tool of the Debian package system; returns its output, or what it printed as the reason of its failure.
-fn run(mut command: Command) -> Result<String, ImageError> {
+pub(super) fn run(mut command: Command) -> Result<String, ImageError> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command
         .env("LC_ALL", "C")
@@ -155,7 +155,7 @@ fn run(mut command: Command) -> Result<String, ImageError> {
     Err(failed(format!("{name} failed: {said}")))
 }
 
-fn failed(reason: String) -> ImageError {
+pub(super) fn failed(reason: String) -> ImageError {
     ImageError::Fetch { reason }
 }
 

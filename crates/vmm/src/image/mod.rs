@@ -9,7 +9,9 @@ mod bzimage;
 mod checksums;
 mod cpio;
 mod debian;
+mod mirror;
 mod modules;
+mod named;
 mod packages;
 
 use std::fs::File;
@@ -22,6 +24,7 @@ use tokio::sync::{Mutex, oneshot};
 
 use self::bzimage::BzImageError;
 use self::cpio::Archive;
+pub use self::mirror::fetch_kernel;
 use self::modules::Module;
 use crate::durable;
 
@@ -56,6 +59,17 @@ pub(crate) struct BootFiles {
     pub(crate) initrd: PathBuf,
     /// A raw disk with the kernel modules that are loaded on demand.
     pub(crate) modules: PathBuf,
+    /// Drivers that the kernel is known to lack.
+    pub(crate) missing_drivers: Vec<&'static str>,
+}
+
+impl BootFiles {
+    /// Fails if the kernel lacks a driver that a VM with these options needs.
+    pub(crate) fn check_drivers(&self, options: Option<&compute::VmOptions>) -> Result<(), ImageError> {
+        let needed: Vec<_> =
+            self.missing_drivers.iter().copied().filter(|driver| named::needs_driver(options, driver)).collect();
+        if needed.is_empty() { Ok(()) } else { Err(ImageError::MissingDrivers(needed)) }
+    }
 }
 
 /// Why an image could not be built, and what to do about it.
@@ -75,12 +89,27 @@ pub enum ImageError {
     /// The kernel could not be fetched.
     #[error(
         "cannot download a guest kernel: {reason}. Run `apt-get update` if this host can reach its package archive; otherwise \
-         start muster with --kernel PATH (a bzImage or vmlinux, with its modules in `modules` next to it)"
+         start muster with --kernel PATH (`muster image fetch-kernel DIR` gets one on any machine that is online)"
     )]
     Fetch {
         /// What failed.
         reason: String,
     },
+    /// A Debian mirror did not deliver the kernel.
+    #[error(
+        "cannot get a guest kernel from the mirror: {reason}. This needs curl, xz and tar; --mirror URL names another mirror"
+    )]
+    Mirror {
+        /// What failed.
+        reason: String,
+    },
+    /// These drivers are neither built into the kernel nor among its modules.
+    #[error(
+        "the guest kernel has no driver for {}: put its modules in `modules` beside it and restart the node, or get another \
+         kernel with `muster image fetch-kernel DIR`",
+        .0.join(", ")
+    )]
+    MissingDrivers(Vec<&'static str>),
     /// The file is not a kernel.
     #[error("{path} is not a Linux kernel for this host: {reason}; choose another one with --kernel PATH")]
     Kernel {
@@ -158,7 +187,7 @@ fn make_minimal(root: &Path, kernel: Option<&Path>, progress: &Progress) -> Resu
     std::fs::create_dir_all(root).map_err(io_error(root))?;
     let _turn = take_turn(root, progress)?;
     let source = match kernel {
-        Some(path) => named_kernel(path),
+        Some(path) => named::locate(path),
         None => debian::fetch(root, progress)?,
     };
     let kernel = read_bounded(&source.kernel)?;
@@ -172,6 +201,7 @@ fn make_minimal(root: &Path, kernel: Option<&Path>, progress: &Progress) -> Resu
         kernel: directory.join("kernel"),
         initrd: directory.join("initrd"),
         modules: directory.join("modules"),
+        missing_drivers: named::missing_drivers(&source, &on_demand),
     };
     if directory.exists() {
         if checksums::verify(&directory).map_err(io_error(&directory))? == Some(true) {
@@ -252,16 +282,6 @@ fn not_a_kernel(path: &Path) -> impl FnOnce(BzImageError) -> ImageError {
     move |error| ImageError::Kernel { path: path.to_owned(), reason: error.to_string() }
 }
 
-/// The kernel that the operator chose, with its modules: those in `modules` next to it or, for `/boot/vmlinuz-RELEASE`,
-/// the installed ones of that release.
-fn named_kernel(path: &Path) -> KernelSource {
-    let beside = path.parent().map(|parent| parent.join("modules"));
-    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let installed = name.strip_prefix("vmlinuz-").map(|release| Path::new("/lib/modules").join(release));
-    let modules = [beside, installed].into_iter().flatten().find(|directory| directory.is_dir());
-    KernelSource { kernel: path.to_owned(), modules }
-}
-
 fn inputs_hash(kernel: &[u8], modules: &[Module], busybox: &[u8]) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new();
     let mut add = |bytes: &[u8]| {
@@ -323,7 +343,10 @@ fn read_bounded(path: &Path) -> Result<Vec<u8>, ImageError> {
             "it has {size} bytes, more than the maximum of {INPUT_BYTES_MAX}"
         ))));
     }
-    std::fs::read(path).map_err(io_error(path))
+    // A device has no size, and may never end.
+    let mut bytes = Vec::new();
+    File::open(path).and_then(|file| file.take(size).read_to_end(&mut bytes)).map_err(io_error(path))?;
+    Ok(bytes)
 }
 
 /// True for a 64-bit little-endian ELF program that asks for no interpreter (no dynamic linker).

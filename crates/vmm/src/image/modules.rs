@@ -9,9 +9,19 @@ use guest_protocol::modules::{Entry, plain};
 use super::{ImageError, io_error, read_bounded};
 
 /// The drivers of a guest's devices. The agent's port comes first, because readiness waits for it. A driver without a file
-/// is taken to be built into the kernel.
-const WANTED: [&str; 8] =
-    ["virtio_mmio", "virtio_console", "pvpanic_mmio", "button", "evdev", "virtio_blk", "virtio_net", "virtio_rng"];
+/// is taken to be built into the kernel. ext4 asks for a checksum driver when it mounts, and does not list it as a dependency.
+const WANTED: [&str; 10] = [
+    "virtio_mmio",
+    "virtio_console",
+    "pvpanic_mmio",
+    "button",
+    "evdev",
+    "virtio_blk",
+    "virtio_net",
+    "virtio_rng",
+    "crc32c_generic",
+    "ext4",
+];
 /// Of a kernel's tree, the modules that guests can load on demand: what containers, firewalls and VPNs need.
 const ON_DEMAND: &str = "net/ lib/ crypto/ fs/overlayfs/ fs/fuse/ fs/squashfs/ fs/binfmt_misc. drivers/block/loop. \
                          drivers/net/veth. drivers/net/tun. drivers/net/dummy. drivers/net/macvlan. drivers/net/ipvlan/ \
