@@ -123,12 +123,22 @@ impl Applier<'_> {
         }
     }
 
+    fn take_step(&self, operation: &str, input: &Value) -> Result<(), OpError> {
+        match (operation, input["reference"].as_str()) {
+            // A pull needs the logins that are saved on this machine.
+            ("image.pull", Some(reference)) => {
+                crate::image::ensure(&self.client, self.registry, reference, self.format).map(drop)
+            }
+            _ => self.call(operation, input).map(drop),
+        }
+    }
+
     fn carry_out(&self, changes: &[Value]) -> Result<(), OpError> {
         changes.iter().flat_map(steps).try_for_each(|(operation, _)| self.spec(operation).map(drop))?;
         for (done, change) in changes.iter().enumerate() {
             let (all, subject) = (changes.len(), subject(change));
             let title = format!("[{}/{all}] {subject}", done + 1);
-            let make = || steps(change).try_for_each(|(operation, input)| self.call(operation, input).map(drop));
+            let make = || steps(change).try_for_each(|(operation, input)| self.take_step(operation, input));
             during(&title, make).map_err(|error| {
                 let remedy = error.hint.map(|hint| format!("{hint}\n  ")).unwrap_or_default();
                 OpError::new(error.code, format!("line {}: {subject}: {}", change["line"], error.message))

@@ -25,6 +25,9 @@ pub(crate) fn print_item(format: Format, item: &Value) -> anyhow::Result<()> {
 pub(crate) fn text(spec: &Spec, value: &Value, format: Format) -> String {
     match format {
         Format::Csv if spec.streams => item_text(format, spec.output(), value),
+        Format::Human => {
+            render::output(spec, crate::vm_state::completed(spec.name, value).as_ref().unwrap_or(value), format)
+        }
         _ => render::output(spec, value, format),
     }
 }

@@ -70,6 +70,7 @@ pub use doctor::{Diagnosis, Examination, Examine, Finding, GetTime, Link, Severi
 pub use group::replicas::group_name;
 pub use guest::{GuestCommand, ReadConsole, WriteConsole};
 pub use hosts::{GetMetrics, HostCall, Hosts, NoHosts, decode_message};
+pub use image::is_like_a_path;
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
 pub use kv::{plain_text, value_too_large};
 pub use node::peers::GetPeerPaths;

@@ -3,8 +3,6 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// A mistyped path with such an ending is not sent to a registry.
-const FILE_ENDINGS: [&str; 8] = ["/", ".tar", ".tgz", ".gz", ".zst", ".qcow2", ".raw", ".img"];
 /// Of a file's name in that of its image.
 const STEM_CHARS_MAX: usize = 64;
 
@@ -19,8 +17,7 @@ pub(super) enum Source {
 impl Source {
     /// `exists` says whether there is a file of that name.
     pub fn of(typed: &str, exists: bool) -> Source {
-        let like_a_path = typed.starts_with(['.', '/', '~']) || FILE_ENDINGS.iter().any(|end| typed.ends_with(end));
-        if like_a_path || (exists && typed.contains(['/', '.'])) {
+        if operations::is_like_a_path(typed) || (exists && typed.contains(['/', '.'])) {
             Source::Path
         } else if typed.contains(['/', ':']) {
             Source::Reference

@@ -32,6 +32,13 @@ pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
 /// Names that an error lists.
 const NAMES_SHOWN_MAX: usize = 10;
 
+/// Whether the name of an image looks like a path. Such a name is never sent to a registry, even if there is no such file.
+#[must_use]
+pub fn is_like_a_path(name: &str) -> bool {
+    const FILE_ENDINGS: [&str; 8] = ["/", ".tar", ".tgz", ".gz", ".zst", ".qcow2", ".raw", ".img"];
+    name.starts_with(['.', '/', '~']) || FILE_ENDINGS.iter().any(|end| name.ends_with(end))
+}
+
 /// An imported image.
 #[derive(Serialize, JsonSchema)]
 struct ImageView {

@@ -17,6 +17,9 @@ use crate::limits::MANIFEST_ENTRIES_MAX;
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let list = |kind: &Kind| {
         let mut entry = (kind.schema)();
+        if kind.is_single() {
+            return (kind.list, entry);
+        }
         if entry["properties"]["state"].is_null() {
             entry["properties"]["state"] = json!({ "enum": ["present", "absent"] });
         }
@@ -41,6 +44,8 @@ struct Output {
     changes: Vec<Change>,
     /// How many entries match the cluster already.
     unchanged: usize,
+    /// Differences that are left as they are, each with the reason.
+    notes: Vec<String>,
 }
 
 pub(super) fn operation() -> Operation<Ports> {
@@ -71,7 +76,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     if !input.steps {
         changes.iter_mut().for_each(|change| change.steps.clear());
     }
-    Ok(Output { changes, unchanged: unchanged.len() })
+    let notes = unchanged.iter().filter_map(|it| Some(format!("{} {}: {}", it.kind, it.name, it.note.as_ref()?)));
+    Ok(Output { changes, unchanged: unchanged.len(), notes: notes.collect() })
 }
 
 /// The file's tree for line numbers, and its checked value.
@@ -86,6 +92,11 @@ pub(super) fn read(text: &str) -> Result<(Node, Value), OpError> {
 }
 
 fn text(output: &Value) -> String {
+    let notes = items(&output["notes"]).map(|note| format!("note: {}\n", ops::human::text(note)));
+    notes.chain([changes_text(output)]).collect()
+}
+
+fn changes_text(output: &Value) -> String {
     let changes: String = items(&output["changes"]).map(change::text).collect();
     if changes.is_empty() {
         return "nothing to change: the cluster matches the file".into();

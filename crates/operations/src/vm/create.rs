@@ -90,7 +90,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
                 error
             }
         })?;
-    Ok(super::view(&call, &metadata, super::find(&metadata, &input.name)?))
+    Ok(super::current_view(&call, &metadata, super::find(&metadata, &input.name)?).await)
 }
 
 /// Until when a call can wait for the deletion of a VM, and still do its own work.

@@ -1,8 +1,8 @@
 //! VMs in a manifest. An entry has all settings of its VM: what it leaves out goes back to the default.
 
 use base::ErrorCode;
-use compute::{VmDesired, VmPhase, VmRecord, VmSpec};
-use metadata::{Command, Metadata};
+use compute::{ImageKind, ImageRef, VmDesired, VmPhase, VmRecord, VmSpec};
+use metadata::{Command, ImageRecord, Metadata};
 use ops::{Call, OpError, Role, require};
 use serde_json::{Value, json};
 
@@ -15,6 +15,9 @@ use crate::manifest::{Change, HIDDEN, Kind, Planner, concise, items, typed};
 pub(crate) const KIND: Kind = Kind { list: "vms", noun: "vm", schema, present, absent, export };
 
 const ROOT_LOST: &str = "its kept root disk is deleted";
+const IMAGE_KEPT: &str = "its image has a newer version, which does not fit its kept root disk";
+/// Stands for the digest of an image that is still to be pulled.
+const NOT_PULLED: &str = "(to be pulled)";
 
 fn schema() -> Value {
     let mut schema = ops::schema_of::<Settings>();
@@ -45,9 +48,15 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     let compared = |state: &Metadata, vm: &VmRecord| {
         let mut entry = comparable(settings(state, vm));
         entry["state"] = json!(if vm.desired == VmDesired::Stopped { "stopped" } else { "running" });
+        if let Some(image) = vm.spec.imported_image().filter(|image| existing.is_some() || image.digest == NOT_PULLED) {
+            entry["image_digest"] = json!(image.digest);
+        }
         entry
     };
     let before = existing.as_ref().map(|vm| compared(&planner.state, vm)).unwrap_or_default();
+    if let Some(image) = entry["image"].as_str().filter(|image| before["image"] != *image) {
+        pull_if_missing(planner, change, image)?;
+    }
     if existing.is_none() {
         create(planner, change, input.clone())?;
     }
@@ -66,6 +75,29 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     change.compare(&before, &compared(&planner.state, super::find(&planner.state, &change.name)?));
     change.hide(&SENSITIVE);
     Ok(())
+}
+
+/// Plans to pull a registry's image that the cluster lacks, as `muster vm create` does.
+fn pull_if_missing(planner: &mut Planner<'_>, change: &mut Change, name: &str) -> Result<(), OpError> {
+    let is_reference =
+        name.contains(['/', ':']) && !crate::is_like_a_path(name) && metadata::valid_image_name(name).is_ok();
+    if !is_reference || planner.state.images.contains_key(name) {
+        return Ok(());
+    }
+    require(&planner.call.principal, Role::Operator, name)?;
+    change.step("image.pull", json!({ "reference": name }));
+    let image =
+        ImageRef { digest: NOT_PULLED.into(), kind: ImageKind::Container, bytes: 0, config: Default::default() };
+    let record =
+        ImageRecord { image, source: name.to_owned(), fingerprint: None, imported: planner.call.clock.now().wall };
+    planner.state.images.insert(name.to_owned(), record);
+    Ok(())
+}
+
+/// Whether the name of a VM's image means another image by now, as far as the caller may know.
+fn has_newer_image(planner: &Planner<'_>, spec: &VmSpec) -> bool {
+    let named = planner.state.images.get(&spec.image).filter(|_| planner.call.principal.sees(&spec.image));
+    named.is_some_and(|record| Some(&record.image) != spec.imported_image())
 }
 
 /// A VM that is being deleted counts as gone.
@@ -118,7 +150,9 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
     }
     let before = describe(&planner.state, &vm.spec);
     let spec = complete(planner, &vm.spec, entry, &mut input)?;
-    if comparable(describe(&planner.state, &spec)) == comparable(before) {
+    change.note = has_newer_image(planner, &spec).then(|| IMAGE_KEPT.into());
+    let same_image = spec.imported_image() == vm.spec.imported_image();
+    if same_image && comparable(describe(&planner.state, &spec)) == comparable(before) {
         return Ok(());
     }
     let stay_on = stay_on(&planner.state, &vm, &spec)?;
@@ -128,7 +162,10 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
         OpError { message: error.message.replace("add `--unset keep-root`", "remove `keep_root`"), ..error }
     })?;
     let phase = super::find(&planner.state, &vm.name)?.phase;
-    change.note = (phase != vm.phase && phase != VmPhase::Stopped).then(|| "it is restarted".into());
+    if phase != vm.phase && phase != VmPhase::Stopped {
+        let more = change.note.take().map(|note| format!("; {note}")).unwrap_or_default();
+        change.note = Some(format!("it is restarted{more}"));
+    }
     Ok(())
 }
 
@@ -138,9 +175,10 @@ fn complete(planner: &Planner<'_>, current: &VmSpec, entry: &Value, input: &mut 
     let removed = to_unset(&before, entry);
     input["cpus"] = entry.get("cpus").cloned().unwrap_or(default.cpus.into());
     input["image"] = entry.get("image").cloned().unwrap_or(default.image.into());
-    // Naming them again would need roles for them, and would switch to what the image's name means by now.
+    let renews_image = has_newer_image(planner, current) && !(current.keeps_root() && entry["keep_root"] == true);
+    // Naming them again would need roles for them.
     for field in ["image", "volume", "secret"] {
-        if input[field] == before[field] {
+        if input[field] == before[field] && !(field == "image" && renews_image) {
             input[field].take();
         }
     }

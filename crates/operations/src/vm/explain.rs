@@ -74,11 +74,15 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
         let (free_mib, reserve_mib) = (host.free_mib(&vm.spec), host.reserve_mib());
         Verdict { node: host.name.clone(), verdict, reason, free_mib, needed_mib, reserve_mib }
     };
-    Ok(Output { vm: super::view(&call, &metadata, vm), nodes: hosts.iter().map(judge).collect() })
+    Ok(Output {
+        vm: super::view(&call, &metadata, vm, &super::SilentNodes::from_answers(&answers)),
+        nodes: hosts.iter().map(judge).collect(),
+    })
 }
 
 fn text(output: &Value) -> String {
-    let [name, phase, failover] = ["name", "phase", "failover"].map(|field| human::text(&output["vm"][field]));
+    let phase = super::state_text(&output["vm"]);
+    let [name, failover] = ["name", "failover"].map(|field| human::text(&output["vm"][field]));
     let nodes = human::json_table(COLUMNS, output["nodes"].as_array().map_or(&[], Vec::as_slice));
     format!("vm {name} is {phase}; failover: {failover}\n{nodes}")
 }

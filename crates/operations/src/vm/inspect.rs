@@ -36,7 +36,7 @@ struct Output {
 const LINES: &[Column] = &[
     Column::plain("name", "/name"),
     Column::plain("id", "/id"),
-    Column::plain("phase", "/phase"),
+    Column::plain("phase", "/state"),
     Column::duration("in phase for", "/phase_ms"),
     Column::plain("reason", "/reason"),
     Column::plain("paused", "/host/paused"),
@@ -107,5 +107,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let settings = vm.spec.options.as_deref().cloned().map(SettingsView::new);
     let (host, host_error) =
         confinement::ask(&call, vm).await.map_or_else(|error| (None, Some(error)), |host| (host, None));
-    Ok(Output { vm: super::view(&call, &metadata, vm), settings, host, host_error })
+    Ok(Output { vm: super::current_view(&call, &metadata, vm).await, settings, host, host_error })
 }

@@ -32,7 +32,7 @@ struct Output {
 
 pub(crate) const COLUMNS: &[Column] = &[
     Column::plain("VM", "/name"),
-    Column::plain("PHASE", "/phase"),
+    Column::plain("PHASE", "/state"),
     Column::plain("NODE", "/node"),
     Column::plain("EPOCH", "/epoch"),
     Column::plain("INCARNATION", "/incarnation"),
@@ -44,7 +44,7 @@ pub(crate) const COLUMNS: &[Column] = &[
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.list", "List the virtual machines", (Method::Get, "/v1/vms"), run)
-        .docs("Shows each VM's phase as its node reported it last.")
+        .docs("Shows each VM's phase as its node reported it last, or Unknown while that node is unreachable.")
         .examples(&[Example { command: "muster vm list", says: "every VM with its phase and node" }])
         .guard(Guard::Handler)
         .scope(Scope::Leader)
@@ -60,6 +60,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
+    let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node).collect();
+    let silent = super::SilentNodes::among(&call, hosts).await;
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
     let vms = metadata
         .vm_names
@@ -68,7 +70,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         .filter_map(|(_, id)| metadata.vms.get(id));
     let size =
         |vm: &VmView| 1_024 + vm.reason.len() + vm.exit_reason.as_ref().map_or(0, String::len) + vm.placement.len();
-    let (vms, more) = page(vms.map(|vm| super::view(&call, &metadata, vm)), input.limit, size);
+    let (vms, more) = page(vms.map(|vm| super::view(&call, &metadata, vm, &silent)), input.limit, size);
     let next = vms.last().filter(|_| more).map(|last| last.name.clone());
     Ok(Output { vms, next })
 }

@@ -7,6 +7,7 @@ use ops::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::silence::SilentNodes;
 use crate::Ports;
 use crate::common::{age_ms, node_name};
 
@@ -14,6 +15,7 @@ pub(crate) mod confinement;
 pub(crate) mod create;
 pub(crate) mod declared;
 pub(crate) mod delete;
+mod egress;
 pub(crate) mod entry;
 pub(crate) mod explain;
 mod history;
@@ -23,10 +25,12 @@ pub(crate) mod logs;
 pub(crate) mod metrics;
 mod program;
 mod references;
+mod rollback;
 #[cfg(test)]
 mod service_tests;
 mod settings;
 mod settings_view;
+mod silence;
 pub(crate) mod start;
 pub(crate) mod stop;
 pub(crate) mod update;
@@ -42,6 +46,7 @@ pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
         list::operation(),
         logs::operation(),
         metrics::operation(),
+        rollback::operation(),
         start::operation(),
         stop::operation(),
         update::operation(),
@@ -54,13 +59,17 @@ pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
 pub(crate) struct VmView {
     pub id: u64,
     pub name: String,
-    /// `Pending`, `Starting`, `Booting`, `Running`, `Restarting`, `Stopping`, `Stopped`, `Failed` or `Deleting`.
+    /// `Pending`, `Starting`, `Booting`, `Running`, `Restarting`, `Stopping`, `Stopped`, `Failed` or `Deleting`, as last reported.
     pub phase: String,
+    /// The phase, or `Unknown` while its node is unreachable.
+    pub state: &'static str,
+    /// How long its node has been unreachable; null unless the state is `Unknown` and that time is known.
+    pub unreachable_ms: Option<u64>,
     /// The state that was asked for: `running`, `stopped` or `deleted`.
     pub desired: String,
-    /// Why it is in this phase; may be empty.
+    /// Why it is in this state; may be empty.
     pub reason: String,
-    /// `starting`, `healthy` or `unhealthy`; null unless it runs and has a health check.
+    /// `starting`, `healthy` or `unhealthy`; null unless it is known to run and has a health check.
     pub health: Option<&'static str>,
     /// With which its program ended last; null if the guest has not ended, or without one.
     pub exit_code: Option<i32>,
@@ -99,14 +108,28 @@ pub(crate) struct ByName {
     pub name: String,
 }
 
-pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord) -> VmView {
+/// The state of a VM whose node is unreachable.
+const UNKNOWN: &str = "Unknown";
+
+/// Describes one VM, after checking that its node is reachable.
+async fn current_view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord) -> VmView {
+    view(call, metadata, vm, &SilentNodes::of_host(call, vm).await)
+}
+
+pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silent: &SilentNodes) -> VmView {
+    let silence = vm.reporting_node().and_then(|node| silent.get(metadata, node));
     VmView {
         id: vm.id.0,
         name: vm.name.clone(),
         phase: vm.phase.as_str().into(),
         desired: format!("{:?}", vm.desired).to_lowercase(),
-        reason: vm.reason.clone(),
-        health: vm.health(),
+        state: if silence.is_some() { UNKNOWN } else { vm.phase.as_str() },
+        unreachable_ms: silence.as_ref().and_then(|silence| silence.ms),
+        reason: match &silence {
+            Some(silence) => format!("{}; last known as {}", silence.reason, vm.phase.as_str().to_lowercase()),
+            None => vm.reason.clone(),
+        },
+        health: vm.health().filter(|_| silence.is_none()),
         exit_code: vm.exit().and_then(|exit| exit.code),
         exit_reason: vm.exit().map(|exit| exit.reason.clone()),
         failover: match (vm.fencing(), vm.spec.no_failover(metadata.nodes.len())) {
@@ -127,6 +150,11 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord) -> Vm
         age_ms: age_ms(call, vm.created),
         phase_ms: age_ms(call, vm.changed),
     }
+}
+
+/// The state in a serialized [`VmView`]. An older node sends only the phase.
+fn state_text(vm: &serde_json::Value) -> String {
+    ops::human::text(vm.get("state").unwrap_or(&vm["phase"]))
 }
 
 /// The VM of that name.
@@ -150,7 +178,10 @@ pub(crate) async fn change(
     change: metadata::Command,
 ) -> Result<Option<VmView>, OpError> {
     match crate::common::command(call, change).await {
-        Ok((_, metadata)) => Ok(metadata.vm(name).map(|vm| view(call, &metadata, vm))),
+        Ok((_, metadata)) => match metadata.vm(name) {
+            Some(vm) => Ok(Some(current_view(call, &metadata, vm).await)),
+            None => Ok(None),
+        },
         Err(error) if error.code == ErrorCode::NotFound => {
             let metadata = call.context.core.metadata();
             Err(if metadata.vm(name).is_some() { error } else { missing(&metadata, name) })

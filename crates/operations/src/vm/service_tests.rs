@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use base::NodeId;
+use base::{Millis, NodeId};
 use compute::{VmRecord, VmReport, VmReportEvent};
 use metadata::{Command, CommandResult};
 use serde_json::{Value, json};
 
 use crate::Core;
-use crate::testing::World;
+use crate::testing::{Mood, World};
 
 /// Three hosts of 2048 MiB, the first two in zone `a`, and `web` running on the first.
 fn running(mut settings: Value) -> Arc<World> {
@@ -118,6 +118,11 @@ fn wrong_settings_are_refused_by_name() {
         ("files", json!([{ "path": "/a/../b", "content": "" }])),
         ("files", json!([{ "path": "/a", "content": "", "mode": "9" }])),
         ("publish", json!(["70000:80"])),
+        ("egress", json!(["10.0.0.1:9092"])),
+        ("egress", json!(["example.org,node1:7400-7401/tcp"])),
+        ("egress", json!(["localhost:80"])),
+        ("egress", json!(["10.0.2.2"])),
+        ("egress", json!(["240.0.0.0/8"])),
         ("volume", json!(["/home:/home"])),
         ("keep_root", json!(true)),
         ("io_rate", json!("1K")),
@@ -128,4 +133,104 @@ fn wrong_settings_are_refused_by_name() {
     }
     let large = json!({ "name": "web", "files": [{ "path": "/a", "content": "x".repeat(256 << 10) }] });
     assert_eq!(world.value("vm.create", large).unwrap_err().code, base::ErrorCode::TooLarge);
+}
+
+/// The end of `vm wait web`, or the message with which it fails.
+fn wait(world: &Arc<World>, until: &str) -> Result<Value, String> {
+    let mut steps = world.items("vm.wait", json!({ "name": "web", "until": until, "timeout_s": 9 })).unwrap();
+    steps.pop().unwrap().map_err(|error| error.message)
+}
+
+#[test]
+fn egress_rules_that_open_something_are_accepted() {
+    running(json!({ "egress": ["10.0.0.1", "10.0.0.1:9092-9093", "10.0.0.9:9092", "10.0.0.0/24:9092", "*:9092"] }));
+}
+
+#[test]
+fn nothing_on_an_unreachable_node_looks_well() {
+    let world = World::new(2);
+    world.value("vm.create", json!({ "name": "web", "health_cmd": "true" })).unwrap();
+    world.vm_events("web", 2, &[VmReportEvent::Ready, VmReportEvent::Health { healthy: true, detail: String::new() }]);
+    // The call waits in vain for the node's report.
+    world.value("volume.create", json!({ "name": "data", "size": "1G", "node": "node2" })).unwrap_err();
+    let task = Core::metadata(&*world).volumes["data"].task.as_ref().unwrap().id;
+    world.apply(Command::FinishVolumeTask { name: "data".into(), task, failure: None });
+    for (mood, is_up) in [(Mood::Hangs, false), (Mood::Fails("refused"), false), (Mood::Ready, true)] {
+        world.mood(2, mood);
+        for (operation, input, pointer) in [
+            ("vm.list", json!({}), "/vms/0"),
+            ("cluster.status", json!({}), "/vms/0"),
+            ("vm.inspect", json!({ "name": "web" }), ""),
+            ("vm.explain", json!({ "name": "web" }), "/vm"),
+            ("vm.start", json!({ "name": "web" }), ""),
+        ] {
+            let answer = world.value(operation, input.clone()).unwrap();
+            let vm = answer.pointer(pointer).unwrap();
+            assert_eq!(
+                [vm["phase"] == "Running", vm["state"] == "Running", vm["health"] == "healthy"],
+                [true, is_up, is_up]
+            );
+            assert_eq!(world.shown(operation, input).contains("Running"), is_up, "{operation}");
+        }
+        for until in ["running", "healthy", "stable"] {
+            assert_eq!(wait(&world, until).is_ok(), is_up, "{until}");
+        }
+        let state = if is_up { "ready" } else { "unreachable" };
+        assert_eq!(world.value("volume.list", json!({})).unwrap()["volumes"][0]["state"], state);
+        assert_eq!(world.value("volume.inspect", json!({ "name": "data" })).unwrap()["state"], state);
+        assert_eq!(world.items("volume.wait", json!({ "name": "data" })).is_ok(), is_up);
+    }
+}
+
+#[test]
+fn a_stable_vm_has_run_for_a_while_and_is_healthy() {
+    let world = running(json!({ "health_cmd": "true" }));
+    assert_eq!(wait(&world, "stable").unwrap_err(), "after 9 s VM web is Running");
+    report(&world, VmReportEvent::Health { healthy: true, detail: String::new() });
+    assert_eq!(wait(&world, "stable").unwrap()["elapsed_ms"], 5_000);
+    finish(&world, 3);
+    assert_eq!(wait(&world, "stable").unwrap_err(), "VM web failed and is restarted: exit code 3");
+}
+
+#[test]
+fn a_rollback_skips_updates_that_did_not_work() {
+    let world = running(json!({ "command": ["first"] }));
+    let roll_back = || world.value("vm.rollback", json!({ "name": "web" }));
+    assert!(roll_back().unwrap_err().message.contains("no earlier settings"));
+    for command in ["good", "bad", "worse"] {
+        world.value("vm.update", json!({ "name": "web", "command": [command] })).unwrap();
+        report(&world, VmReportEvent::Stopped);
+        if command != "good" {
+            finish(&world, 1);
+        }
+        report(&world, VmReportEvent::Ready);
+        world.pass(Millis(6_000));
+    }
+    for changed in [true, false] {
+        assert_eq!(roll_back().unwrap()["changed"], changed);
+        assert_eq!(web(&world).spec.options.unwrap().program.command, ["good"]);
+    }
+}
+
+#[test]
+fn a_start_that_fails_is_tried_on_each_node_that_fits() {
+    for (mut settings, expected) in [
+        (json!({}), &[2, 3, 1][..]),
+        (json!({ "node": "node3" }), &[3]),
+        (json!({ "node_label": { "zone": "a" } }), &[2, 1, 2]),
+    ] {
+        let world = running(json!({}));
+        settings["name"] = "other".into();
+        world.value("vm.create", settings).unwrap();
+        for node in expected {
+            let state = Core::metadata(&*world);
+            let vm = state.vm("other").unwrap();
+            let placed = compute::place(&state.vm_demand(vm, &vm.spec), &state.vm_hosts(None, |_| true));
+            assert!(matches!(placed, compute::Placement::On { node: chosen, .. } if chosen.0 == *node), "{placed:?}");
+            world.vm_events("other", *node, &[VmReportEvent::Failed { reason: format!("cause {node}") }]);
+        }
+        let vm = world.value("vm.inspect", json!({ "name": "other" })).unwrap();
+        let is_told = |node| vm["reason"].to_string().contains(&format!("cause {node}"));
+        assert!(vm["phase"] == "Failed" && expected.iter().all(is_told), "{vm}");
+    }
 }

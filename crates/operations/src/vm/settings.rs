@@ -191,14 +191,25 @@ impl Settings {
         match self.egress.as_deref() {
             // A list that a program has filtered down to nothing must not open everything.
             Some([]) => options.network.egress = Some(Vec::new()),
-            Some(rules) => options.network.egress = Network::parse_egress(rules).map_err(refused("egress"))?,
+            Some(rules) => {
+                let rules = Network::parse_egress(rules).map_err(refused("egress"))?;
+                let before = options.network.egress.as_deref().unwrap_or_default();
+                super::egress::check_new(metadata, before, rules.as_deref().unwrap_or_default())?;
+                options.network.egress = rules;
+            }
             None => {}
         }
         if let Some(mounts) = &self.volume {
             options.disks.volumes = references::volumes(metadata, mounts)?;
         }
         if let Some(text) = &self.root_size {
-            options.disks.root_bytes = Some(size("root_size", text, ROOT_BYTES_MIN)?);
+            let bytes = size("root_size", text, ROOT_BYTES_MIN)?;
+            let is_kept = options.disks.keep_root && self.keep_root != Some(false);
+            if is_kept && bytes < options.disks.root_bytes.unwrap_or(compute::ROOT_BYTES_DEFAULT) {
+                return Err(OpError::field("root_size", "is refused: a kept root disk cannot shrink")
+                    .hint("`--unset keep-root` discards that disk"));
+            }
+            options.disks.root_bytes = Some(bytes);
         }
         if let Some(text) = &self.io_rate {
             options.limits.io_bytes_per_second = Some(size("io_rate", text.trim_end_matches("/s"), IO_RATE_MIN)?);

@@ -27,5 +27,5 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    format!("vm {} will stop (now {})", ops::human::text(&output["name"]), ops::human::text(&output["phase"]))
+    format!("vm {} will stop (now {})", ops::human::text(&output["name"]), super::state_text(output))
 }

@@ -3,7 +3,7 @@
 use base::{ErrorCode, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use ops::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -13,6 +13,12 @@ use super::program::variable_name;
 use super::settings::{Settings, default_options, must_be, with_flags};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
+
+pub(super) const WAIT: FollowUp = FollowUp {
+    flag: "wait",
+    operation: "vm.wait",
+    help: "Wait until it has run for 5 s and is healthy; fail if it crashes",
+};
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {
@@ -28,7 +34,7 @@ struct Input {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Output {
+pub(super) struct Output {
     /// False if it had these settings already.
     changed: bool,
     #[serde(flatten)]
@@ -40,7 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs(
             "Settings that are not given stay as they are. Environment variables and files are added; any other list is \
              replaced. A running VM is stopped and started again, on another node if it no longer fits on its own. Give the \
-             same image again to get what its name means now.",
+             same image again to get what its name means now. `vm rollback` undoes an update.",
         )
         .examples(&[
             Example { command: "muster vm update web --image web:2 --wait", says: "restart web from another image" },
@@ -52,8 +58,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(text));
-    with_flags(operation)
+        .human(Human::Text(|output| text(output, "is updated")));
+    with_flags(operation).follow_up(WAIT)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -63,13 +69,22 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let mut spec = vm.spec.clone();
     input.unset.iter().try_for_each(|setting| unset(&mut spec, setting))?;
     let spec = input.settings.apply(&metadata, spec)?;
+    replace_spec(&call, &metadata, vm, spec).await
+}
+
+pub(super) async fn replace_spec(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    vm: &VmRecord,
+    spec: VmSpec,
+) -> Result<Output, OpError> {
     if spec == vm.spec {
-        return Ok(Output { changed: false, vm: super::view(&call, &metadata, vm) });
+        return Ok(Output { changed: false, vm: super::current_view(call, metadata, vm).await });
     }
-    let stay_on = stay_on(&metadata, vm, &spec)?;
+    let stay_on = stay_on(metadata, vm, &spec)?;
     let update = Command::UpdateVm { vm: vm.id, revision: vm.revision(), spec, stay_on };
-    let updated = super::change(&call, &input.name, update).await?;
-    Ok(Output { changed: true, vm: updated.ok_or_else(|| super::missing(&metadata, &input.name))? })
+    let updated = super::change(call, &vm.name, update).await?;
+    Ok(Output { changed: true, vm: updated.ok_or_else(|| super::missing(metadata, &vm.name))? })
 }
 
 /// Its node, if the new settings fit there. Refuses to stop a VM for settings that fit nowhere.
@@ -128,10 +143,10 @@ pub(super) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
     Ok(())
 }
 
-fn text(output: &Value) -> String {
+pub(super) fn text(output: &Value, done: &str) -> String {
     let name = ops::human::text(&output["name"]);
     match output["changed"] == true {
-        true => format!("vm {name} is updated (now {})", ops::human::text(&output["phase"])),
+        true => format!("vm {name} {done} (now {})", super::state_text(output)),
         false => format!("vm {name} has these settings already"),
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use base::{ErrorCode, Millis, Mono, VmId};
-use compute::{StartId, VmPhase};
+use compute::service::STABLE_AFTER;
+use compute::{StartId, VmPhase, VmRecord};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::Metadata;
@@ -12,9 +13,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::VmView;
+use super::{UNKNOWN, VmView};
 use crate::Ports;
 use crate::common::read;
+
+/// Between two looks at a VM whose node is unreachable. Its return changes nothing in the tables.
+const LOOK_EVERY: Millis = Millis(1_000);
 
 #[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -22,6 +26,8 @@ enum Until {
     Running,
     /// Running, and its health check succeeds if it has one.
     Healthy,
+    /// Healthy, and running for 5 seconds. Fails as soon as the VM crashes.
+    Stable,
     Stopped,
     /// Deleted, including its files.
     Gone,
@@ -63,7 +69,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::streaming("vm.wait", "Wait until a virtual machine runs", (Method::Get, "/v1/vms/{name}/wait"), run)
         .docs(
             "Returns the current state and then each change, until the VM is in the state waited for. Fails if the VM is \
-             Failed, was deleted, or is not in that state in time; the error tells its phase and the reason.",
+             Failed, was deleted, or is not in that state in time; the error tells its phase and the reason. A VM does not \
+             count as running while its node is unreachable.",
         )
         .examples(&[
             Example { command: "muster vm wait web", says: "wait until web runs" },
@@ -95,8 +102,13 @@ struct Waiting {
     metadata: Arc<Metadata>,
     /// The VM of that name when the call came: a new one of the same name is not the one whose end is waited for.
     vm: Option<VmId>,
-    /// (phase, reason, start, health) shown last.
-    shown: Option<(VmPhase, String, StartId, Option<&'static str>)>,
+    /// The state that was returned last.
+    shown: Option<VmView>,
+    /// The start at which the VM was when the call came.
+    first_start: Option<StartId>,
+    /// The start that is known to run, and since when.
+    running: Option<(StartId, Mono)>,
+    now: Mono,
     over: bool,
 }
 
@@ -107,7 +119,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     }
     let began = call.clock.now().mono;
     let vm = metadata.vm(&input.name).map(|vm| vm.id);
-    let waiting = Waiting { call, input, began, metadata, vm, shown: None, over: false };
+    let first_start = metadata.vm(&input.name).map(VmRecord::start_id);
+    let waiting =
+        Waiting { call, input, began, metadata, vm, shown: None, first_start, running: None, now: began, over: false };
     Ok(futures::stream::unfold(waiting, |mut waiting| async move {
         let step = waiting.next().await?;
         Some((step, waiting))
@@ -118,68 +132,119 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
 impl Waiting {
     /// The next change, the final state, or an error when the time is up.
     async fn next(&mut self) -> Option<Result<Step, OpError>> {
-        loop {
-            if self.over {
-                return None;
-            }
-            if let Some(step) = self.look() {
+        let deadline = self.began.plus(Millis(u64::from(self.input.timeout_s) * 1_000));
+        while !self.over {
+            if let Some(step) = self.look().await.transpose() {
+                self.over |= step.is_err();
                 return Some(step);
             }
-            let deadline = self.began.plus(Millis(u64::from(self.input.timeout_s) * 1_000));
-            let changed = self.call.context.core.metadata_after(self.metadata.applied);
-            match select(changed, self.call.clock.sleep_until(deadline)).await {
-                Either::Left((metadata, _)) => self.metadata = metadata,
-                Either::Right(_) => {
-                    self.over = true;
-                    return Some(Err(self.too_late()));
-                }
+            if self.now >= deadline {
+                self.over = true;
+                return Some(Err(self.too_late()));
             }
+            let wake = self.next_look().map_or(deadline, |at| at.min(deadline));
+            let changed = self.call.context.core.metadata_after(self.metadata.applied);
+            match select(changed, self.call.clock.sleep_until(wake)).await {
+                Either::Left((metadata, _)) => self.metadata = metadata,
+                Either::Right(_) => self.now = wake,
+            }
+        }
+        None
+    }
+
+    /// When the outcome may change even if the tables do not.
+    fn next_look(&self) -> Option<Mono> {
+        if self.shown.as_ref()?.state == UNKNOWN {
+            return Some(self.now.plus(LOOK_EVERY));
+        }
+        self.stable_at().filter(|at| *at > self.now)
+    }
+
+    fn stable_at(&self) -> Option<Mono> {
+        self.running.map(|(_, since)| since.plus(STABLE_AFTER))
+    }
+
+    /// The current state, if it is the final one or has not been returned yet.
+    async fn look(&mut self) -> Result<Option<Step>, OpError> {
+        self.now = self.now.max(self.call.clock.now().mono);
+        let elapsed_ms = self.now.since(self.began).0;
+        let metadata = Arc::clone(&self.metadata);
+        let replaced = |vm: &&VmRecord| self.input.until == Until::Gone && Some(vm.id) != self.vm;
+        let Some(vm) = metadata.vm(&self.input.name).filter(|vm| !replaced(vm)) else {
+            self.over = true;
+            return match self.input.until {
+                Until::Gone => Ok(Some(Step { elapsed_ms, vm: None })),
+                _ => Err(OpError::new(ErrorCode::NotFound, format!("VM {} was deleted", self.input.name))),
+            };
+        };
+        let view = super::current_view(&self.call, &metadata, vm).await;
+        let run = self.running.filter(|(start, _)| *start == vm.start_id()).unwrap_or((vm.start_id(), self.now));
+        self.running = (view.state == VmPhase::Running.as_str()).then_some(run);
+        let is_new = self.shown.as_ref().is_none_or(|shown| differs(shown, &view));
+        self.over = self.is_reached(vm, is_new);
+        self.shown = Some(view.clone());
+        if is_new || self.over {
+            return Ok(Some(Step { elapsed_ms, vm: Some(view) }));
+        }
+        self.failure(vm).map_or(Ok(None), Err)
+    }
+
+    fn is_reached(&self, vm: &VmRecord, is_new: bool) -> bool {
+        // A short program can end between two looks.
+        let has_succeeded = is_new && self.shown.is_some() && has_exited_well(vm);
+        match (self.input.until, vm.phase) {
+            (Until::Stopped, VmPhase::Stopped) => true,
+            (Until::Running | Until::Stable, VmPhase::Stopped) | (Until::Stable, VmPhase::Restarting) => has_succeeded,
+            (Until::Running, _) => self.running.is_some(),
+            (Until::Healthy, _) => self.running.is_some() && vm.is_well(),
+            (Until::Stable, _) => self.stable_at().is_some_and(|at| at <= self.now) && vm.is_well(),
+            _ => false,
         }
     }
 
-    /// The current state, if it has not been returned yet.
-    fn look(&mut self) -> Option<Result<Step, OpError>> {
-        let elapsed_ms = self.call.clock.now().mono.since(self.began).0;
-        let replaced = |vm: &&compute::VmRecord| self.input.until == Until::Gone && Some(vm.id) != self.vm;
-        let Some(vm) = self.metadata.vm(&self.input.name).filter(|vm| !replaced(vm)) else {
-            self.over = true;
-            return Some(match self.input.until {
-                Until::Gone => Ok(Step { elapsed_ms, vm: None }),
-                _ => Err(OpError::new(ErrorCode::NotFound, format!("VM {} was deleted", self.input.name))),
-            });
-        };
-        let now = (vm.phase, vm.reason.clone(), vm.start_id(), vm.health());
-        if self.shown.as_ref() == Some(&now) {
-            if vm.phase == VmPhase::Failed && self.input.until != Until::Gone {
-                self.over = true;
-                let message = format!("VM {} failed: {}", vm.name, vm.reason);
-                let hint = format!("see `muster vm logs {0}`; `muster vm start {0}` starts it again", vm.name);
-                return Some(Err(OpError::new(ErrorCode::FailedPrecondition, message).hint(hint)));
+    /// The error, if waiting longer is pointless.
+    fn failure(&self, vm: &VmRecord) -> Option<OpError> {
+        let name = &vm.name;
+        let was_restarted =
+            vm.phase == VmPhase::Restarting || (vm.restarts > 0 && Some(vm.start_id()) != self.first_start);
+        let message = match (self.input.until, vm.phase) {
+            (Until::Gone, _) => return None,
+            (_, VmPhase::Failed) => format!("VM {name} failed: {}", vm.reason),
+            (Until::Stable, VmPhase::Stopped) => format!("VM {name} is stopped"),
+            (Until::Stable, _) if was_restarted && !has_exited_well(vm) => {
+                format!("VM {name} failed and is restarted: {}", vm.exit().map_or(&vm.reason, |exit| &exit.reason))
             }
-            return None;
+            _ => return None,
+        };
+        let mut hint = format!("see `muster vm logs {name}`");
+        if matches!(vm.phase, VmPhase::Failed | VmPhase::Stopped) {
+            hint += &format!("; `muster vm start {name}` starts it again");
         }
-        self.over = match (self.input.until, vm.phase) {
-            (Until::Running, VmPhase::Running) | (Until::Stopped, VmPhase::Stopped) => true,
-            (Until::Healthy, VmPhase::Running) => vm.health().is_none_or(|health| health == "healthy"),
-            // A short program can end between two looks.
-            (Until::Running, VmPhase::Stopped) => {
-                self.shown.is_some() && vm.exit().is_some_and(|exit| exit.code == Some(0))
-            }
-            _ => false,
-        };
-        self.shown = Some(now);
-        Some(Ok(Step { elapsed_ms, vm: Some(super::view(&self.call, &self.metadata, vm)) }))
+        if vm.previous_spec().is_some_and(|previous| *previous != vm.spec) {
+            hint += &format!("; `muster vm rollback {name}` undoes the update");
+        }
+        Some(OpError::new(ErrorCode::FailedPrecondition, message).hint(hint))
     }
 
     fn too_late(&self) -> OpError {
-        let state = match self.metadata.vm(&self.input.name) {
-            Some(vm) if vm.reason.is_empty() => vm.phase.as_str().to_owned(),
-            Some(vm) => format!("{} ({})", vm.phase.as_str(), vm.reason),
+        let state = match &self.shown {
+            Some(vm) if vm.reason.is_empty() => vm.state.to_owned(),
+            Some(vm) => format!("{} ({})", vm.state, vm.reason),
             None => "gone".into(),
         };
         let message = format!("after {} s VM {} is {state}", self.input.timeout_s, self.input.name);
         OpError::new(ErrorCode::DeadlineExceeded, message).hint("wait longer with `--timeout-s`")
     }
+}
+
+fn has_exited_well(vm: &VmRecord) -> bool {
+    vm.exit().is_some_and(|exit| exit.code == Some(0))
+}
+
+/// Whether more has changed than times. The reason of an unknown state contains one.
+fn differs(old: &VmView, new: &VmView) -> bool {
+    let key = |vm: &VmView| (vm.id, vm.state, vm.epoch, vm.incarnation, vm.health);
+    key(old) != key(new) || old.phase != new.phase || (new.state != UNKNOWN && old.reason != new.reason)
 }
 
 fn text(item: &Value) -> String {
@@ -188,7 +253,7 @@ fn text(item: &Value) -> String {
     if vm.is_null() {
         return format!("{seconds:6.1} s  gone");
     }
-    let mut text = format!("{seconds:6.1} s  {}", ops::human::text(&vm["phase"]));
+    let mut text = format!("{seconds:6.1} s  {}", super::state_text(vm));
     if let Some(node) = vm["node"].as_str() {
         text.push_str(&format!(" on {node} (epoch {}, incarnation {})", vm["epoch"], vm["incarnation"]));
     }

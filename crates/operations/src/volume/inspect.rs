@@ -71,7 +71,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
     let record = super::find(&metadata, &input.name)?;
-    let mut volume = super::view(&call, &metadata, record);
+    let silent = super::SilentNodes::among(&call, [record.node].into()).await;
+    let mut volume = super::current_view(&call, &metadata, record, &silent);
     let ask = VolumeFiles { volume: record.id, snapshots: record.snapshots.iter().map(|it| it.id).collect() };
     let answer = call.context.hosts.call(record.node, fan_out_deadline(&call), ask).await;
     match &answer {

@@ -56,12 +56,14 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
+    let nodes = metadata.volumes.values().map(|volume| volume.node).collect();
+    let silent = super::SilentNodes::among(&call, nodes).await;
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
     let all = metadata
         .volumes
         .range((from, Bound::Unbounded))
         .filter(|(name, _)| call.principal.sees(name))
-        .map(|(_, volume)| super::view(&call, &metadata, volume));
+        .map(|(_, volume)| super::current_view(&call, &metadata, volume, &silent));
     let (volumes, more) = page(all, input.limit, |volume| 320 + volume.reason.len() + 66 * volume.vms.len());
     let next = volumes.last().filter(|_| more).map(|last| last.name.clone());
     Ok(Output { volumes, next })

@@ -27,6 +27,7 @@ use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{age_ms, latest, node_name};
+use crate::vm::SilentNodes;
 
 pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
     vec![
@@ -68,12 +69,15 @@ struct VolumeView {
     name: String,
     id: u64,
     /// `ready`, `creating`, `cloning`, `growing`, `snapshotting`, `restoring`, `deleting-snapshot`, `deleting`, `failed`
-    /// (it could not be created) or `lost` (its node was removed). `inspect` also knows `missing` (its file is gone).
+    /// (it could not be created), `unreachable` (its node does not answer) or `lost` (its node was removed).
+    /// `inspect` also knows `missing` (its file is gone).
     state: &'static str,
     /// What went wrong, if anything.
     reason: String,
     /// The node that has its files.
     node: String,
+    /// How long that node has been unreachable; null if it answers, or if that time is unknown.
+    unreachable_ms: Option<u64>,
     size_mib: u64,
     /// The VMs that it is attached to, whether they run or not.
     vms: Vec<String>,
@@ -97,6 +101,7 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
         state,
         reason: reason.to_owned(),
         node: departed.unwrap_or_else(|| node_name(metadata, volume.node)),
+        unreachable_ms: None,
         size_mib: volume.size_mib,
         vms: metadata
             .volume_users(volume.id)
@@ -106,6 +111,18 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
         snapshot_count: volume.snapshots.len(),
         age_ms: age_ms(call, volume.created),
     }
+}
+
+/// The same, with what is known of the volume's node now. A change that waits for the node keeps its name.
+fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, silent: &SilentNodes) -> VolumeView {
+    let recorded = view(call, metadata, volume);
+    let Some(silence) = silent.get(metadata, volume.node) else { return recorded };
+    let state = match recorded.state {
+        "lost" | "failed" => return recorded,
+        "ready" => "unreachable",
+        changing => changing,
+    };
+    VolumeView { state, reason: silence.reason, unreachable_ms: silence.ms, ..recorded }
 }
 
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeRecord, OpError> {

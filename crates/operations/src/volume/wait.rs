@@ -22,6 +22,15 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: ByName) -> Result<Typed<Step>, OpError> {
     let metadata = latest(&call).await?;
     let volume = super::find(&metadata, &input.name)?;
+    let silent = super::SilentNodes::among(&call, [volume.node].into()).await;
+    let now = super::current_view(&call, &metadata, volume, &silent);
+    if now.state == "unreachable" {
+        return Err(OpError::new(
+            base::ErrorCode::Unreachable,
+            format!("volume {} is not ready: {}", now.name, now.reason),
+        )
+        .hint("start that node again"));
+    }
     let ended = volume.succeeded.max(volume.failure.as_ref().map(|failure| failure.task));
     let id = volume.task.as_ref().map(|task| task.id).or(ended).unwrap_or(volume.id);
     Ok(Task { call, name: input.name, id, metadata }.follow())

@@ -42,7 +42,7 @@ fn start(node: &Node, vm: &str) -> Result<String> {
     muster(node, &format!("vm wait {vm}"))
 }
 
-fn refused(outcome: Result<String>, why: &str) -> Result<()> {
+pub fn refused(outcome: Result<String>, why: &str) -> Result<()> {
     ensure!(outcome.as_ref().is_err_and(|error| error.to_string().contains(why)), "not {why:?}, but {outcome:?}");
     Ok(())
 }

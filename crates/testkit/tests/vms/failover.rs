@@ -98,3 +98,28 @@ fn every_node_gets_the_kernel_before_a_failover() {
         })
     });
 }
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_cluster_that_shrinks_to_two_nodes_pauses_no_guest() {
+    Folder::scenario("shrunk", |folder| {
+        let mut cluster = Cluster::prepare(folder, 3)?;
+        cluster.nodes[1].arguments.extend(["--label", "host=yes"].map(String::from));
+        cluster.form()?;
+        cluster.wait_ready(PATIENCE)?;
+        let host = &cluster.nodes[1];
+        succeed(host, &["vm", "create", "web", "--node-label", "host=yes", "--wait"])?;
+        succeed(host, &["node", "leave", "node3"])?;
+        wait_vm(host, "web", "has no lease", |vm| vm["failover"] != "yes" && vm["incarnation"] == 1)?;
+        cluster.nodes[0].kill()?;
+        let host = &cluster.nodes[1];
+        let killed = std::time::Instant::now();
+        let vm = testkit::wait_until(PATIENCE, "a lease would have run out", || {
+            let vm = host.api().get("/v1/vms/web?stale=true")?.ok()?;
+            ensure!(killed.elapsed().as_secs() > 8 && vm["host"].is_object(), "{vm}");
+            Ok(vm)
+        })?;
+        ensure!(vm["host"]["paused"].is_null(), "{vm}");
+        Ok(())
+    });
+}

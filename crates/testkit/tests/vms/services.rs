@@ -4,6 +4,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use testkit::{Cluster, Folder, Node, wait_until};
 
+use crate::disks::{prints, refused, shell};
 use crate::witness::{PATIENCE, succeed};
 
 /// Waits until `vm inspect` shows something.
@@ -65,6 +66,38 @@ fn a_vm_and_its_console_go_with_their_owner() {
         succeed(node, &["vm", "wait", "job", "--until", "gone"])?;
         ensure!(node.hypervisors().is_empty(), "its hypervisor is left");
         ensure!(node.api().get("/v1/topics/vm.job.console")?.status == 404, "its console is left");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_failed_update_is_reported_and_rolled_back() {
+    Folder::scenario("rollback", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        shell(node, "vm create web -e VERSION=good --wait", "exec sleep 1000")?;
+        for script in ["sleep 1; exit 3", "exit 4"] {
+            refused(shell(node, "vm update web -e VERSION=bad --wait", script), "muster vm rollback web")?;
+        }
+        succeed(node, &["vm", "rollback", "web", "--wait"])?;
+        prints(node, "web", "echo $VERSION", "good")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_hung_guest_is_not_healthy() {
+    Folder::scenario("hung-guest", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        succeed(node, &["vm", "create", "web", "--health-cmd", "true", "--health-timeout", "10m"])?;
+        wait_vm(node, "web", "is healthy", |vm| vm["health"] == "healthy")?;
+        let pid = node.hypervisors()[0].1.to_string();
+        for (signal, health) in [("-STOP", "unhealthy"), ("-CONT", "healthy")] {
+            ensure!(std::process::Command::new("kill").args([signal, &pid]).status()?.success());
+            wait_vm(node, "web", health, |vm| vm["health"] == health && vm["incarnation"] == 1)?;
+        }
         Ok(())
     });
 }
