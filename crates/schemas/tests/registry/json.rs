@@ -37,6 +37,38 @@ fn changes() {
 }
 
 #[test]
+fn unchanged_keywords_depend_on_their_neighbours() {
+    let table = r##"
+        forward  | NO_ITEMS,"prefixItems":[INT,INT] | NO_ITEMS,"prefixItems":[INT]
+        forward  | NO_ITEMS,"items":[INT,INT] | NO_ITEMS,"items":[INT]
+        forward  | NO_ITEMS,"items":INT | NO_ITEMS
+        none     | NO_ITEMS,"contains":INT | NO_ITEMS
+        forward  | NO_ITEMS,"allOf":[{"prefixItems":[true,true]}] | NO_ITEMS,"allOf":[{"prefixItems":[true]}]
+        full     | "unevaluatedItems":INT,"prefixItems":[INT] | "unevaluatedItems":INT
+        forward  | NO_OTHERS,"allOf":[HAS_A,HAS_B] | NO_OTHERS,"allOf":[HAS_A]
+        full     | NO_OTHERS,"allOf":[HAS_A,HAS_B] | NO_OTHERS,"allOf":[HAS_B,HAS_A]
+        forward  | NO_OTHERS,"anyOf":[HAS_A,HAS_B] | NO_OTHERS,"anyOf":[HAS_A]
+        forward  | NO_OTHERS,"allOf":[REF],"$defs":{"x":HAS_A} | NO_OTHERS,"allOf":[REF],"$defs":{"x":{}}
+        none     | NO_OTHERS,"if":HAS_A,"then":HAS_B | NO_OTHERS,"allOf":[HAS_A]
+        full     | NO_OTHERS,"if":HAS_A,"then":HAS_B | NO_OTHERS,"if":HAS_A,"then":HAS_B,"title":"t"
+        none     | NO_OTHERS,"dependentSchemas":{"a":HAS_A} | NO_OTHERS,"allOf":[true]
+        forward  | "contains":REF,"$defs":{"x":{}} | "contains":REF,"$defs":{"x":INT}
+        forward  | "if":true,"then":REF,"$defs":{"x":{}} | "if":true,"then":REF,"$defs":{"x":INT}
+        none     | "if":REF,"then":false,"$defs":{"x":INT} | "if":REF,"then":false,"$defs":{"x":{}}
+    "##;
+    let words = [
+        ("NO_ITEMS", r#""unevaluatedItems":false"#),
+        ("NO_OTHERS", r#""unevaluatedProperties":false"#),
+        ("HAS_A", r#"{"properties":{"a":true}}"#),
+        ("HAS_B", r#"{"properties":{"b":true}}"#),
+        ("INT", r#"{"type":"integer"}"#),
+        ("REF", r##"{"$ref":"#/$defs/x"}"##),
+    ];
+    let table = words.iter().fold(table.to_owned(), |table, (word, text)| table.replace(word, text));
+    check_changes(Json, |keywords| format!("{{{keywords}}}"), &table);
+}
+
+#[test]
 fn a_change_within_a_reference_counts() {
     let with = |text: &str| Source {
         imports: vec![("a.json".into(), text.into())],

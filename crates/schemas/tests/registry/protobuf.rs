@@ -22,7 +22,10 @@ fn changes_of_fields() {
         none     | map<string, M> a = 1; | map<int32, M> a = 1;
         none     | M a = 1; message N {} | N a = 1; message N {}
         backward | | message N {}
-        full     | bool a = 1; | oneof o { bool a = 1; bool b = 2; }
+        forward  | oneof o { bool a = 1; bool b = 2; } | oneof renamed { bool a = 1; }
+        full     | oneof o { bool a = 1; bool b = 2; } | oneof renamed { bool a = 1; bool b = 2; }
+        full     | oneof o { bool a = 1; bool b = 2; } | bool c = 3;
+        backward | bool a = 1; | oneof o { bool a = 1; bool b = 2; }
         forward  | bool a = 1; bool b = 2; | oneof o { bool a = 1; bool b = 2; }
         backward | oneof o { bool a = 1; } | oneof o { bool a = 1; bool b = 2; }
     ";

@@ -40,7 +40,7 @@ impl Inclusion {
     }
 
     /// A pattern that needs more than `regex` offers, such as look-ahead, matches nothing.
-    fn matches(&self, pattern: &str, name: &str) -> bool {
+    pub fn matches(&self, pattern: &str, name: &str) -> bool {
         let mut compiled = self.patterns.borrow_mut();
         let regex =
             compiled.entry(pattern.into()).or_insert_with(|| RegexBuilder::new(pattern).unicode(false).build().ok());
@@ -99,7 +99,13 @@ fn additional(object: Node) -> Node {
 
 /// The schema for each position; the last is for all further ones.
 fn items(array: Node) -> Vec<Node> {
-    let (first, rest) =
-        if array.value["items"].is_array() { ("items", "additionalItems") } else { ("prefixItems", "items") };
-    array.list(first).chain([array.or_anything(rest)]).collect()
+    let (first, rest) = item_keywords(array);
+    let others = [rest, "$ref", "$dynamicRef", "$recursiveRef", "allOf", "anyOf", "oneOf", "if", "contains"];
+    let alone = others.iter().all(|keyword| array.get(keyword).is_none());
+    array.list(first).chain([array.or_anything(if alone { "unevaluatedItems" } else { rest })]).collect()
+}
+
+/// The keywords for the first positions and for all further ones, which differ between drafts.
+pub(super) fn item_keywords(array: Node) -> (&'static str, &'static str) {
+    if array.value["items"].is_array() { ("items", "additionalItems") } else { ("prefixItems", "items") }
 }

@@ -15,7 +15,7 @@ use super::node::Node;
 use super::{TYPES, bounds};
 use crate::formats::assumed::{Assumed, any_of};
 
-const UNIONS: [&str; 2] = ["anyOf", "oneOf"];
+pub(super) const UNIONS: [&str; 2] = ["anyOf", "oneOf"];
 /// Keywords that can be kept or dropped, but not changed: the type that they apply to, and those that work together.
 const UNCHANGEABLE: &[(Option<&str>, &[&str])] = &[
     (None, &["if", "then", "else"]),
@@ -81,7 +81,7 @@ impl Inclusion {
         possible.try_for_each(|case| self.accepts(case, reader, path))
     }
 
-    fn accepts(&self, case: &Case, reader: Node, path: &str) -> Result<(), String> {
+    pub fn accepts(&self, case: &Case, reader: Node, path: &str) -> Result<(), String> {
         let mut parts = Vec::new();
         reader.conjoin(&mut parts)?;
         parts.into_iter().try_for_each(|part| self.keywords(case, part, path))
@@ -107,9 +107,14 @@ impl Inclusion {
         }
         for (_, group) in UNCHANGEABLE.iter().filter(|(kind, _)| kind.is_none_or(|kind| kind == case.kind)) {
             let same = |part: &Node| group.iter().all(|keyword| part.value[keyword] == reader.value[keyword]);
-            if group.iter().any(|keyword| reader.get(keyword).is_some()) && !case.parts.iter().any(same) {
+            if group.iter().all(|keyword| reader.get(keyword).is_none()) {
+                continue;
+            }
+            if !case.parts.iter().any(same) {
                 return Err(format!("{path}: the reader adds or changes {}", group.join("/")));
             }
+            let kept = |writer| group.iter().try_for_each(|keyword| self.kept(case, writer, reader, keyword, path));
+            any_of(case.parts.iter().copied().filter(same).map(kept), path)?;
         }
         if let Some(keyword) = bounds::narrowed(case, reader.value) {
             return Err(format!("{path}: the reader's {keyword} is stricter"));
@@ -119,6 +124,20 @@ impl Inclusion {
             "array" => self.array(case, reader, path),
             _ => Ok(()),
         }
+    }
+
+    /// Checks that a keyword with the same text is no stricter in the reader: the target of a `$ref` within it may differ, and
+    /// so may the neighbours that it depends on.
+    fn kept(&self, case: &Case, writer: Node, reader: Node, keyword: &str, path: &str) -> Result<(), String> {
+        if !writer.has_same(reader, keyword) {
+            let path = format!("{path}/{keyword}");
+            self.includes(&[writer.or_anything(keyword)], reader.or_anything(keyword), &path)?;
+            // These two also become stricter by matching more.
+            if keyword == "if" || keyword == "contains" && reader.get("maxContains").is_some() {
+                self.includes(&[reader.or_anything(keyword)], writer.or_anything(keyword), &path)?;
+            }
+        }
+        if keyword.starts_with("unevaluated") { self.unevaluated(case, writer, reader, keyword, path) } else { Ok(()) }
     }
 }
 

@@ -4,6 +4,7 @@ mod bounds;
 mod containers;
 mod inclusion;
 mod node;
+mod unevaluated;
 
 use serde_json::Value;
 

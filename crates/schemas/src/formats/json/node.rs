@@ -1,5 +1,7 @@
 //! A place in a JSON Schema, and where its `$ref` leads.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::{JsonSchema, is_schema};
@@ -70,6 +72,32 @@ impl<'a> Node<'a> {
 
     pub fn entries(self, keyword: &str) -> impl Iterator<Item = (&'a str, Node<'a>)> + use<'a> {
         self.value[keyword].as_object().into_iter().flatten().map(move |(name, value)| (name.as_str(), self.at(value)))
+    }
+
+    /// The schemas of a keyword, whether it has one, a list of them, or some by name.
+    pub fn schemas_of(self, keyword: &str) -> Vec<Node<'a>> {
+        match &self.value[keyword] {
+            Value::Array(_) => self.list(keyword).collect(),
+            _ if MAPS.contains(&keyword) => self.entries(keyword).map(|(_, inner)| inner).collect(),
+            _ => self.get(keyword).into_iter().collect(),
+        }
+    }
+
+    /// Whether both have the same for a keyword, including all that a `$ref` within it leads to.
+    pub fn has_same(self, other: Node, keyword: &str) -> bool {
+        let mut pending: Vec<_> = self.schemas_of(keyword).into_iter().zip(other.schemas_of(keyword)).collect();
+        let mut seen = BTreeSet::new();
+        while let Some((one, other)) = pending.pop() {
+            if !seen.insert((one.address(), other.address())) {
+                continue;
+            }
+            if one.value != other.value {
+                return false;
+            }
+            let pairs = one.descendants().zip(other.descendants());
+            pending.extend(pairs.filter_map(|(one, other)| one.target().ok()?.zip(other.target().ok()?)));
+        }
+        self.value[keyword] == other.value[keyword]
     }
 
     /// This schema and all within it.

@@ -31,9 +31,7 @@ fn message(
             match reader.get_field(written.number()) {
                 Some(read) => field(&written, &read, assumed)?,
                 None if is_required(&written) => return fails(&written, "the reader lacks this required field"),
-                None if declared_oneof(&written)
-                    .is_some_and(|own| reader.oneofs().any(|kept| kept.name() == own.name())) =>
-                {
+                None if declared_oneof(&written).is_some_and(|own| keeps_part_of(reader, &own)) => {
                     return fails(&written, "the reader's oneof lacks this field");
                 }
                 None => {}
@@ -53,6 +51,12 @@ fn message(
         }
         Ok(())
     })
+}
+
+/// Whether the reader has the oneof's name or one of its fields. A oneof can only be dropped as a whole.
+fn keeps_part_of(reader: &MessageDescriptor, oneof: &OneofDescriptor) -> bool {
+    reader.oneofs().any(|kept| kept.name() == oneof.name())
+        || oneof.fields().any(|field| reader.get_field(field.number()).is_some())
 }
 
 fn field(writer: &FieldDescriptor, reader: &FieldDescriptor, assumed: &Assumed<[String; 2]>) -> Result<(), String> {
