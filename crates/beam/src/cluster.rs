@@ -20,6 +20,7 @@ use crate::protocol::connection::Connection;
 use crate::protocol::handshake::IfNameInUse;
 use crate::protocol::{connect, time_until};
 use crate::scripts::{Output, Running, Script, source};
+use crate::stopped::Expectations;
 use crate::term::Term;
 use crate::{Config, Error, NodeName};
 
@@ -32,6 +33,7 @@ pub struct Cluster(Arc<Shared>);
 struct Shared {
     config: Config,
     members: Mutex<BTreeMap<NodeName, Known>>,
+    expectations: Mutex<Expectations>,
     is_discovered: AtomicBool,
     traces: Arc<Semaphore>,
     closed: CancellationToken,
@@ -71,6 +73,7 @@ impl Cluster {
         let cluster = Self(Arc::new(Shared {
             config,
             members: Mutex::default(),
+            expectations: Mutex::default(),
             is_discovered: false.into(),
             traces: Arc::new(Semaphore::new(TRACES_MAX)),
             closed: CancellationToken::new(),
@@ -111,6 +114,10 @@ impl Cluster {
 
     pub(crate) fn traces(&self) -> Arc<Semaphore> {
         self.0.traces.clone()
+    }
+
+    pub(crate) fn expectations(&self) -> MutexGuard<'_, Expectations> {
+        self.0.expectations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn members(&self) -> MutexGuard<'_, BTreeMap<NodeName, Known>> {

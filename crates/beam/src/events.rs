@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{MISSING_SAMPLES_MAX, QUEUE_GROWING, RESTART_EVENTS_MAX};
+use crate::limits::{APPLICATIONS_MAX, MISSING_SAMPLES_MAX, QUEUE_GROWING, RESTART_EVENTS_MAX};
 use crate::{NodeSample, Queue, Sample, Silent};
 
 /// A change in an Erlang cluster. `Display` describes it in a sentence.
@@ -28,6 +28,12 @@ pub enum Event {
     Healed { nodes: Vec<String> },
     /// A registered name or a supervisor's child has a new pid.
     ProcessRestarted { node: String, name: String, old_pid: String, new_pid: String },
+    /// A process that was there in two samples has been missing from two.
+    ProcessLost { node: String, name: String, pid: String },
+    /// An application has ended on a node that still answers.
+    ApplicationStopped { node: String, application: String },
+    /// An application that had stopped runs again.
+    ApplicationStarted { node: String, application: String },
     /// A message queue has grown in two successive samples.
     QueueGrowing { node: String, pid: String, name: Option<String>, length: u64 },
 }
@@ -53,6 +59,13 @@ impl fmt::Display for Event {
             Self::Healed { nodes } => write!(f, "the partition has healed: {} are connected", listed(nodes)),
             Self::ProcessRestarted { node, name, old_pid, new_pid } => {
                 write!(f, "{name} on {node} was restarted: {old_pid} is now {new_pid}")
+            }
+            Self::ProcessLost { node, name, .. } => write!(f, "{name} on {node} is gone and was not restarted"),
+            Self::ApplicationStopped { node, application } => {
+                write!(f, "the application {application} has stopped on {node}")
+            }
+            Self::ApplicationStarted { node, application } => {
+                write!(f, "the application {application} runs again on {node}")
             }
             Self::QueueGrowing { node, pid, name, length } => {
                 write!(f, "the queue of {} on {node} is growing: {length} messages", name.as_ref().unwrap_or(pid))
@@ -85,9 +98,19 @@ pub struct Tracker {
 struct History {
     incarnation: String,
     answers: bool,
-    /// By name: the pid, and for how many samples it has been missing.
-    watched: BTreeMap<String, (String, u32)>,
+    watched: BTreeMap<String, Watched>,
     queues: BTreeMap<String, Growth>,
+    applications: Vec<String>,
+    stopped_applications: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+struct Watched {
+    pid: String,
+    /// For how many samples it has been missing.
+    missing: u32,
+    /// Whether it was in more than one sample. Short-lived processes end without an event.
+    is_lasting: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -124,12 +147,14 @@ impl Tracker {
             }
             if history.incarnation != node.incarnation {
                 events.push(Event::NodeRestarted { node: node.node.clone() });
-                *history = fresh;
+                *history = History { stopped_applications: std::mem::take(&mut history.stopped_applications), ..fresh };
             }
             if !std::mem::replace(&mut history.answers, true) {
                 newcomers.insert(&node.node);
             }
+            events.extend(history.applications(node));
             events.extend(history.restarts(node));
+            events.extend(history.lost_processes(node));
             events.extend(history.growing_queues(node));
         }
         events.extend(self.partitions(sample, &newcomers));
@@ -174,19 +199,50 @@ fn is_silent(sample: &Sample, node: &str) -> bool {
 
 impl History {
     fn restarts(&mut self, sample: &NodeSample) -> Vec<Event> {
-        self.watched.retain(|_, (_, missing)| {
+        self.watched.retain(|_, Watched { missing, .. }| {
             *missing += 1;
             *missing <= MISSING_SAMPLES_MAX + 1
         });
         let mut events = Vec::new();
         for (name, pid) in &sample.watched {
-            if let Some((old_pid, _)) = self.watched.insert(name.clone(), (pid.clone(), 0))
+            let watched = Watched { pid: pid.clone(), missing: 0, is_lasting: self.watched.contains_key(name) };
+            if let Some(Watched { pid: old_pid, .. }) = self.watched.insert(name.clone(), watched)
                 && old_pid != *pid
                 && events.len() < RESTART_EVENTS_MAX
             {
                 let (node, name) = (sample.node.clone(), name.clone());
                 events.push(Event::ProcessRestarted { node, name, old_pid, new_pid: pid.clone() });
             }
+        }
+        events
+    }
+
+    fn lost_processes(&self, sample: &NodeSample) -> Vec<Event> {
+        // A child without a name is also missing if its supervisor was too busy to be asked.
+        let is_gone = |name: &String| {
+            sample.inventory.idle_children.contains(name) || sample.inventory.has_all_names && !name.contains('/')
+        };
+        let lost = self.watched.iter().filter(|(name, it)| it.is_lasting && it.missing == 2 && is_gone(name));
+        let lost = lost.map(|(name, it)| Event::ProcessLost {
+            node: sample.node.clone(),
+            name: name.clone(),
+            pid: it.pid.clone(),
+        });
+        lost.take(RESTART_EVENTS_MAX).collect()
+    }
+
+    fn applications(&mut self, sample: &NodeSample) -> Vec<Event> {
+        let ran = std::mem::replace(&mut self.applications, sample.applications.clone());
+        let was_stopped = std::mem::replace(&mut self.stopped_applications, sample.stopped_applications.clone());
+        let is_complete = sample.applications.len() < APPLICATIONS_MAX;
+        let ended = ran.iter().filter(|name| is_complete && !sample.applications.contains(name));
+        let missed = sample.stopped_applications.iter().filter(|name| !was_stopped.contains(name));
+        let mut events = Vec::new();
+        for name in ended.chain(missed).collect::<BTreeSet<_>>() {
+            events.push(Event::ApplicationStopped { node: sample.node.clone(), application: name.clone() });
+        }
+        for name in was_stopped.iter().filter(|name| sample.applications.contains(name)) {
+            events.push(Event::ApplicationStarted { node: sample.node.clone(), application: name.clone() });
         }
         events
     }

@@ -19,6 +19,7 @@ mod requests;
 mod sample;
 mod scripts;
 mod status;
+mod stopped;
 mod term;
 
 pub use cluster::Cluster;
@@ -30,5 +31,5 @@ pub use protocol::probe;
 pub use protocol::tls::Tls;
 pub use reports::*;
 pub use requests::{Target, TopOptions, Trace, TraceOptions, TreeOptions};
-pub use sample::{Memory, NodeSample, Queue, Sample, Usage};
+pub use sample::{Inventory, Memory, NodeSample, Queue, Sample, Usage};
 pub use status::{Problem, ProblemKind, Status};

@@ -63,7 +63,9 @@ pub const WATCHED_MAX: usize = 1000;
 pub const WATCHED_SUPERVISOR_BYTES_MAX: usize = 256 << 10;
 /// For how many samples a missing process is remembered, so that its return counts as a restart.
 pub const MISSING_SAMPLES_MAX: u32 = 6;
-/// Restart events for one node and sample.
+/// Running applications that a sample lists for one node.
+pub const APPLICATIONS_MAX: usize = 128;
+/// Events about restarted processes for one node and sample, and as many about lost ones.
 pub const RESTART_EVENTS_MAX: usize = 20;
 /// Message queues in a sample of one node.
 pub const QUEUES_SAMPLED: usize = 5;

@@ -54,6 +54,33 @@ pub struct NodeSample {
     /// The pids of registered processes and supervised children, to notice restarts. Too large to be stored.
     #[serde(skip)]
     pub watched: BTreeMap<String, String>,
+    /// The running applications that have processes.
+    #[serde(default)]
+    pub applications: Vec<String>,
+    /// Loaded applications that do not run, although they ran here before or run on another node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_applications: Vec<String>,
+    /// Registered children that have ended and that their supervisor still lists, each as `supervisor/id`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_children: Vec<String>,
+    /// Too large to be stored.
+    #[serde(skip)]
+    pub inventory: Inventory,
+}
+
+/// The facts from which muster concludes that something has stopped on a node. Children are written `supervisor/id`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+pub struct Inventory {
+    /// Applications that are loaded and would have processes, but do not run.
+    pub idle_applications: BTreeSet<String>,
+    /// Those of them that ended without being stopped.
+    pub crashed_applications: BTreeSet<String>,
+    /// Running children that have a registered name.
+    pub named_children: BTreeSet<String>,
+    /// Children that have no process.
+    pub idle_children: BTreeSet<String>,
+    /// Whether [`NodeSample::watched`] has every registered and global name of the node.
+    pub has_all_names: bool,
 }
 
 /// The memory of an Erlang node. All zero if its allocators are disabled.

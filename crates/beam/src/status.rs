@@ -39,6 +39,8 @@ pub enum ProblemKind {
     SplitBrain,
     Partition,
     Silent,
+    ApplicationStopped,
+    ChildStopped,
     Limit,
     RunQueue,
     LongQueue,
@@ -75,6 +77,20 @@ fn problems_of(sample: &NodeSample) -> Vec<Problem> {
     let NodeSample { node, run_queue, schedulers, .. } = sample;
     let mut problems = Vec::new();
     let mut add = |kind, reason| problems.push(Problem { kind, node: Some(node.clone()), reason });
+    for application in &sample.stopped_applications {
+        let advice = "see the node's log and start it again; if that is intended, call application:unload/1";
+        add(
+            ProblemKind::ApplicationStopped,
+            format!("the application {application} is not running on {node}: {advice}"),
+        );
+    }
+    for child in &sample.stopped_children {
+        let advice = "use `muster beam restart`; if that is intended, call supervisor:delete_child/2";
+        add(
+            ProblemKind::ChildStopped,
+            format!("the child {child} on {node} has ended and was not restarted: {advice}"),
+        );
+    }
     for (Usage { used, limit }, what, consequence, flag) in [
         (&sample.processes, "processes", "spawning fails", "+P"),
         (&sample.ports, "ports", "no socket can be opened", "+Q"),

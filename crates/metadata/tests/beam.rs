@@ -85,5 +85,6 @@ fn samples_can_be_deleted_only_after_detaching() {
 fn encodings() {
     let mut fixtures = fixtures::Fixtures::of(env!("CARGO_MANIFEST_DIR"), "beam");
     fixtures.each(|_| ClusterVersion::V3, &beam::changes(7));
+    fixtures.value(ClusterVersion::V4, "applications", &beam::of_applications(7));
     fixtures.finish();
 }

@@ -48,6 +48,7 @@ pub struct TreeOptions {
 struct Sampled {
     sample: NodeSample,
     watched: BTreeMap<String, Option<String>>,
+    inventory: crate::Inventory,
     globals: BTreeSet<(String, u64)>,
 }
 
@@ -68,12 +69,19 @@ impl Cluster {
         let script = Script::new(source!("name", "rank", "supervisors", "sample"));
         let (sampled, silent) = reports(self.ask_all(&script, deadline_in(timeout)).await);
         let (mut nodes, mut names, mut duplicates) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        for Sampled { sample, watched, globals } in sampled {
+        for Sampled { sample, watched, inventory, globals } in sampled {
             let watched = watched.into_iter().filter_map(|(name, pid)| Some((name, pid?))).collect();
-            nodes.push(NodeSample { watched, ..sample });
+            nodes.push(NodeSample { watched, inventory, ..sample });
             duplicates.extend(globals.into_iter().filter_map(|name| names.replace(name)).map(|(name, _)| name));
         }
-        Sample { nodes, silent, duplicate_names: duplicates.into_iter().take(ITEMS_MAX).collect() }
+        let mut sample = Sample { nodes, silent, duplicate_names: duplicates.into_iter().take(ITEMS_MAX).collect() };
+        self.expectations().mark_stopped(&mut sample);
+        sample
+    }
+
+    /// Continues after a stored sample, so that what has stopped since then is noticed.
+    pub fn continue_after(&self, sample: &Sample) {
+        self.expectations().remember(sample);
     }
 
     /// The highest-ranking processes. Each node sorts its own.

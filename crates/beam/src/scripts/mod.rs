@@ -37,6 +37,7 @@ pub(crate) fn prepare(source: &str) -> String {
         ($($name:ident),+) => { [$((concat!("?", stringify!($name)), limits::$name)),+] };
     }
     let constants = constants!(
+        APPLICATIONS_MAX,
         CHILDREN_MAX,
         COPIED_BYTES_MAX,
         FRAME_BYTES_MAX,

@@ -14,15 +14,36 @@ Until = erlang:monotonic_time(millisecond) + Timeout div 4,
 Walk = fun Walk([{Path, P} | Rest], Left, Seen) when Left > 0 ->
         Wait = Until - erlang:monotonic_time(millisecond),
         Listed = Wait > 0 andalso IsSupervisor(P) andalso Children(P, ?WATCHED_SUPERVISOR_BYTES_MAX, 0, Wait),
-        Below = [{case Name(C) of undefined -> Path ++ [<<"/">>, Written(Id)]; N -> [N] end, C, Type}
-                 || {ok, All} <- [Listed], {Id, C, Type, _} <- lists:sublist(All, Left), Id =/= undefined, is_pid(C)],
-        Walk(Rest ++ [{L, C} || {L, C, supervisor} <- Below], Left - length(Below),
-             [{{join, L}, C} || {[_, _ | _] = L, C, _} <- Below] ++ Seen);
+        Own = [{Path ++ [<<"/">>, Written(Id)], C, if is_pid(C) -> Name(C); true -> undefined end, Type}
+               || {ok, All} <- [Listed], {Id, C, Type, _} <- lists:sublist(All, Left), Id =/= undefined],
+        Below = [{case N of undefined -> L; _ -> [N] end, C} || {L, C, N, supervisor} <- Own, is_pid(C)],
+        Walk(Rest ++ Below, Left - length(Own), Own ++ Seen);
     Walk(_, _, Seen) -> Seen
 end,
-Unnamed = Walk([{[case Name(P) of undefined -> App; N -> N end], P} || {App, P} <- Roots(), App =/= kernel], ?WATCHED_MAX, []),
+Supervised = Walk([{[case Name(P) of undefined -> App; N -> N end], P} || {App, P} <- Roots(), App =/= kernel], ?WATCHED_MAX, []),
+Unnamed = [{{join, L}, C} || {L, C, undefined, _} <- Supervised, is_pid(C)],
+% Only applications with processes count. A distributed one runs on one node, and waits on the others.
+Applications = lists:sort([A || [A, Master] <- ets:match(ac_tab, {{application_master, '$1'}, '$2'}), is_pid(Master)]),
+Distributed = [element(1, D) || {ok, [_ | _] = Ds} <- [application:get_env(kernel, distributed)], D <- Ds, is_tuple(D)],
+Loaded = lists:append(ets:match(ac_tab, {{loaded, '$1'}, '_'})),
+Idle = [A || A <- Loaded -- (Applications ++ Distributed), {ok, {_, _}} <- [application:get_key(A, mod)]],
+% The controller still lists an application that has crashed as started. A blocked controller is not asked twice.
+Crashed = try
+    {_, 0} = Idle =/= [] andalso process_info(whereis(application_controller), message_queue_len),
+    Control = gen_server:call(application_controller, info, Timeout div 4),
+    Lists = fun(Key, A) -> lists:keymember(A, 1, element(2, lists:keyfind(Key, 1, Control))) end,
+    [A || A <- Idle, Lists(started, A), not Lists(running, A)]
+catch _:_ -> []
+end,
 Globals = try Lookup(global:registered_names(), fun global:whereis_name/1) catch _:_ -> [] end,
-#{watched => maps:from_list(Unnamed ++ Lookup(registered() -- [muster_trace], fun erlang:whereis/1)),
+#{watched => maps:from_list(Unnamed ++ Lookup(registered() -- [muster_trace], fun erlang:whereis/1)
+                            ++ [{{join, [<<"{global,">>, Written(G), <<"}">>]}, P} || {G, P} <- Globals, is_pid(P), node(P) =:= node()]),
+  inventory => #{
+    idle_applications => [{name, A} || A <- lists:sublist(Idle, ?WATCHED_MAX)],
+    crashed_applications => [{name, A} || A <- lists:sublist(Crashed, ?WATCHED_MAX)],
+    named_children => [{join, L} || {L, _, N, _} <- Supervised, N =/= undefined],
+    idle_children => [{join, L} || {L, C, _, _} <- Supervised, not is_pid(C)],
+    has_all_names => max(length(registered()), length(Globals)) < ?WATCHED_MAX},
   % Only the names of this node's own processes, with a hash because the text may be cut short.
   globals => [[{name, Written(G)}, erlang:phash2(G)] || {G, P} <- Globals, is_pid(P), node(P) =:= node()],
   sample => #{
@@ -41,5 +62,6 @@ Globals = try Lookup(global:registered_names(), fun global:whereis_name/1) catch
     processes => #{used => Info(process_count), limit => Info(process_limit)},
     ports => #{used => Info(port_count), limit => Info(port_limit)},
     atoms => #{used => Info(atom_count), limit => Info(atom_limit)},
+    applications => [{name, A} || A <- lists:sublist(Applications, ?APPLICATIONS_MAX)],
     ets_tables => Info(ets_count),
     queues => [#{pid => P, name => Name(P), length => N} || {{_, N}, P} <- Rank(message_queue_len, 1, ?QUEUES_SAMPLED), N > 0]}}.

@@ -161,3 +161,38 @@ async fn trees_and_inspections_show_structure_but_no_data() {
         assert_eq!(cluster.inspect(&process(&found.pid), PATIENT).await.unwrap().process.name, found.name);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_stops_inside_a_node_is_noticed() {
+    let host = Host::start().await;
+    let (mut a, cluster) = host.attached("");
+    let problems = async |cluster: &Cluster| -> Vec<_> {
+        Status::of(&cluster.sample(PATIENT).await).problems.iter().map(|problem| problem.kind).collect()
+    };
+    a.eval("global:register_name(leader, whereis(once))");
+    let tracker = &mut Tracker::after(&cluster.sample(PATIENT).await);
+    assert_eq!(changes(&cluster, tracker).await, "");
+
+    a.eval("[supervisor:terminate_child(shop_sup, Id) || Id <- [cart, once, {till, 1}]]");
+    a.wait_for("global:registered_names()", "[]").await;
+    assert_eq!(changes(&cluster, tracker).await, "");
+    let lost = changes(&cluster, tracker).await.replace(" on a is gone and was not restarted", "");
+    assert_eq!(lost, "cart\nonce\nshop_sup/{till,1}\n{global,leader}");
+    assert_eq!(problems(&cluster).await, [ProblemKind::ChildStopped]);
+
+    a.eval("application:stop(shop)");
+    assert_eq!(changes(&cluster, tracker).await, "the application shop has stopped on a");
+    assert_eq!(problems(&cluster).await, [ProblemKind::ApplicationStopped]);
+    a.eval("application:start(shop)");
+    assert!(changes(&cluster, tracker).await.starts_with("the application shop runs again on a"));
+    assert_eq!(problems(&cluster).await, []);
+
+    // A crash is also noticed if it happened before the first sample.
+    cluster.close();
+    a.eval("exit(whereis(shop_sup), kill)");
+    a.wait_for("lists:keymember(shop, 1, application:which_applications())", "false").await;
+    let later = Cluster::new(host.config(&a));
+    assert_eq!(problems(&later).await, [ProblemKind::ApplicationStopped]);
+    a.eval("application:stop(shop), ok = application:unload(shop)");
+    assert_eq!(problems(&later).await, []);
+}

@@ -23,14 +23,17 @@ pub struct BeamEvent {
     pub old_pid: Option<String>,
     #[n(7)]
     pub queue: Option<u64>,
+    /// Requires cluster version 4.
+    #[n(8)]
+    pub application: Option<String>,
 }
 
 impl BeamEvent {
     pub(super) fn json(&self) -> Value {
-        let BeamEvent { name, reason, erlang_node, groups, process, pid, old_pid, queue } = self;
+        let BeamEvent { name, reason, erlang_node, groups, process, pid, old_pid, queue, application } = self;
         let mut event = json!({
             "event": name, "reason": reason, "erlang_node": erlang_node, "groups": groups,
-            "process": process, "pid": pid, "old_pid": old_pid, "queue": queue,
+            "process": process, "pid": pid, "old_pid": old_pid, "queue": queue, "application": application,
         });
         if let Value::Object(fields) = &mut event {
             fields.retain(|_, value| !value.is_null());

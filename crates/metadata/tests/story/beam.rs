@@ -26,6 +26,25 @@ pub fn changes(epoch: u64) -> [BeamChange; 4] {
     ]
 }
 
+/// A report with the events that came with cluster version 4.
+pub fn of_applications(epoch: u64) -> BeamChange {
+    let text = |text: &str| Some(text.to_owned());
+    let event = |name: &str, reason: &str| BeamEvent {
+        name: name.into(),
+        reason: reason.into(),
+        erlang_node: text("b@host"),
+        ..BeamEvent::default()
+    };
+    let of_shop = |name, reason| BeamEvent { application: text("shop"), ..event(name, reason) };
+    let lost = event("beam.process_lost", "cart on b@host is gone and was not restarted");
+    let events = vec![
+        of_shop("beam.application_stopped", "the application shop has stopped on b@host"),
+        BeamEvent { process: text("cart"), pid: text("<0.95.0>"), ..lost },
+        of_shop("beam.application_started", "the application shop runs again on b@host"),
+    ];
+    BeamChange::Report { epoch, sequence: 1, nodes: [("b@host".into(), true)].into(), events }
+}
+
 fn events() -> Vec<BeamEvent> {
     let text = |text: &str| Some(text.to_owned());
     let event =

@@ -107,6 +107,24 @@ pub fn tell_later(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResu
     state
 }
 
+/// What comes with version 4: the cluster gets a setting, and an Erlang application stops.
+pub fn at_version_4(state: &Metadata) -> Metadata {
+    let mut state = state.clone();
+    state.cluster_version = ClusterVersion::V4;
+    let epoch = state.applied + 1;
+    let [attach, ..] = beam::changes(epoch);
+    let commands = [
+        Command::ChangeBeam { name: "shop".into(), change: attach },
+        Command::ChangeBeam { name: "shop".into(), change: beam::of_applications(epoch) },
+        Command::ConfigureCluster { changes: vec![("log.retention.ms".into(), Some("-1".into()))] },
+    ];
+    for command in commands {
+        let wall = Wall(BEGIN + 1_000 * state.applied as i64);
+        state.apply(state.applied + 1, &CommandEnvelope::new(None, wall, command));
+    }
+    state
+}
+
 /// Three jobs. Each has the index of its first entry as its id.
 fn of_backups(first: u64) -> [metadata::BackupChange; 6] {
     use metadata::BackupChange::{Begin, End, Publish};

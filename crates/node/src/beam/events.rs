@@ -1,5 +1,6 @@
 //! The tracker's events under the names and fields of `muster.events`.
 
+use base::ClusterVersion;
 use beam::Event;
 use metadata::BeamEvent;
 use metadata::limits::SAMPLE_PROCESS_EVENTS_MAX;
@@ -7,11 +8,20 @@ use metadata::limits::SAMPLE_PROCESS_EVENTS_MAX;
 /// Names come from the Erlang nodes, and all events of a sample must fit into one command.
 const TEXT_COLUMNS_MAX: usize = 512;
 
-/// Keeps all events about nodes, but only the first ones about processes: a crash loop must not flood the topic.
-pub(super) fn to_publish(events: Vec<Event>) -> Vec<BeamEvent> {
-    let (mut kept, of_processes): (Vec<_>, Vec<_>) =
-        events.into_iter().map(convert).partition(|event| event.pid.is_none());
-    kept.extend(of_processes.into_iter().take(SAMPLE_PROCESS_EVENTS_MAX));
+/// Keeps all events about nodes, but only the first ones about applications and processes: a crash loop must not flood the topic.
+pub(super) fn to_publish(events: Vec<Event>, version: ClusterVersion) -> Vec<BeamEvent> {
+    let is_known = |event: &Event| {
+        let is_new = matches!(
+            event,
+            Event::ApplicationStopped { .. } | Event::ApplicationStarted { .. } | Event::ProcessLost { .. }
+        );
+        !is_new || version >= ClusterVersion::V4
+    };
+    let events = events.into_iter().filter(is_known).map(convert);
+    let (mut kept, mut within_nodes): (Vec<_>, Vec<_>) =
+        events.partition(|it| it.pid.is_none() && it.application.is_none());
+    within_nodes.sort_by_key(|event| event.application.is_none());
+    kept.extend(within_nodes.into_iter().take(SAMPLE_PROCESS_EVENTS_MAX));
     kept
 }
 
@@ -30,6 +40,15 @@ fn convert(event: Event) -> BeamEvent {
         Event::ProcessRestarted { node, name, old_pid, new_pid } => {
             let [process, old_pid, pid] = [name, old_pid, new_pid].map(short).map(Some);
             BeamEvent { process, old_pid, pid, ..new("beam.process_restarted", Some(node)) }
+        }
+        Event::ProcessLost { node, name, pid } => {
+            BeamEvent { process: Some(short(name)), pid: Some(short(pid)), ..new("beam.process_lost", Some(node)) }
+        }
+        Event::ApplicationStopped { node, application } => {
+            BeamEvent { application: Some(short(application)), ..new("beam.application_stopped", Some(node)) }
+        }
+        Event::ApplicationStarted { node, application } => {
+            BeamEvent { application: Some(short(application)), ..new("beam.application_started", Some(node)) }
         }
         Event::QueueGrowing { node, pid, name, length } => {
             let (process, pid) = (name.map(short), Some(short(pid)));

@@ -34,8 +34,9 @@ async fn take_samples(holder: &Holder, held: &Held, waiting: mpsc::Sender<Findin
     let Some(attachment) = holder.handle.metadata().attachments.get(&held.name).cloned() else { return };
     // After a restart, a request may have set up the connection from an older state.
     held.connection.remember(&attachment.nodes);
-    let mut tracker =
-        last_stored(holder, held, attachment.attached).await.as_ref().map(Tracker::after).unwrap_or_default();
+    let last = last_stored(holder, held, attachment.attached).await.unwrap_or_default();
+    held.connection.cluster.continue_after(&last);
+    let mut tracker = Tracker::after(&last);
     let (epoch, mut sequence, mut known) = (held.epoch, attachment.reported, attachment.nodes);
     let mut ticks = tokio::time::interval(Duration::from_millis(attachment.settings.interval_ms));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -46,7 +47,8 @@ async fn take_samples(holder: &Holder, held: &Held, waiting: mpsc::Sender<Findin
         *lock(&held.latest) = Some((time, sample.clone()));
         // The tracker does not see a sample that is dropped, so lasting changes are reported later.
         let Ok(slot) = waiting.try_reserve() else { continue };
-        let (nodes, events) = (operations::known_nodes(&sample), events::to_publish(tracker.observe(&sample)));
+        let nodes = operations::known_nodes(&sample);
+        let events = events::to_publish(tracker.observe(&sample), holder.handle.metadata().cluster_version);
         let changed = std::mem::replace(&mut known, nodes.clone()) != nodes || !events.is_empty();
         sequence += 1;
         let report = changed.then_some(BeamChange::Report { epoch, sequence, nodes, events });
