@@ -22,6 +22,15 @@ pub enum AccessMode {
     Enforced,
 }
 
+/// A client certificate that the TLS handshake has verified. It may have been revoked in the cluster since.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CertificateProof {
+    /// From the cluster's authority, by its SHA-256.
+    Issued([u8; 32]),
+    /// From the operator's own authority, with its common name.
+    External { user: String, expires: Wall },
+}
+
 /// What a caller has proved. A connection keeps this, and looks up its rights in the current state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Identity {
@@ -33,6 +42,8 @@ pub enum Identity {
     User { name: String, id: u64 },
     /// A client certificate, by its SHA-256.
     Certificate { user: String, fingerprint: [u8; 32] },
+    /// A client certificate from the operator's own authority, which names this user.
+    ExternalCertificate { user: String, id: u64, expires: Wall },
     /// A token of this cluster.
     Token(TokenHash),
     /// A token of the identity provider.
@@ -47,7 +58,7 @@ impl Identity {
             Identity::Local => "socket",
             Identity::Anonymous => "none",
             Identity::User { .. } => "password",
-            Identity::Certificate { .. } => "certificate",
+            Identity::Certificate { .. } | Identity::ExternalCertificate { .. } => "certificate",
             Identity::Token(_) => "token",
             Identity::External { .. } => "sso",
         }

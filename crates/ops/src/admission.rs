@@ -13,7 +13,7 @@ pub enum Proof<'a> {
     Anonymous,
     Password { user: String, password: String },
     Token(&'a str),
-    Certificate([u8; 32]),
+    Certificate(&'a auth::CertificateProof),
 }
 
 impl Credentials {
@@ -38,10 +38,10 @@ impl Credentials {
         if let Err(error) = self.check_encrypted() {
             return if tolerated { Ok(Proof::Anonymous) } else { Err(error) };
         }
-        match (&self.token, &self.cookie, self.certificate) {
+        match (&self.token, &self.cookie, &self.certificate) {
             (Some(header), ..) => authorization(header),
             (_, Some(cookie), _) => Ok(Proof::Token(cookie)),
-            (.., Some(fingerprint)) => Ok(Proof::Certificate(fingerprint)),
+            (.., Some(certificate)) => Ok(Proof::Certificate(certificate)),
             _ if local => Ok(Proof::Local),
             _ if tolerated => Ok(Proof::Anonymous),
             _ => Err(refused(
@@ -106,7 +106,10 @@ mod tests {
             (Credentials { tls: true, ..remote() }, "- - -"),
             (Credentials { token: token(), ..remote() }, "- - -"),
             (Credentials { token: token(), tls: true, ..remote() }, "- login login"),
-            (Credentials { certificate: Some([0; 32]), tls: true, ..remote() }, "- login login"),
+            (
+                Credentials { certificate: Some(auth::CertificateProof::Issued([0; 32])), tls: true, ..remote() },
+                "- login login",
+            ),
             (Credentials { open_port: true, token: token(), ..remote() }, "anonymous anonymous -"),
         ];
         for (case, (credentials, expected)) in cases.iter().enumerate() {

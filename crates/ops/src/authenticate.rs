@@ -19,8 +19,8 @@ pub struct Credentials {
     pub tls: bool,
     /// The listener admits other hosts without a login until logins are enforced, as the schema registry's does.
     pub open_port: bool,
-    /// The SHA-256 of a client certificate that the TLS handshake has verified.
-    pub certificate: Option<[u8; 32]>,
+    /// A client certificate that the TLS handshake has verified.
+    pub certificate: Option<auth::CertificateProof>,
     /// The request has a header that proxies add.
     pub forwarded: bool,
     /// A browser sent it for a page of another origin.

@@ -6,16 +6,19 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use rustls::ServerConfig;
+use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{RootCertStore, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use crate::limits::TLS_HANDSHAKE_TIMEOUT;
-use crate::{Error, Identity, PINNED_PROTOCOL, Stream};
+use crate::stream::Issuer;
+use crate::{ClientAuthorities, Error, Identity, PINNED_PROTOCOL, Stream};
 
 const HANDSHAKE_RECORD: u8 = 22;
 /// A record with the fatal alert `handshake_failure` (RFC 8446, section 6).
@@ -30,8 +33,18 @@ pub struct Certificates {
     pub issued: Option<Identity>,
     /// From the operator's files. Preferred, unless the client pins the cluster's authority.
     pub own: Option<Identity>,
-    /// The cluster's authorities in DER. Client certificates must come from one of them.
+    /// The cluster's authorities in DER.
     pub authorities: Vec<Vec<u8>>,
+    /// Client certificates must come from one of these, or from the cluster's authorities.
+    pub client_authorities: ClientAuthorities,
+}
+
+/// What handshakes use.
+#[derive(Clone, Debug)]
+struct Installed {
+    server: Arc<ServerConfig>,
+    /// Accepts only the certificates of the operator's authorities.
+    external: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 /// Why a connection was not accepted.
@@ -48,7 +61,7 @@ pub enum AcceptError {
 /// Accepts connections for all listeners of a node. Clones share their certificates; at first there are none.
 #[derive(Clone, Debug, Default)]
 pub struct Acceptor {
-    config: watch::Sender<Option<Arc<ServerConfig>>>,
+    config: watch::Sender<Option<Installed>>,
     certificates: Arc<RwLock<Certificates>>,
 }
 
@@ -59,8 +72,9 @@ impl Acceptor {
     /// If an authority is damaged. The previous certificates then stay in use.
     pub fn install(&self, certificates: Certificates) -> Result<(), Error> {
         let config = server_config(&certificates)?;
+        let external = certificates.client_authorities.without(&certificates.authorities).verifier(&[])?;
         *self.certificates.write().unwrap_or_else(PoisonError::into_inner) = certificates;
-        self.config.send_replace(config.map(Arc::new));
+        self.config.send_replace(config.map(|server| Installed { server: Arc::new(server), external }));
         Ok(())
     }
 
@@ -95,28 +109,24 @@ impl Acceptor {
             let _ = stream.write_all(&HANDSHAKE_FAILURE).await;
             return Err(AcceptError::NoCertificate);
         };
-        let stream = TlsAcceptor::from(config).accept(stream).await.map_err(AcceptError::Handshake)?;
-        Ok(Stream::Encrypted(Box::new(stream)))
+        let stream = TlsAcceptor::from(config.server).accept(stream).await.map_err(AcceptError::Handshake)?;
+        let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
+        let is_external = config.external.zip(chain).is_some_and(|(verifier, (client, intermediates))| {
+            verifier.verify_client_cert(client, intermediates, UnixTime::now()).is_ok()
+        });
+        Ok(Stream::Encrypted(Box::new(stream), if is_external { Issuer::External } else { Issuer::Cluster }))
     }
 }
 
-fn server_config(Certificates { issued, own, authorities }: &Certificates) -> Result<Option<ServerConfig>, Error> {
+fn server_config(certificates: &Certificates) -> Result<Option<ServerConfig>, Error> {
+    let Certificates { issued, own, authorities, client_authorities } = certificates;
     let Some(usual) = own.as_ref().or(issued.as_ref()) else { return Ok(None) };
     let pinned = issued.as_ref().map(|issued| {
         let mut certified = CertifiedKey::clone(&issued.certified);
         certified.cert.extend(authorities.iter().map(|der| der.clone().into()));
         Arc::new(certified)
     });
-    let mut roots = RootCertStore::empty();
-    for der in authorities {
-        roots.add(der[..].into())?;
-    }
-    let clients = if roots.is_empty() {
-        WebPkiClientVerifier::no_client_auth()
-    } else {
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), crate::provider());
-        verifier.allow_unauthenticated().build().map_err(|_| Error::Damaged)?
-    };
+    let clients = client_authorities.verifier(authorities)?.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
     let mut config = ServerConfig::builder_with_provider(crate::provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients)

@@ -7,6 +7,8 @@ pub enum Error {
     NoCertificate,
     #[error("the certificate is damaged or incomplete")]
     Damaged,
+    #[error("a revocation list is damaged or not supported: it must be of version 2, complete and direct")]
+    RevocationList,
     #[error("no private key found: expected PEM, starting with a line such as -----BEGIN PRIVATE KEY-----")]
     NoKey,
     #[error("the key has a passphrase: remove it with `openssl pkey -in FILE -out NEW`")]

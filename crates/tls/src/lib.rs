@@ -9,6 +9,7 @@
 mod acceptor;
 mod authority;
 mod certificate;
+mod client_authorities;
 mod error;
 mod fingerprint;
 pub mod limits;
@@ -20,9 +21,10 @@ mod trust;
 pub use acceptor::{AcceptError, Acceptor, Certificates};
 pub use authority::{Authority, Issued, is_valid_name};
 pub use certificate::{Description, Identity, certificate_pem};
+pub use client_authorities::ClientAuthorities;
 pub use error::Error;
 pub use fingerprint::Fingerprint;
-pub use stream::{ClientCertificate, ReadHalf, Stream, WriteHalf};
+pub use stream::{ClientCertificate, Issuer, ReadHalf, Stream, WriteHalf};
 pub use trust::{ClientStream, ConnectError, Trust, offered_authorities};
 
 /// Offered through ALPN by clients that pin the cluster's authority. They get its certificate even from a node that has

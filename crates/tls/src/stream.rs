@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use base::Wall;
+use auth::CertificateProof;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, tcp};
 use tokio_rustls::server::TlsStream;
@@ -14,7 +14,15 @@ use crate::{Description, Fingerprint};
 /// An accepted connection. TLS buffers what is written, so writers must flush.
 pub enum Stream {
     Plain(TcpStream),
-    Encrypted(Box<TlsStream<TcpStream>>),
+    Encrypted(Box<TlsStream<TcpStream>>, Issuer),
+}
+
+/// Who issued the client's certificate, if it has one.
+#[derive(Clone, Copy, Debug)]
+pub enum Issuer {
+    Cluster,
+    /// One of the operator's authorities.
+    External,
 }
 
 /// See [`Stream::split`].
@@ -29,27 +37,31 @@ pub enum WriteHalf<'a> {
     Encrypted(tokio::io::WriteHalf<&'a mut TlsStream<TcpStream>>),
 }
 
-/// A certificate of the cluster's authority, valid at the handshake, whose key the client has. It may have been revoked.
+/// A certificate of a trusted authority, valid at the handshake, whose key the client has. It may have been revoked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
     pub fingerprint: Fingerprint,
     /// The user to whom it was issued.
     pub name: String,
-    pub expires: Wall,
+    pub proof: CertificateProof,
 }
 
 impl Stream {
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
-        matches!(self, Stream::Encrypted(_))
+        matches!(self, Stream::Encrypted(..))
     }
 
     #[must_use]
     pub fn client_certificate(&self) -> Option<ClientCertificate> {
-        let Stream::Encrypted(stream) = self else { return None };
+        let Stream::Encrypted(stream, issuer) = self else { return None };
         let der = stream.get_ref().1.peer_certificates()?.first()?;
         let Description { fingerprint, subject, expires, .. } = Description::of(der).ok()?;
-        Some(ClientCertificate { fingerprint, name: subject, expires })
+        let proof = match issuer {
+            Issuer::Cluster => CertificateProof::Issued(fingerprint.0),
+            Issuer::External => CertificateProof::External { user: subject.clone(), expires },
+        };
+        Some(ClientCertificate { fingerprint, name: subject, proof })
     }
 
     /// For reading and writing at the same time. The halves of a plain connection share no lock.
@@ -59,7 +71,7 @@ impl Stream {
                 let (from, to) = stream.split();
                 (ReadHalf::Plain(from), WriteHalf::Plain(to))
             }
-            Stream::Encrypted(stream) => {
+            Stream::Encrypted(stream, _) => {
                 let (from, to) = tokio::io::split(&mut **stream);
                 (ReadHalf::Encrypted(from), WriteHalf::Encrypted(to))
             }
@@ -76,7 +88,7 @@ macro_rules! delegate {
     ($this:ident.$method:ident($($argument:ident),*)) => {
         match $this.get_mut() {
             Self::Plain(inner) => Pin::new(inner).$method($($argument),*),
-            Self::Encrypted(inner) => Pin::new(inner).$method($($argument),*),
+            Self::Encrypted(inner, ..) => Pin::new(inner).$method($($argument),*),
         }
     };
 }

@@ -52,7 +52,7 @@ async fn connect(certificates: &Certificates, trust: Trust, host: &'static str) 
 #[tokio::test]
 async fn a_pin_accepts_only_nodes_of_its_authority() {
     let (ours, other) = (authority(), authority());
-    let serving = |issued| Certificates { issued, own: None, authorities: vec![ours.certificate.clone()] };
+    let serving = |issued| Certificates { issued, authorities: vec![ours.certificate.clone()], ..Default::default() };
     let offered = connect(&serving(node(&ours, now())), pinned(&ours), "tunnel.test").await;
     assert_eq!(offered, Ok(vec![Fingerprint::of(&ours.certificate)]));
     let user = ours.issue_to_user("a.test", now(), HOUR).unwrap();
@@ -72,7 +72,8 @@ async fn a_pin_accepts_only_nodes_of_its_authority() {
 async fn own_certificates_go_to_clients_without_a_pin() {
     let (ours, company) = (authority(), authority());
     let authorities = vec![ours.certificate.clone()];
-    let both = Certificates { issued: node(&ours, now()), own: node(&company, now()), authorities };
+    let both =
+        Certificates { issued: node(&ours, now()), own: node(&company, now()), authorities, ..Default::default() };
     connect(&both, pinned(&ours), "a.test").await.unwrap();
     connect(&both, by_name(&company), "a.test").await.unwrap();
     connect(&both, by_name(&company), "::1").await.unwrap();

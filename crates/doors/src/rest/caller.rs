@@ -15,7 +15,7 @@ pub(super) fn credentials(parts: &Parts) -> Result<Credentials, OpError> {
         peer: connection.socket.is_none().then(|| connection.peer.ip()),
         socket: connection.socket,
         tls: connection.tls.is_some(),
-        certificate: connection.certificate.map(|fingerprint| fingerprint.0),
+        certificate: connection.certificate.clone(),
         forwarded: headers.keys().any(is_added_by_proxies),
         foreign_origin: origin::is_foreign(headers),
         token: text_header(headers, header::AUTHORIZATION.as_str())?,

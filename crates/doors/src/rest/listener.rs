@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use tls::{AcceptError, Acceptor, Fingerprint};
+use tls::{AcceptError, Acceptor};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
@@ -50,7 +50,7 @@ pub(super) struct Connection {
     pub peer: SocketAddr,
     /// The node's certificates, if the connection is encrypted.
     pub tls: Option<Acceptor>,
-    pub certificate: Option<Fingerprint>,
+    pub certificate: Option<auth::CertificateProof>,
     pub socket: Option<ops::SocketPeer>,
     pub activity: Arc<Activity>,
     pub after_upgrade: AfterUpgrade,
@@ -87,7 +87,7 @@ impl Accepted {
                 let _ = stream.set_nodelay(true);
                 let stream = acceptor.accept(stream).await?;
                 let (tls, certificate) =
-                    (stream.is_encrypted().then_some(acceptor), stream.client_certificate().map(|it| it.fingerprint));
+                    (stream.is_encrypted().then_some(acceptor), stream.client_certificate().map(|it| it.proof));
                 Ok((Box::new(stream), Connection { tls, certificate, ..plain }))
             }
             Accepted::Unix(stream) => {

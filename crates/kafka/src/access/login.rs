@@ -57,8 +57,11 @@ impl Login {
     pub(crate) fn new(metadata: &Metadata, host: IpAddr, stream: &tls::Stream, pending: PendingLogin) -> Login {
         let certificate = stream.client_certificate();
         let user = certificate.as_ref().map(|it| it.name.clone());
-        let identity = certificate
-            .map_or(Identity::Anonymous, |it| Identity::Certificate { user: it.name, fingerprint: it.fingerprint.0 });
+        let identity = certificate.map_or(Identity::Anonymous, |it| {
+            // This identity has no rights unless the cluster has issued the certificate to that user.
+            let issued = Identity::Certificate { user: it.name, fingerprint: it.fingerprint.0 };
+            metadata.certificate_identity(&it.proof, Clock.now().wall).unwrap_or(issued)
+        });
         let valid = user.is_some() && metadata.principal(&identity, Clock.now().wall).is_some();
         let state = State { identity, user, pending: (!valid).then_some(pending), listed: None };
         Login { host, encrypted: stream.is_encrypted(), state: Mutex::new(state) }

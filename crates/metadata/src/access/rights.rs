@@ -1,6 +1,6 @@
 //! From what a caller has proved to what they may do now.
 
-use auth::{AccessMode, Grant, Identity, Principal, Role};
+use auth::{AccessMode, CertificateProof, Grant, Identity, Principal, Role};
 use base::Wall;
 
 use super::{TokenHolder, UserRecord};
@@ -23,6 +23,9 @@ impl Metadata {
             Identity::Certificate { user, fingerprint } => {
                 of_user(access.users.get(user).filter(|user| user.has_certificate(fingerprint, now))?)
             }
+            Identity::ExternalCertificate { user, id, expires } => {
+                of_user(access.users.get(user).filter(|user| user.id == *id && now < *expires)?)
+            }
             Identity::Token(hash) => match &access.tokens.get(hash).filter(|token| now < token.expires)?.holder {
                 TokenHolder::Service { name, grants, .. } => (format!("token:{name}"), grants.clone()),
                 TokenHolder::User(name) => of_user(access.users.get(name)?),
@@ -41,11 +44,19 @@ impl Metadata {
         self.sso.as_ref()?.grants(groups)
     }
 
-    /// Whose client certificate has this SHA-256.
+    /// The user whom a client certificate logs in, if there is one.
     #[must_use]
-    pub fn certificate_identity(&self, fingerprint: [u8; 32], now: Wall) -> Option<Identity> {
-        let user = self.access.users.values().find(|user| user.has_certificate(&fingerprint, now))?;
-        Some(Identity::Certificate { user: user.name.clone(), fingerprint })
+    pub fn certificate_identity(&self, certificate: &CertificateProof, now: Wall) -> Option<Identity> {
+        match certificate {
+            CertificateProof::Issued(fingerprint) => {
+                let user = self.access.users.values().find(|user| user.has_certificate(fingerprint, now))?;
+                Some(Identity::Certificate { user: user.name.clone(), fingerprint: *fingerprint })
+            }
+            CertificateProof::External { user, expires } => {
+                let id = self.access.users.get(user).filter(|_| now < *expires)?.id;
+                Some(Identity::ExternalCertificate { user: user.clone(), id, expires: *expires })
+            }
+        }
     }
 }
 

@@ -33,7 +33,7 @@ impl Authenticator for NodeHandle {
                     self.check_password(peer, &user, &password).await?
                 }
                 Proof::Token(token) => self.check_token(token).await?,
-                Proof::Certificate(fingerprint) => self.check_certificate(fingerprint).await?,
+                Proof::Certificate(certificate) => self.check_certificate(certificate).await?,
             };
             self.principal(&identity).ok_or_else(ended)
         })
@@ -88,13 +88,18 @@ impl NodeHandle {
         }
     }
 
-    async fn check_certificate(&self, fingerprint: [u8; 32]) -> Result<Identity, OpError> {
-        let find = || self.metadata().certificate_identity(fingerprint, Clock.now().wall);
+    async fn check_certificate(&self, certificate: &auth::CertificateProof) -> Result<Identity, OpError> {
+        let find = || self.metadata().certificate_identity(certificate, Clock.now().wall);
         if let Some(identity) = find() {
             return Ok(identity);
         }
         self.catch_up().await;
-        find().ok_or_else(|| refused("the client certificate has expired or was revoked"))
+        find().ok_or_else(|| match certificate {
+            auth::CertificateProof::Issued(_) => refused("the client certificate has expired or was revoked"),
+            auth::CertificateProof::External { .. } => {
+                refused("the client certificate has expired, or its common name is not a user: see `muster user list`")
+            }
+        })
     }
 
     fn list_anonymous(&self, credentials: &Credentials) -> AnonymousConnection {

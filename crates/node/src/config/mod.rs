@@ -70,6 +70,8 @@ pub struct Config {
     pub tls_certificate: Option<PathBuf>,
     /// Its key, if that is in another file.
     pub tls_key: Option<PathBuf>,
+    /// The operator's authorities for client certificates.
+    pub tls_client_ca: Option<PathBuf>,
     /// Further names and addresses for the certificate that the cluster issues.
     pub tls_names: Vec<String>,
     /// Of that certificate.
@@ -129,6 +131,7 @@ impl Config {
             listen_names: Vec::new(),
             tls_certificate: None,
             tls_key: None,
+            tls_client_ca: None,
             tls_names: Vec::new(),
             tls_certificate_lifetime: tls::limits::NODE_CERTIFICATE_LIFETIME,
             labels: BTreeMap::new(),

@@ -481,6 +481,18 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| config.tls_key.as_deref().and_then(path),
     },
     Setting {
+        key: "tls_client_ca",
+        flag: Some("tls-client-ca"),
+        value_name: "FILE",
+        group: Group::Tls,
+        help: "Also accept client certificates of these authorities. Each logs in the user that its common name names",
+        range: || "a PEM file with certificates, and optionally revocation lists".to_owned(),
+        example: "\"/etc/muster/clients-ca.pem\"",
+        default: "only the cluster's authority",
+        kind: Kind::Path(|config, path| config.tls_client_ca = Some(path)),
+        get: |config| config.tls_client_ca.as_deref().and_then(path),
+    },
+    Setting {
         key: "tls_names",
         flag: Some("tls-name"),
         value_name: "HOST",

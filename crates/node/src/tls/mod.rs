@@ -49,6 +49,7 @@ impl Renewer {
     /// Fails if the configured files cannot be used.
     pub fn new(config: &Config, handle: NodeHandle) -> Result<Renewer, NodeError> {
         let own = OwnFiles::load(config).map_err(NodeError::Config)?;
+        files::client_authorities(config).map_err(NodeError::Config)?;
         Ok(Renewer {
             handle,
             config: config.clone(),
@@ -88,7 +89,12 @@ impl Renewer {
         if let Some(Err(reason)) = metadata.authorities.first().map(|authority| self.renew(vault, authority, now)) {
             problems.push(format!("cannot issue the node's certificate: {reason}"));
         }
+        let client_authorities = files::client_authorities(&self.config).unwrap_or_else(|reason| {
+            problems.push(format!("{reason}; the previous authorities stay in use"));
+            self.installed.client_authorities.clone()
+        });
         let certificates = Certificates {
+            client_authorities,
             issued: self.issued.as_ref().map(|issued| issued.identity.clone()),
             own: self.own.as_ref().map(|own| own.identity.clone()),
             authorities: metadata.authorities.iter().map(|authority| authority.certificate.clone()).collect(),

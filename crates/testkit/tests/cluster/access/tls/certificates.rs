@@ -141,3 +141,45 @@ fn own_files_are_reloaded_and_watched() {
         shell.says("muster status", "the client certificate of admin expires in")
     });
 }
+
+const COMPANY: &str = r#"
+new() { openssl req -x509 -nodes -days 9 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout $1.key -out $1.pem -subj $2; }
+client() { new $1 "/O=Company/CN=$2 -CA $3.pem -CAkey $3.key -addext basicConstraints=CA:FALSE"; cat $1.key >> $1.pem; }
+revoke() {
+    printf '[ca]\ndefault_ca=ca\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\n' > ca.cnf; touch index; echo 01 > number
+    for step in "-revoke $1.pem" "-gencrl -crldays 9"; do openssl ca -config ca.cnf -cert company.pem -keyfile company.key $step; done
+}
+whoami() { curl -sS --fail-with-body --cacert ca.pem --cert $1.pem https://$MUSTER_API/v1/whoami; }
+write() { echo x | kcat -b $KAFKA -P -t $2 -X security.protocol=ssl -X ssl.ca.location=ca.pem \
+    -X ssl.certificate.location=$1.pem -X ssl.key.location=$1.pem; }
+"#;
+
+#[test]
+fn client_certificates_of_an_own_authority_log_in() {
+    Folder::scenario("tls-client-ca", |folder| {
+        let mut node = Cluster::prepare(folder, 1)?.nodes.remove(0);
+        let shell = Shell::new(folder, &node).with(&format!("KAFKA={}{COMPANY}", node.kafka));
+        shell.run(
+            "new company /CN=company; new other /CN=other; cp company.pem clients.pem
+            client app app company; client lost app company; client nobody nobody company; client foreign app other",
+        )?;
+        node.arguments = vec![format!("--tls-client-ca={}", folder.path().join("clients.pem").display())];
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        enable(&node)?;
+        create_user(&node, "app", &["operator:shop-"])?;
+        shell.soon_says("muster tls export > ca.pem; whoami lost", "\"app\"")?;
+        shell.run("write app shop-orders")?;
+        shell.fails("write app payroll", "authorization failed")?;
+        shell.fails("whoami nobody", "its common name is not a user")?;
+        shell.fails("whoami foreign", "curl: ")?;
+
+        // The cluster's own certificates stay revocable, even if the file lists their authority.
+        shell.run("cat ca.pem >> clients.pem; revoke lost >> clients.pem; muster tls status")?;
+        shell.fails("whoami lost", "curl: ")?;
+        shell.says("muster tls issue app > issued.pem; whoami issued", "certificate")?;
+        shell.says("muster tls revoke app; ! whoami issued", "was revoked")?;
+        shell.says("whoami app", "certificate")?;
+        shell.says("muster user delete app; ! whoami app", "is not a user")
+    });
+}
