@@ -88,6 +88,10 @@ pub enum GroupsRequest {
         #[n(2)]
         stable: bool,
     },
+    /// All groups with their offsets, for monitoring. Only the coordinator's own node asks for this, so nothing is copied.
+    /// The answer may come from a leader that has just been replaced.
+    #[n(19)]
+    State,
 }
 
 /// A member of a generation.
@@ -234,6 +238,8 @@ pub enum GroupsReply {
     ConsumerHeartbeat(#[n(0)] ConsumerHeartbeatReply),
     #[n(17)]
     ConsumerDescribed(#[n(0)] ConsumerDescribed),
+    #[n(18)]
+    State(#[n(0)] Box<crate::Groups>),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]

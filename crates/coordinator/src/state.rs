@@ -11,7 +11,7 @@ use base::simulation::{Plant, planted};
 use base::{TopicId, hash64};
 use bytes::Bytes;
 use imbl::OrdMap;
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::request::TopicCommit;
 use crate::transactions::{InTransaction, Marker};
@@ -208,6 +208,18 @@ pub struct GroupsSnapshot {
     undecided: Option<UndecidedSnapshot>,
     #[n(16)]
     consumers: BTreeMap<String, ConsumerGroupChanges>,
+}
+
+impl<C> Encode<C> for Groups {
+    fn encode<W: encode::Write>(&self, to: &mut Encoder<W>, context: &mut C) -> Result<(), encode::Error<W::Error>> {
+        self.snapshot().encode(to, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Groups {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Groups, decode::Error> {
+        GroupsSnapshot::decode(from, context).map(Groups::restore)
+    }
 }
 
 impl Groups {

@@ -70,7 +70,8 @@ pub fn is_consumer_protocol(bytes: &[u8]) -> bool {
     subscription(bytes).is_some() || assigned.is_some()
 }
 
-/// In version 0, which all clients read.
+/// An assignment in version 0, which all clients read.
+#[must_use]
 pub fn encode_assignment(partitions: &NamedPartitions<'_>) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);

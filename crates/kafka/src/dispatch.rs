@@ -147,6 +147,7 @@ pub(crate) async fn start(
         Support::Version(ApiKey::ApiVersions) => {
             return Ok(now(ApiKey::ApiVersions, api::api_versions::unsupported(context)));
         }
+        Support::Version(ApiKey::ListOffsets) if version == 0 => ApiKey::ListOffsets,
         Support::Version(api) => return Err(Refused::Version { api, version }),
         Support::No => return Err(Refused::Unknown { api_key, version }),
     };
@@ -215,6 +216,10 @@ async fn route(
         ApiKey::AlterConfigs => small(api, api::alter_configs::answer(call, context, decode(body, version)?)),
         ApiKey::IncrementalAlterConfigs => {
             small(api, api::alter_configs::answer_incremental(call, context, decode(body, version)?))
+        }
+        ApiKey::ListOffsets if version == 0 => {
+            let request = api::list_offsets_v0::decode(body).ok_or("a topic's name is null or not UTF-8")?;
+            small(api, api::list_offsets_v0::answer(call, context, request))
         }
         ApiKey::ListOffsets => small(api, api::list_offsets::answer(call, context, decode(body, version)?)),
         ApiKey::OffsetForLeaderEpoch => {

@@ -84,7 +84,7 @@ const FETCH_FORGOTTEN: &[Field] = &[until(12, Text), since(13, Fixed(16)), alway
 const LIST_OFFSETS: &[Field] =
     &[always(Fixed(4)), since(2, Fixed(1)), always(StructArray(LIST_OFFSETS_TOPIC)), since(10, Fixed(4))];
 const LIST_OFFSETS_TOPIC: &[Field] = &[always(Text), always(StructArray(LIST_OFFSETS_PARTITION))];
-const LIST_OFFSETS_PARTITION: &[Field] = &[always(Fixed(4)), since(4, Fixed(4)), always(Fixed(8))];
+const LIST_OFFSETS_PARTITION: &[Field] = &[always(Fixed(4)), since(4, Fixed(4)), always(Fixed(8)), until(0, Fixed(4))];
 
 const OFFSET_FOR_LEADER_EPOCH: &[Field] = &[since(3, Fixed(4)), always(StructArray(EPOCH_TOPIC))];
 const EPOCH_TOPIC: &[Field] = &[always(Text), always(StructArray(EPOCH_PARTITION))];

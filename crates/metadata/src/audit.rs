@@ -34,7 +34,7 @@ impl Metadata {
     /// # Errors
     /// With a sentence that says whose it is.
     pub fn check_writable(&self, name: &str) -> Result<(), String> {
-        self.own_topic(name).map_or(Ok(()), |_| free_topic_name(name))
+        crate::topics::refuse_own(name, self.own_topic(name))
     }
 
     /// Whether clients may create the topic. Until logins are on, names that the first release allowed stay free.
@@ -46,11 +46,15 @@ impl Metadata {
     }
 
     /// Which of muster's own topics an existing one is.
-    pub(crate) fn own_topic<'a>(&self, name: &'a str) -> Option<OwnTopic<'a>> {
+    #[must_use]
+    pub fn own_topic<'a>(&self, name: &'a str) -> Option<OwnTopic<'a>> {
+        if name == crate::OFFSETS_TOPIC {
+            return self.offsets_topic().map(|_| OwnTopic::Offsets);
+        }
         OwnTopic::of(name).filter(|own| match own {
             OwnTopic::Audit => self.audit_started,
             OwnTopic::Samples { cluster } => self.attachments.contains_key(*cluster),
-            OwnTopic::Events | OwnTopic::Console { .. } => true,
+            OwnTopic::Events | OwnTopic::Console { .. } | OwnTopic::Offsets => true,
         })
     }
 

@@ -22,6 +22,8 @@ const EVENTS_MS: i64 = 30 * 24 * 3_600_000;
 /// ... unless there are very many.
 const EVENTS_BYTES: i64 = 256 << 20;
 const CONSOLE_BYTES: i64 = 64 << 20;
+/// Readers of `__consumer_offsets` begin at its start, so it is compacted early.
+const OFFSETS_CONFIG: [(&str, &str); 2] = [(topic::CLEANUP_POLICY, "compact"), ("segment.bytes", "4194304")];
 
 /// The topic that holds the console of a VM.
 #[must_use]
@@ -34,8 +36,14 @@ pub fn console_topic(vm: &str) -> String {
 pub enum OwnTopic<'a> {
     Events,
     Audit,
-    Console { vm: &'a str },
-    Samples { cluster: &'a str },
+    Console {
+        vm: &'a str,
+    },
+    Samples {
+        cluster: &'a str,
+    },
+    /// Only [`Metadata::own_topic`] returns this, because users can have a topic of the same name.
+    Offsets,
 }
 
 impl OwnTopic<'_> {
@@ -56,8 +64,9 @@ impl OwnTopic<'_> {
     }
 
     /// How much of it is kept: of a console the last output, however old.
-    fn bounds(self) -> Vec<(String, String)> {
+    pub(crate) fn bounds(self) -> Vec<(String, String)> {
         let (ms, bytes) = match self {
+            OwnTopic::Offsets => return OFFSETS_CONFIG.map(|(key, value)| (key.into(), value.into())).into(),
             OwnTopic::Events => (EVENTS_MS, EVENTS_BYTES),
             OwnTopic::Audit => (AUDIT_RETENTION.0 as i64, AUDIT_RETENTION_BYTES as i64),
             OwnTopic::Console { .. } => (-1, CONSOLE_BYTES),
@@ -73,8 +82,13 @@ impl OwnTopic<'_> {
 /// # Errors
 /// With a sentence that says whose it is.
 pub fn free_topic_name(name: &str) -> Result<(), String> {
-    let what = match OwnTopic::of(name) {
+    refuse_own(name, OwnTopic::of(name))
+}
+
+pub(crate) fn refuse_own(name: &str, own: Option<OwnTopic<'_>>) -> Result<(), String> {
+    let what = match own {
         None => return Ok(()),
+        Some(OwnTopic::Offsets) => "the offsets of consumer groups".to_owned(),
         Some(OwnTopic::Events) => "the cluster's events".to_owned(),
         Some(OwnTopic::Audit) => "the audit trail".to_owned(),
         Some(OwnTopic::Console { vm }) => format!("the console of a VM named {vm}"),
@@ -237,6 +251,9 @@ impl Metadata {
         replace: bool,
     ) -> CommandResult {
         let own = self.own_topic(name);
+        if own == Some(OwnTopic::Offsets) && !changes.iter().all(|(key, _)| topic::is_throttle(key)) {
+            return refuse(ErrorCode::InvalidArgument, format!("muster writes {name}: only throttles can be changed"));
+        }
         let defaults: BTreeMap<_, _> = own.map(OwnTopic::bounds).into_iter().flatten().collect();
         // Otherwise a short retention would be a way to delete the trail.
         let shortens = |(key, value): &&(String, Option<String>)| {
@@ -277,7 +294,7 @@ impl Metadata {
                 Some(format!("{name} is in use: run `muster beam detach {cluster}` first"))
             }
             // Of a VM that is gone, the console stays until somebody deletes it.
-            Some(OwnTopic::Console { .. }) | None => None,
+            Some(OwnTopic::Console { .. } | OwnTopic::Offsets) | None => None,
         };
         if let Some(reason) = kept {
             return refuse(ErrorCode::FailedPrecondition, reason);

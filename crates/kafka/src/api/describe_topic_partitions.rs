@@ -45,6 +45,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeTopicParti
             let topic = Topic::default()
                 .with_error_code(found.error_code)
                 .with_name(found.name)
+                .with_is_internal(found.is_internal)
                 .with_topic_id(found.topic_id)
                 .with_topic_authorized_operations(found.topic_authorized_operations);
             response.topics.push(topic.with_partitions(partitions));

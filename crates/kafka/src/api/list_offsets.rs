@@ -20,6 +20,10 @@ use crate::offset_lookup::{FoundOffset, OffsetLookupError, find_offset};
 use crate::topics::{TopicRef, View};
 
 pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListOffsetsRequest) -> Outcome {
+    context.answer(respond(call, context, request).await)
+}
+
+pub(super) async fn respond(call: Arc<Call>, context: Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let view = call.view(false);
     let isolation = isolation(request.isolation_level);
     let topics = request.topics.into_iter().map(|topic| {
@@ -32,7 +36,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListOffse
         }
     });
     let topics = join_all(topics).await;
-    context.answer(ListOffsetsResponse::default().with_topics(topics))
+    ListOffsetsResponse::default().with_topics(topics)
 }
 
 /// Since when the answer has room for a leader epoch.

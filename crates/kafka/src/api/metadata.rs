@@ -13,11 +13,12 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use metadata::{PartitionRecord, TopicRecord};
+use metadata::{OFFSETS_TOPIC, OwnTopic, PartitionRecord, TopicRecord};
 use tracing::info;
 
 use crate::api::admin::broker_ids;
 use crate::api::create_topics::{self, NewTopic};
+use crate::api::internal_topics;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::limits::TOPIC_READY_WAIT;
@@ -32,7 +33,10 @@ const NULL_NAMES_SINCE: i16 = 12;
 pub(crate) async fn answer(call: Arc<Call>, context: Context, request: MetadataRequest) -> Outcome {
     let wanted = wanted(&request, context.version);
     // Until version 4 clients could not say, and meant yes.
-    let creates = call.config.auto_create_topics && (request.allow_auto_topic_creation || context.version < 4);
+    let creates = call.creates_topics() && (request.allow_auto_topic_creation || context.version < 4);
+    if wanted.iter().flatten().any(|topic| matches!(topic, TopicRef::Name(name) if name.as_str() == OFFSETS_TOPIC)) {
+        internal_topics::provide_offsets(&call).await;
+    }
     if creates {
         create_missing(&call, &wanted).await;
     }
@@ -92,7 +96,7 @@ async fn create_missing(call: &Arc<Call>, wanted: &Option<Vec<TopicRef>>) {
             TopicRef::Name(name) => Some(name.as_str()),
             TopicRef::Id(_) => None,
         })
-        .filter(|name| !view.metadata.topics.contains_key(*name))
+        .filter(|name| !view.metadata.topics.contains_key(*name) && !internal_topics::NAMES.contains(name))
         .filter(|name| call.caller.sees(ResourceType::Topic, name))
         .filter(|name| stream::topic::check_name(name).is_ok() && view.metadata.check_collision(name).is_ok())
         .collect();
@@ -106,9 +110,10 @@ async fn create_missing(call: &Arc<Call>, wanted: &Option<Vec<TopicRef>>) {
     if missing.is_empty() {
         return;
     }
-    let partitions = call.config.default_partitions;
+    let partitions = call.default_partitions();
+    let replication_factor = view.metadata.default_replication_factor();
     let create = |name: &&str| {
-        let topic = NewTopic { name: (*name).to_owned(), partitions, ..NewTopic::default() };
+        let topic = NewTopic { name: (*name).to_owned(), partitions, replication_factor, ..NewTopic::default() };
         create_topics::create(call, topic, TOPIC_READY_WAIT)
     };
     let results = join_all(missing.iter().map(create)).await;
@@ -157,6 +162,7 @@ fn describe(call: &Call, view: &View, topic: &TopicRecord, operations: bool) -> 
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
         .with_topic_id(Uuid::from_bytes(topic.topic_id.0))
+        .with_is_internal(view.metadata.own_topic(&topic.name) == Some(OwnTopic::Offsets))
         .with_partitions(partitions.collect())
         .with_topic_authorized_operations(operations)
 }

@@ -23,6 +23,7 @@ use runtime::{Clock, Exposition, Kind, Registry, Supervisor, TaskSnapshot};
 use tokio::sync::Mutex;
 use transport::Transport;
 
+use crate::groups::lag;
 use crate::handle::{NodeHandle, REQUEST_QUEUE};
 use crate::services::Services;
 
@@ -74,6 +75,7 @@ impl Scraper {
         };
         let deadline = Clock.now().mono.plus(CORE_WITHIN);
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await;
+        let lags = if stats.is_some() { lag::measure(&self.handle).await } else { Vec::new() };
         let metadata = self.handle.metadata();
         let certificates = alerts::certificates(&metadata, served.ok().and_then(|report| report.certificate));
         let mut out = Exposition::new();
@@ -82,6 +84,7 @@ impl Scraper {
         let waiting = self.handle.queues.iter().map(|queue| REQUEST_QUEUE.saturating_sub(queue.capacity())).sum();
         core(&mut out, stats.as_deref(), waiting, &metadata);
         tables(&mut out, &metadata);
+        lag::write(&mut out, lags);
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
         backups::write(&mut out, &metadata.backups);
         crate::beam::metrics::write(&mut out, &self.handle.views.beam);
@@ -118,6 +121,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     process::write(&mut out, Path::new("/"), &[("core".to_owned(), (0.0, 0.0))].into());
     core(&mut out, Some(&stats), 0, metadata);
     tables(&mut out, metadata);
+    lag::write(&mut out, vec![lag::Lag { records: Some(0), ..Default::default() }]);
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
     backups::write(&mut out, &metadata.backups);
     crate::beam::metrics::write_example(&mut out);
@@ -135,6 +139,12 @@ fn core(out: &mut Exposition, stats: Option<&engine::ConsensusStats>, waiting: u
     out.gauge("muster_core_requests_queued", "Requests that wait to be taken by the core.", waiting as f64);
     if let Some(stats) = stats {
         consensus::write(out, stats, metadata);
+        let is_silent =
+            |node: &base::NodeId| stats.peers.get(node).is_none_or(|ms| *ms >= base::limits::NODE_UNREACHABLE_AFTER.0);
+        let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node);
+        let unknown = hosts.filter(|node| *node != stats.node && is_silent(node)).count();
+        let help = "Virtual machines whose nodes this node cannot reach. Their last phases may no longer hold.";
+        out.gauge("muster_cluster_vms_unknown", help, unknown as f64);
     }
 }
 
@@ -158,7 +168,13 @@ fn tables(out: &mut Exposition, metadata: &Metadata) {
     let nodes = "Members of the cluster, by state: active, draining, lost, leaving or removing.";
     by(out, "muster_cluster_nodes", nodes, "lifecycle", lifecycles);
     let phases = metadata.vms.values().map(|vm| format!("{:?}", vm.phase).to_lowercase());
-    by(out, "muster_cluster_vms", "Virtual machines in the cluster, by phase.", "phase", phases);
+    by(
+        out,
+        "muster_cluster_vms",
+        "Virtual machines in the cluster, by the phase that their nodes reported last.",
+        "phase",
+        phases,
+    );
     let dropped = metadata.outbox_dropped as f64;
     let help = "Events that were dropped because too many were waiting to be published.";
     out.counter("muster_cluster_events_dropped_total", help, dropped);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use serde_json::json;
-use testkit::{Cluster, Folder, Process, Signal, Start, wait_until};
+use testkit::{Cluster, Folder, Process, Shell, Signal, Start, wait_until};
 
 use crate::support::{PATIENCE, produce_to_each, wait_tolerant, wait_voters};
 
@@ -119,5 +119,63 @@ fn commits_survive_the_death_of_coordinators() {
         let assigned = committer.output().lines().filter(|line| line.starts_with("assigned")).count();
         ensure!(assigned == 1, "partitions were assigned {assigned} times");
         Ok(())
+    });
+}
+
+/// `last_record` prints the sizes of key and value of the last record that `__consumer_offsets` has for an offset in `jobs`.
+/// `last_offset` prints that offset in hexadecimal, behind the end of its key.
+const MONITOR: &str = r#"
+records() { kcat -b $KAFKA -C -q -e -t __consumer_offsets -f "$1"; }
+last_record() { records '%K %S\n' | grep '^21 ' | tail -1; }
+last_offset() { records '%k%s' | od -An -v -tx1 | tr -d ' \n' | grep -o '6a6f6273000000000003.\{16\}' | tail -1; }
+"#;
+
+fn monitor(folder: &Folder, node: &testkit::Node) -> Shell {
+    Shell::new(folder, node).with(&format!("KAFKA={}{MONITOR}", node.kafka))
+}
+
+/// Commits an offset of the 100 records, and waits until both kinds of monitor see it.
+fn ensure_monitored(shell: &Shell, offset: u64) -> anyhow::Result<()> {
+    shell.soon_says(&format!("muster group reset billing --topic jobs --to {offset}"), "billing")?;
+    shell.soon_says("last_offset", &format!("{offset:016x}"))?;
+    let lag = format!("group=\"billing\",topic=\"jobs\"}} {}\n", 100 - offset);
+    shell.soon_says("curl -fsS $MUSTER_API/metrics/cluster | grep consumer_group_lag", &lag)
+}
+
+#[test]
+fn lag_shows_in_metrics_and_in_consumer_offsets() {
+    Folder::scenario("lag", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = monitor(folder, &cluster.nodes[0]);
+        shell.run("seq 100 | kcat -b $KAFKA -P -t jobs")?;
+        ensure_monitored(&shell, 10)?;
+        shell.fails("echo x | kcat -b $KAFKA -P -k key -t __consumer_offsets", "Invalid topic")?;
+        shell.says("kcat -b $KAFKA -L -t __transaction_state", "Unknown topic")?;
+        shell.run("muster group delete billing")?;
+        shell.soon_says("last_record", "21 -1")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn monitors_follow_a_group_to_its_next_coordinator() {
+    Folder::scenario("lag-failover", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        wait_tolerant(&cluster.nodes[0])?;
+        let shell = monitor(folder, &cluster.nodes[0]);
+        shell.run("seq 100 | kcat -b $KAFKA -P -t jobs")?;
+        ensure_monitored(&shell, 10)?;
+        for at in 0..3 {
+            wait_tolerant(&cluster.nodes[at])?;
+            cluster.nodes[at].kill()?;
+            ensure_monitored(&monitor(folder, &cluster.nodes[(at + 1) % 3]), 20 + at as u64)?;
+            cluster.nodes[at].start(&Start::Up)?;
+            cluster.wait_ready(PATIENCE)?;
+        }
+        shell.run("muster group delete billing")?;
+        shell.soon_says("last_record", "21 -1")?;
+        // The next reader gets a new topic.
+        shell.run("muster topic delete __consumer_offsets")?;
+        ensure_monitored(&shell, 30)
     });
 }
