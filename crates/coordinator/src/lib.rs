@@ -18,6 +18,7 @@ mod coordinator;
 pub mod limits;
 mod pattern;
 mod request;
+mod settings;
 mod state;
 mod subscription;
 mod transactions;
@@ -26,10 +27,11 @@ mod undecided;
 pub use coordinator::{Action, Coordinator, Ticket, Token, Topics, View};
 pub use pattern::Pattern;
 pub use request::*;
+pub use settings::Settings;
 pub use state::{
     Assignment, ClassicMember, CommittedOffset, ConsumerGroup, ConsumerGroupChanges, ConsumerMember, CurrentAssignment,
     GroupRecord, Groups, GroupsCommand, GroupsSnapshot, MemberChanges, MemberMetadata, MemberRecord,
     STATIC_MEMBER_AWAY, TopicOffsets, TopicPartitions,
 };
-pub use subscription::{assigned_partitions, is_consumer_protocol};
+pub use subscription::{assigned_partitions, encode_assignment, is_consumer_protocol};
 pub use transactions::*;

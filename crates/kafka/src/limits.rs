@@ -53,3 +53,5 @@ pub const GROUP_JOIN_SLACK: Millis = Millis(10_000);
 pub const PARTITION_CHANGES_MAX: usize = 64;
 /// How long a client waits for a preferred replica to take over.
 pub const PREFERRED_ELECTION_WAIT: Millis = Millis(10_000);
+/// Refused records that one produce response names (KIP-467). Each has a message, which is larger than a small record.
+pub const RECORD_ERRORS_MAX: usize = 1_000;

@@ -8,6 +8,7 @@ use base::{GroupId, Millis, NodeId, TopicId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
+use metadata::cluster_settings::{AUTO_CREATE_TOPICS, NUM_PARTITIONS};
 use metadata::{Metadata, NodeRecord, TopicRecord};
 use tokio::time::{Instant, timeout_at};
 
@@ -149,6 +150,16 @@ pub(crate) struct Leader {
 }
 
 impl Call {
+    /// Whether topics are created on first use. The cluster's setting overrides the node's flag.
+    pub(crate) fn creates_topics(&self) -> bool {
+        self.broker.metadata().cluster_setting(AUTO_CREATE_TOPICS).unwrap_or(self.config.auto_create_topics)
+    }
+
+    /// The partitions of a new topic. The cluster's setting overrides the node's flag.
+    pub(crate) fn default_partitions(&self) -> u32 {
+        self.broker.metadata().cluster_setting(NUM_PARTITIONS.key).unwrap_or(self.config.default_partitions)
+    }
+
     /// The cluster now, with topic ids if the request uses them.
     pub(crate) fn view(&self, by_id: bool) -> View {
         let metadata = self.broker.metadata();

@@ -123,7 +123,7 @@ async fn topics_are_described_in_every_version() {
 }
 
 #[tokio::test]
-async fn brokers_show_what_tools_look_for_and_cannot_be_changed() {
+async fn brokers_show_what_tools_look_for() {
     let (node, address) = Node::start().await;
     node.add_node(2, "[fd00::2]:9092");
     let mut client = Client::connect(address).await;
@@ -133,19 +133,24 @@ async fn brokers_show_what_tools_look_for_and_cannot_be_changed() {
         ("broker.rack", "b"),
         ("advertised.listeners", "PLAINTEXT://[fd00::2]:9092"),
         ("auto.create.topics.enable", "true"),
+        ("connections.max.reauth.ms", "0"),
         ("default.replication.factor", "2"),
         ("log.retention.ms", "604800000"),
         ("message.max.bytes", "1048588"),
     ] {
         let config = named(&broker, key);
-        assert_eq!((config.value.as_deref(), config.read_only), (Some(value), true), "{key}");
+        assert_eq!(
+            (config.value.as_deref(), config.read_only),
+            (Some(value), metadata::cluster_settings::find(key).is_err()),
+            "{key}"
+        );
     }
     assert!(named(&broker, "log.retention.ms").documentation.as_deref().unwrap().contains("deleted"));
     let of_all = describe(&mut client, 4, asked(BROKER, "", None)).await;
     assert_eq!((of_all.error_code, of_all.configs.len()), (0, 0));
     let (code, message) = change(&mut client, (BROKER, "1"), &[("log.retention.ms", SET, Some("5"))], false).await;
     assert_eq!(code, ResponseError::InvalidRequest.code());
-    assert!(message.contains("configured when they start"), "{message}");
+    assert!(message.contains("--entity-default"), "{message}");
 }
 
 #[tokio::test]
@@ -159,14 +164,18 @@ async fn single_settings_are_changed() {
     assert_eq!(own(&mut client, "orders").await, "", "it was only checked");
     assert_eq!(change(&mut client, orders, &both, false).await.0, 0);
     assert_eq!(own(&mut client, "orders").await, "retention.ms=5 segment.ms=7");
-    let lists = [("retention.ms", DELETE, None), ("cleanup.policy", APPEND, Some("delete"))];
+    // MirrorMaker also resets the settings of newer releases of Kafka.
+    let lists = [
+        ("remote.copy.lag.ms", DELETE, None),
+        ("retention.ms", DELETE, None),
+        ("cleanup.policy", APPEND, Some("delete")),
+    ];
     assert_eq!(change(&mut client, orders, &lists, false).await.0, 0);
     assert_eq!(own(&mut client, "orders").await, "cleanup.policy=delete segment.ms=7");
 
     let (config, request) = (ResponseError::InvalidConfig, ResponseError::InvalidRequest);
     for (operations, error, says) in [
         (&[("retention", SET, Some("5"))][..], config, "did you mean 'retention.ms'?"),
-        (&[("retention", DELETE, None)], config, "unknown topic setting"),
         (&[("segment.ms", DELETE, None), ("retention.ms", SET, Some("soon"))], config, "whole numbers"),
         (&[("cleanup.policy", APPEND, Some("burn"))], config, "cannot be 'delete,burn'"),
         (&[("cleanup.policy", SUBTRACT, Some("delete"))], config, "cannot be ''"),
@@ -274,4 +283,36 @@ async fn a_new_topic_is_answered_with_its_defaults_too() {
         let mut configs = response.topics[0].configs.iter().flatten();
         assert!(configs.any(|it| (&*it.name, it.value.as_deref(), it.config_source) == expected), "{response:?}");
     }
+}
+
+#[tokio::test]
+async fn the_defaults_of_all_brokers_are_the_clusters_settings() {
+    let (node, address) = Node::start().await;
+    node.create("orders", 1);
+    let mut client = Client::connect(address).await;
+    let changes = [
+        ("log.retention.ms", SET, Some("-1")),
+        ("log.cleanup.policy", APPEND, Some("compact")),
+        ("leader.replication.throttled.rate", SET, Some("5")),
+        ("num.io.threads", DELETE, None),
+    ];
+    assert_eq!(change(&mut client, (BROKER, ""), &changes, false).await.0, 0);
+    for (kind, name, key, value) in [
+        (BROKER, "", "log.retention.ms", "-1"),
+        (BROKER, "1", "log.retention.ms", "-1"),
+        (BROKER, "1", "leader.replication.throttled.rate", "5"),
+        (TOPIC, "orders", "retention.ms", "-1"),
+        (TOPIC, "orders", "cleanup.policy", "delete,compact"),
+    ] {
+        let described = describe(&mut client, 4, asked(kind, name, None)).await;
+        let config = named(&described, key);
+        assert_eq!((config.value.as_deref(), config.config_source), (Some(value), 3), "{key}");
+    }
+    let (code, _) = change(&mut client, (BROKER, ""), &[("group.max.session.timeout.ms", SET, Some("1"))], true).await;
+    assert_eq!(code, ResponseError::InvalidConfig.code());
+
+    let nothing = alter_configs_request::AlterConfigsResource::default().with_resource_type(BROKER);
+    let request = AlterConfigsRequest::default().with_resources(vec![nothing]);
+    let _: AlterConfigsResponse = client.ask(ApiKey::AlterConfigs, 2, &request).await;
+    assert_eq!(describe(&mut client, 4, asked(BROKER, "", None)).await.configs, []);
 }

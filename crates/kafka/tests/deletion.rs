@@ -148,3 +148,44 @@ async fn the_cleanup_policy_decides_on_keys_and_deletion() {
         assert_eq!(delete(&mut client, 2, topic, 0, 1).await, deleted, "{policy}");
     }
 }
+
+#[tokio::test]
+async fn a_refused_batch_names_its_bad_records() {
+    let (node, address) = Node::start().await;
+    node.create("table", 1);
+    let changes = vec![("log.cleanup.policy".into(), Some("compact".into()))];
+    node.command(metadata::Command::ConfigureCluster { changes });
+    let mut client = Client::connect(address).await;
+    // `k` lacks a key, and `t` is from tomorrow.
+    let record = |kind| stream::Record {
+        key: (kind != 'k').then(|| "key".into()),
+        timestamp: wall().0 + if kind == 't' { 86_400_000 } else { 0 },
+        ..Default::default()
+    };
+    let most = kafka::limits::RECORD_ERRORS_MAX;
+    for (kinds, error, named) in [
+        (".k..k", ResponseError::InvalidRecord, vec![1, 4]),
+        ("..t.", ResponseError::InvalidTimestamp, vec![2]),
+        ("k.t", ResponseError::InvalidTimestamp, vec![0, 2]),
+        (&"k".repeat(most + 1), ResponseError::InvalidRecord, (0..).take(most).collect()),
+    ] {
+        let records: Vec<_> = kinds.chars().map(record).collect();
+        let response = produced(&mut client, "table", stream::encode_batch(&records, None).unwrap()).await;
+        let indexes: Vec<_> = response.record_errors.iter().map(|it| it.batch_index).collect();
+        assert_eq!((response.error_code, indexes), (error.code(), named));
+    }
+}
+
+#[tokio::test]
+async fn burrow_gets_end_offsets_in_version_0() {
+    let (node, address) = Node::start().await;
+    node.create("t", 1);
+    let mut client = Client::connect(address).await;
+    produced(&mut client, "t", batch(&["a", "b", "c"])).await;
+    let header = b"\0\x02\0\0\0\0\0\x07\0\0";
+    let partition = b"\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0";
+    let request = [&header[..], &[0xff; 4], partition, &[0xff; 8], b"\0\0\0\x01"].concat();
+    client.send_bytes(&request).await;
+    let expected = [&b"\0\0\0\x07"[..], partition, b"\0\0\0\0\0\x01", &3_i64.to_be_bytes()].concat();
+    assert_eq!(client.receive_bytes().await.unwrap(), expected);
+}

@@ -6,6 +6,7 @@ mod apply;
 mod assignment;
 mod backups;
 mod beam;
+mod cluster_settings;
 mod encodings;
 #[path = "../../wire/tests/fixtures/mod.rs"]
 mod fixtures;

@@ -184,21 +184,21 @@ fn what_a_node_counts_of_its_consensus_stands_under_its_own_name_in_both_forms()
 #[test]
 fn the_status_says_at_which_version_the_cluster_is_and_whether_it_is_held_there() {
     let world = World::new(3);
-    assert!(world.shown("cluster.status", json!({})).contains("\ncluster version: 3\n"));
-    assert_eq!(world.value("cluster.hold", json!({})).unwrap(), json!({ "active": 3, "held_at": 3 }));
-    assert!(world.shown("cluster.status", json!({})).contains("\ncluster version: 3 (held at 3)\n"));
-    assert_eq!(world.value("cluster.release", json!({})).unwrap(), json!({ "active": 3, "held_at": null }));
+    assert!(world.shown("cluster.status", json!({})).contains("\ncluster version: 4\n"));
+    assert_eq!(world.value("cluster.hold", json!({})).unwrap(), json!({ "active": 4, "held_at": 4 }));
+    assert!(world.shown("cluster.status", json!({})).contains("\ncluster version: 4 (held at 4)\n"));
+    assert_eq!(world.value("cluster.release", json!({})).unwrap(), json!({ "active": 4, "held_at": null }));
     let version = &world.value("cluster.status", json!({})).unwrap()["version"];
-    assert_eq!(*version, json!({ "active": 3, "possible": 3, "held_at": null, "waits_for": [] }));
+    assert_eq!(*version, json!({ "active": 4, "possible": 4, "held_at": null, "waits_for": [] }));
 }
 
 #[test]
 fn the_version_has_a_command_of_its_own_that_asks_the_leader() {
     let world = World::new(3);
-    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 3");
+    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 4");
     world.value("cluster.hold", json!({})).unwrap();
-    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 3 (held at 3)");
-    let held = json!({ "active": 3, "possible": 3, "held_at": 3, "waits_for": [] });
+    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 4 (held at 4)");
+    let held = json!({ "active": 4, "possible": 4, "held_at": 4, "waits_for": [] });
     assert_eq!(world.value("cluster.version", json!({})).unwrap(), held);
     world.no_leader();
     assert_eq!(code(world.value("cluster.version", json!({}))), ErrorCode::NoLeader);
@@ -338,7 +338,11 @@ fn topics_are_configured_and_show_what_is_in_force() {
     let config = json!({ "preallocate": "true", "retention.ms": "60000", "segment.ms": "1000" });
     assert_eq!(changed["config"], config);
     let shown = world.shown("topic.configure", json!({ "name": "orders", "config": { "segment.ms": "default" } }));
-    assert_eq!(shown, "topic orders is configured: preallocate=true retention.ms=60000");
+    assert_eq!(
+        shown,
+        "topic orders is configured: preallocate=true retention.ms=60000\n\
+         note: preallocate has no effect: it is only stored, for Kafka's tools"
+    );
 
     let shown = world.shown("topic.describe", json!({ "name": "orders" }));
     let row = |name| under_titles(&shown, "VALUE", name).iter().map(|(_, cell)| *cell).collect::<Vec<_>>();

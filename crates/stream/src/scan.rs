@@ -23,6 +23,18 @@ pub(crate) fn find(header: &BatchHeader, batch: &Bytes, timestamp: i64) -> Optio
     None
 }
 
+/// Calls `each` with a record's index, its timestamp and whether it has a key, for the records that [`check_records`] reads.
+pub(crate) fn visit(batch: &Bytes, mut each: impl FnMut(i32, i64, bool)) {
+    let Ok(header) = BatchHeader::read(batch) else { return };
+    let Ok(codec) = header.compression() else { return };
+    let Ok(records) = compression::reader(codec, &batch[HEADER_BYTES..]) else { return };
+    let mut records = records.take(RECORDS_CHECKED_BYTES_MAX);
+    for index in 0..header.record_count {
+        let Ok(record) = next(&mut records) else { return };
+        each(index, header.base_timestamp.wrapping_add(record.timestamp_delta), record.has_key);
+    }
+}
+
 /// Checks that the records can be read and are as many, at the offsets, as the header says. A consumer stops for good at a
 /// batch of which that is not true. Returns the least and the greatest timestamp, which the header may have wrong.
 ///

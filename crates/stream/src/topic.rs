@@ -15,7 +15,9 @@ mod settings;
 mod throttle;
 
 pub use compaction::{CLEANUP_POLICY, Compaction, allows_deletion};
-pub use settings::{Effect, Setting, ValueType, check_config, effective_settings, find, settings};
+pub use settings::{
+    Effect, Setting, ValueType, caveat, check_config, effective_settings, find, key_of_default, nearest, settings,
+};
 pub use throttle::{ThrottleSide, is_throttle};
 
 /// Why a topic is refused.
@@ -201,17 +203,41 @@ impl WriteRules {
         Ok(batch)
     }
 
+    /// The first `max` records of a batch that break a rule, each with its index in the batch (KIP-467).
+    #[must_use]
+    pub fn refused_records(&self, batch: &Bytes, wall: Wall, max: usize) -> Vec<(i32, BatchError)> {
+        let mut refused = Vec::new();
+        crate::scan::visit(batch, |index, timestamp, has_key| {
+            let checked =
+                if self.keyed && !has_key { Err(BatchError::KeyMissing) } else { self.check_time(timestamp, wall) };
+            if let Err(error) = checked
+                && refused.len() < max
+            {
+                refused.push((index, error));
+            }
+        });
+        refused
+    }
+
+    fn check_time(&self, timestamp: i64, wall: Wall) -> Result<(), BatchError> {
+        // A record without a time is not late.
+        if self.append_time || timestamp < 0 {
+            Ok(())
+        } else if timestamp > wall.plus(self.ahead_max).0 {
+            Err(BatchError::TimestampAhead { timestamp, max: self.ahead_max })
+        } else if timestamp < wall.0.saturating_sub_unsigned(self.behind_max.0) {
+            Err(BatchError::TimestampBehind { timestamp, max: self.behind_max })
+        } else {
+            Ok(())
+        }
+    }
+
     fn with_times(&self, batch: Bytes, (least, greatest): (i64, i64), wall: Wall) -> Result<Bytes, BatchError> {
         if self.append_time {
             return batch::with_append_time(&batch, wall);
         }
-        if greatest > wall.plus(self.ahead_max).0 {
-            return Err(BatchError::TimestampAhead { timestamp: greatest, max: self.ahead_max });
-        }
-        // A record without a time is not late.
-        if least >= 0 && least < wall.0.saturating_sub_unsigned(self.behind_max.0) {
-            return Err(BatchError::TimestampBehind { timestamp: least, max: self.behind_max });
-        }
+        self.check_time(greatest, wall)?;
+        self.check_time(least, wall)?;
         // As Kafka does: what the header says of the records' times is what they are looked up by.
         let right = BatchHeader::read(&batch)?.max_timestamp == greatest;
         if right { Ok(batch) } else { batch::with_max_timestamp(&batch, greatest) }

@@ -23,6 +23,18 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "function-length",
+        path: "crates/metadata/src/growth.rs",
+        item: "is_taken_on_full_disk",
+        reason: "one exhaustive match that names each command",
+    },
+    Exception {
+        rule: "function-length",
+        path: "crates/metadata/src/version.rs",
+        item: "since",
+        reason: "one exhaustive match that names each command",
+    },
+    Exception {
+        rule: "function-length",
         path: "crates/metadata/src/snapshot.rs",
         item: "encode",
         reason: "it names every table, so that the compiler notices one that is not stored",

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use base::limits::OFFSETS_RETENTION;
 use base::{Millis, Mono, Wall};
 
 use super::subscribed::Readers;
@@ -96,7 +95,7 @@ fn look_through(view: &View<'_>, name: &str, readers: &Readers<'_>, after: Optio
             Readers::Members(subscribed) => (!subscribed.contains(topic)).then_some(i64::MIN),
         };
         let gone = view.topics.topic(topic).is_none_or(|(topic_id, _)| topic_id != offsets.topic_id);
-        let expired = expired(offsets, unused, gone, view.now.wall);
+        let expired = expired(offsets, unused, gone, view.settings.offsets_retention, view.now.wall);
         found.keeps |= expired.len() < offsets.partitions.len();
         if !expired.is_empty() {
             found.expired.insert(topic.to_owned(), expired);
@@ -106,12 +105,12 @@ fn look_through(view: &View<'_>, name: &str, readers: &Readers<'_>, after: Optio
 }
 
 /// The partitions whose offsets have expired. `unused`: since when nobody has needed them, if that is so.
-fn expired(offsets: &TopicOffsets, unused: Option<i64>, gone: bool, now: Wall) -> Vec<i32> {
+fn expired(offsets: &TopicOffsets, unused: Option<i64>, gone: bool, retention: Millis, now: Wall) -> Vec<i32> {
     let is_over = |since: i64, kept: Millis| Wall(since).plus(kept) <= now;
     let is_expired = |offset: &CommittedOffset| {
         let unused = unused.is_some_and(|since| match offset.expires {
             Some(expires) => expires <= now.0,
-            None => is_over(since.max(offset.committed), OFFSETS_RETENTION),
+            None => is_over(since.max(offset.committed), retention),
         });
         unused || (gone && is_over(offset.committed, OFFSETS_OF_UNKNOWN_TOPIC_KEPT))
     };

@@ -3,7 +3,7 @@
 use std::mem;
 
 use base::Mono;
-use base::limits::{GROUP_INITIAL_DELAY, GROUP_MEMBERS_MAX};
+use base::limits::GROUP_MEMBERS_MAX;
 
 use super::Ticket;
 use super::group::{Group, Initial, Joining, LiveMember, Phase, metadata, millis, protocols_size};
@@ -178,7 +178,7 @@ impl Group {
         }
         let latest = now.plus(self.rebalance_timeout());
         self.phase = Phase::Joining(if self.is_empty() {
-            let ends = now.plus(GROUP_INITIAL_DELAY);
+            let ends = now.plus(turn.settings.initial_delay);
             Joining { ends, initial: Some(Initial { latest, grew: false }) }
         } else {
             Joining { ends: latest, initial: None }
@@ -201,7 +201,7 @@ impl Group {
             && mem::take(&mut initial.grew)
             && now < initial.latest
         {
-            *ends = now.plus(GROUP_INITIAL_DELAY).min(initial.latest);
+            *ends = now.plus(turn.settings.initial_delay).min(initial.latest);
             return;
         }
         self.complete_join(turn);

@@ -20,11 +20,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use auth::acl::Subject;
-use base::limits::{GROUP_SESSION_TIMEOUT_MAX, GROUP_SESSION_TIMEOUT_MIN};
 use base::{Mono, Now, TopicId};
 
 use crate::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, GROUP_ID_BYTES_MAX};
-use crate::{GroupError, GroupKind, Groups, GroupsCommand, GroupsReply, GroupsRequest, Join, Listed};
+use crate::{GroupError, GroupKind, Groups, GroupsCommand, GroupsReply, GroupsRequest, Join, Listed, Settings};
 use consumer::{Draft, LiveConsumers};
 use expiry::Expiry;
 use group::{Group, millis};
@@ -68,6 +67,7 @@ pub trait Topics {
 /// What there is to see, all of one moment.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
+    pub settings: Settings,
     pub groups: &'a Groups,
     pub topics: &'a dyn Topics,
     pub now: Now,
@@ -152,7 +152,7 @@ impl Coordinator {
             coordinator.settle(name);
         }
         for (name, group) in view.groups.consumer_groups().filter(|(_, group)| !group.members().is_empty()) {
-            coordinator.consumers.insert(name.to_owned(), LiveConsumers::begin(group, view.now.mono));
+            coordinator.consumers.insert(name.to_owned(), LiveConsumers::begin(group, view));
             coordinator.arm(name);
         }
         coordinator
@@ -282,6 +282,7 @@ impl Coordinator {
                 self.member_offsets(view, ticket, &member, topics, stable)
             }
             GroupsRequest::List => self.answers.send(ticket, GroupsReply::Listed(self.list(view))),
+            GroupsRequest::State => self.answers.send(ticket, GroupsReply::State(Box::new(view.groups.clone()))),
             GroupsRequest::Describe { group } => {
                 let known = view.groups.group(&group).map(|record| Group::restored(Some(record), view.now.mono));
                 let group = self.groups.get(&group).or(known.as_ref());
@@ -301,11 +302,11 @@ impl Coordinator {
     }
 
     /// Whether it makes sense by itself.
-    fn check_join(join: &Join) -> Result<(), GroupError> {
+    fn check_join(join: &Join, settings: &Settings) -> Result<(), GroupError> {
         let timeout = millis(join.session_timeout_ms);
         if join.group.is_empty() || join.group.len() > GROUP_ID_BYTES_MAX {
             Err(GroupError::InvalidGroupId)
-        } else if !(GROUP_SESSION_TIMEOUT_MIN..=GROUP_SESSION_TIMEOUT_MAX).contains(&timeout) {
+        } else if !(settings.session_timeout_min..=settings.session_timeout_max).contains(&timeout) {
             Err(GroupError::InvalidSessionTimeout)
         } else {
             Ok(())
@@ -314,7 +315,7 @@ impl Coordinator {
 
     fn join(&mut self, view: &View<'_>, ticket: Ticket, join: Join) {
         let knows_member = self.groups.get(&join.group).is_some_and(|group| group.knows(&join));
-        if let Err(error) = Coordinator::check_join(&join) {
+        if let Err(error) = Coordinator::check_join(&join, &view.settings) {
             self.answers.refuse(ticket, error);
         } else if !knows_member && self.is_full(view) {
             self.answers.refuse(ticket, GroupError::Busy);
@@ -351,7 +352,7 @@ impl Coordinator {
         }
         let Some(group) = self.groups.get_mut(name) else { return };
         let (answers, member_ids) = (&mut self.answers, &mut self.member_ids);
-        let mut turn = Turn { now: view.now, applied, answers, member_ids, write: None };
+        let mut turn = Turn { now: view.now, settings: &view.settings, applied, answers, member_ids, write: None };
         act(group, &mut turn);
         if let Some(Write { record, then }) = turn.write {
             let put = GroupsCommand::Put { group: name.to_owned(), record };
@@ -420,6 +421,7 @@ fn changes_group(request: &GroupsRequest) -> Option<&str> {
         GroupsRequest::Offsets { .. }
         | GroupsRequest::MemberOffsets { .. }
         | GroupsRequest::List
+        | GroupsRequest::State
         | GroupsRequest::Describe { .. }
         | GroupsRequest::ConsumerDescribe { .. } => None,
         GroupsRequest::EndTransaction(_) | GroupsRequest::StableOffsets { .. } => None,

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use base::Now;
 
 use super::{Action, MemberIds, Ticket};
-use crate::{GroupError, GroupRecord, GroupsReply, Join};
+use crate::{GroupError, GroupRecord, GroupsReply, Join, Settings};
 
 pub(super) struct Turn<'a> {
     pub now: Now,
+    pub settings: &'a Settings,
     /// The group as the tables have it.
     pub applied: Option<&'a GroupRecord>,
     pub answers: &'a mut Answers,

@@ -5,12 +5,12 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use auth::acl::{AclOperation, ResourceType, Subject};
-use base::{ErrorCode, GroupId, Now, TopicId, hash64};
+use base::{ErrorCode, GroupId, Millis, Now, TopicId, hash64};
 use coordinator::{
-    Action, Coordinator, Groups, GroupsRequest, InTransaction, Marker, Ticket, Token, Topics, TransactionAction,
-    TransactionCoordinator, Transactions, TransactionsRequest, TransactionsView, View,
+    Action, Coordinator, Groups, GroupsRequest, InTransaction, Marker, Settings, Ticket, Token, Topics,
+    TransactionAction, TransactionCoordinator, Transactions, TransactionsRequest, TransactionsView, View,
 };
-use metadata::{CoordinatorKind, Metadata};
+use metadata::{CoordinatorKind, Metadata, cluster_settings};
 use stream::PartitionCommand;
 
 use crate::errors::error;
@@ -202,14 +202,33 @@ impl From<TransactionAction> for Wanted {
 }
 
 impl Sight<'_> {
+    fn settings(&self) -> Settings {
+        let number = |setting| self.topics.0.cluster_number(setting);
+        Settings {
+            session_timeout_min: Millis(number(&cluster_settings::SESSION_TIMEOUT_MIN)),
+            session_timeout_max: Millis(number(&cluster_settings::SESSION_TIMEOUT_MAX)),
+            initial_delay: Millis(number(&cluster_settings::INITIAL_REBALANCE_DELAY)),
+            consumer_session_timeout: Millis(number(&cluster_settings::CONSUMER_SESSION_TIMEOUT)),
+            consumer_heartbeat_interval: Millis(number(&cluster_settings::CONSUMER_HEARTBEAT_INTERVAL)),
+            offsets_retention: Millis(number(&cluster_settings::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000)),
+            transaction_timeout_max: Millis(number(&cluster_settings::TRANSACTION_TIMEOUT_MAX)),
+            transactional_id_retention: Millis(number(&cluster_settings::TRANSACTIONAL_ID_EXPIRATION)),
+        }
+    }
+
     fn with_groups<T>(&self, call: impl FnOnce(&View<'_>) -> T) -> T {
         let none = Groups::default();
-        call(&View { groups: self.groups.unwrap_or(&none), topics: &self.topics, now: self.now })
+        call(&View {
+            settings: self.settings(),
+            groups: self.groups.unwrap_or(&none),
+            topics: &self.topics,
+            now: self.now,
+        })
     }
 
     fn with_transactions<T>(&self, producer_id: Option<i64>, call: impl FnOnce(&TransactionsView<'_>) -> T) -> T {
         let (none, producer_id) = (Transactions::default(), Cell::new(producer_id));
         let transactions = self.transactions.unwrap_or(&none);
-        call(&TransactionsView { transactions, now: self.now, producer_id: &producer_id })
+        call(&TransactionsView { settings: self.settings(), transactions, now: self.now, producer_id: &producer_id })
     }
 }

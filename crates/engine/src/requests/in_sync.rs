@@ -41,8 +41,7 @@ impl NodeCore {
     /// Notes a write that needs more than a majority, or refuses it if too few replicas are reachable.
     pub(super) fn expect_in_sync(&mut self, origin: Origin, produce: &Produce) -> Result<(), RequestError> {
         let (metadata, group) = (&self.replicas.metadata, produce.group);
-        let topic = metadata.partitions.get(&group).and_then(|partition| metadata.topics.get(&partition.topic));
-        let replicas_min = topic.map_or(1, |topic| topic::replicas_min(&topic.config));
+        let replicas_min = metadata.partition_config(group).map_or(1, |config| topic::replicas_min(&config));
         if produce.acks != Acks::All || replicas_min <= metadata.voters(group) / 2 + 1 {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use metadata::{Command, Metadata, QuotaName};
 /// The objects of a command. `None` for what muster does by itself on behalf of any client.
 pub(crate) fn of_command(metadata: &Metadata, command: &Command) -> Option<Vec<String>> {
     Some(match command {
-        Command::CreateCoordinators { .. } => return None,
+        Command::CreateCoordinators { .. } | Command::CreateOffsetsTopic => return None,
         Command::CreateTopic { name, .. }
         | Command::CreateAssignedTopic { name, .. }
         | Command::GrowTopic { name, .. }
@@ -20,6 +20,7 @@ pub(crate) fn of_command(metadata: &Metadata, command: &Command) -> Option<Vec<S
             metadata.partitions.get(group).map(|it| it.topic.clone()).into_iter().collect()
         }
         Command::ConfigureBroker { node, .. } => node.iter().map(|node| format!("node {node}")).collect(),
+        Command::ConfigureCluster { changes } => changes.iter().map(|(key, _)| key.clone()).collect(),
         Command::CreateAcls { acls } | Command::DeleteAcls { acls } => acls.iter().map(ToString::to_string).collect(),
         Command::SetQuotas { entity, .. } => {
             let part = |(kind, name): (&str, &QuotaName)| match name {

@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
     incremental_alter_configs_response,
 };
 use kafka_protocol::protocol::StrBytes;
-use metadata::{Command, Metadata, TopicRecord};
+use metadata::{Command, Metadata, cluster_settings};
 use stream::topic::{self, TopicError, ValueType};
 
 use crate::api::admin::broker_configs;
 use crate::api::create_topics::{Failure, command_result};
-use crate::api::describe_configs::{BROKER, TOPIC, authorize};
+use crate::api::describe_configs::{BROKER, TOPIC, authorize, values_of};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 
@@ -121,19 +121,26 @@ async fn alter_all(
 async fn alter(call: &Arc<Call>, alteration: &Alteration, validate_only: bool) -> Result<(), Failure> {
     authorize(&call.caller, alteration.resource_type, &alteration.name)?;
     let metadata = call.broker.metadata();
-    let command = match alteration.resource_type {
-        TOPIC => of_topic(&metadata, alteration)?,
+    let commands = match alteration.resource_type {
+        TOPIC => vec![of_topic(&metadata, alteration)?],
         BROKER => {
             let node = broker_configs::named(&metadata, &alteration.name)?;
-            broker_configs::command(node, changes(None, &alteration.operations)?, alteration.replace)?
+            let list = |key: &str| {
+                let (setting, _) = cluster_settings::find(key).ok().filter(|it| it.0.value_type == ValueType::List)?;
+                Some(metadata.cluster_setting(key).unwrap_or(setting.default))
+            };
+            broker_configs::commands(&metadata, node, changes(&alteration.operations, list)?, alteration.replace)?
         }
         _ => {
-            let message = "only the settings of topics and the throttles of brokers can be changed";
+            let message = "only topics and brokers can be changed; the log level (log.level) and the times of groups are \
+                           set for all brokers, with --entity-default or `muster cluster configure`";
             return Err((ResponseError::InvalidRequest, message.to_owned()));
         }
     };
     if !validate_only {
-        command_result(call, command, REQUEST_DEADLINE_DEFAULT).await?;
+        for command in commands {
+            command_result(call, command, REQUEST_DEADLINE_DEFAULT).await?;
+        }
     }
     Ok(())
 }
@@ -142,7 +149,14 @@ fn of_topic(metadata: &Metadata, alteration: &Alteration) -> Result<Command, Fai
     let name = &*alteration.name;
     let topic = metadata.topics.get(name);
     let topic = topic.ok_or_else(|| (ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}")))?;
-    let changes = changes(Some(topic), &alteration.operations)?;
+    let list = |key: &str| {
+        let setting = topic::find(key).ok().filter(|setting| setting.value_type == ValueType::List)?;
+        let (_, value, _) = values_of(metadata, name, &topic.config, setting)[0];
+        Some(value.to_owned())
+    };
+    let mut changes = changes(&alteration.operations, list)?;
+    // MirrorMaker resets every setting that has its default in the source cluster, which may know newer settings.
+    changes.retain(|(key, value)| value.is_some() || topic::find(key).is_ok());
     metadata::check_topic_changes(name, &changes).map_err(|reason| match reason {
         TopicError::ConfigFixed { .. } => (ResponseError::PolicyViolation, reason.to_string()),
         _ => (ResponseError::InvalidConfig, reason.to_string()),
@@ -150,14 +164,18 @@ fn of_topic(metadata: &Metadata, alteration: &Alteration) -> Result<Command, Fai
     Ok(Command::ConfigureTopic { name: name.to_owned(), changes, replace: alteration.replace })
 }
 
-/// The new value of each setting that is named; `None` is the default.
-fn changes(topic: Option<&TopicRecord>, operations: &[Operation]) -> Result<Vec<(String, Option<String>)>, Failure> {
+/// The new value of each setting that is named; `None` is the default. `list` returns the present value of a setting that is
+/// a list.
+fn changes(
+    operations: &[Operation],
+    list: impl Fn(&str) -> Option<String>,
+) -> Result<Vec<(String, Option<String>)>, Failure> {
     let mut changes = BTreeMap::new();
     for Operation { key, operation, value } in operations {
         let value = match (*operation, value) {
             (DELETE, _) => None,
             (SET, Some(value)) => Some(value.to_string()),
-            (APPEND | SUBTRACT, Some(value)) => Some(changed_list(topic, key, *operation, value)?),
+            (APPEND | SUBTRACT, Some(value)) => Some(changed_list(list(key), key, *operation, value)?),
             (SET | APPEND | SUBTRACT, None) => {
                 return Err((ResponseError::InvalidRequest, format!("{} has no value", &**key)));
             }
@@ -171,17 +189,12 @@ fn changes(topic: Option<&TopicRecord>, operations: &[Operation]) -> Result<Vec<
 }
 
 /// The value of a list with the items of `value` added or taken away.
-fn changed_list(topic: Option<&TopicRecord>, key: &str, operation: i8, value: &str) -> Result<String, Failure> {
+fn changed_list(list: Option<String>, key: &str, operation: i8, value: &str) -> Result<String, Failure> {
     let no_list = || (ResponseError::InvalidConfig, format!("{key} is not a list: it can only be set"));
-    let topic = topic.ok_or_else(no_list)?;
-    let setting = topic::find(key).map_err(|reason| (ResponseError::InvalidConfig, reason.to_string()))?;
-    if setting.value_type != ValueType::List {
-        return Err(no_list());
-    }
-    let own = topic.config.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str());
+    let list = list.ok_or_else(no_list)?;
     let items = |text| str::split(text, ',').map(str::trim).filter(|item| !item.is_empty());
     let named: BTreeSet<&str> = items(value).collect();
-    let kept = items(own.unwrap_or(setting.default)).filter(|item| !named.contains(item));
+    let kept = items(&list).filter(|item| !named.contains(item));
     let added = items(value).filter(|_| operation == APPEND);
     Ok(kept.chain(added).collect::<Vec<_>>().join(","))
 }

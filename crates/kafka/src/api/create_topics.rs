@@ -16,11 +16,11 @@ use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use metadata::{Command, CommandResult};
+use metadata::{Command, CommandResult, Metadata};
 use stream::topic::{self, TopicError};
 
 use super::admin::{invalid_assignment, node_ids};
-use super::describe_configs::SOURCE_DEFAULT;
+use super::describe_configs::values_of;
 use crate::access::changes;
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
@@ -48,7 +48,7 @@ pub(crate) type Failure = (ResponseError, String);
 
 pub(crate) async fn answer(call: Arc<Call>, context: Context, mut request: CreateTopicsRequest) -> Outcome {
     for topic in request.topics.iter_mut().filter(|it| it.num_partitions == -1 && it.assignments.is_empty()) {
-        topic.num_partitions = call.config.default_partitions.cast_signed();
+        topic.num_partitions = call.default_partitions().cast_signed();
     }
     let deadline = deadline(request.timeout_ms);
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
@@ -76,12 +76,11 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, mut request: Creat
         let wait = TOPIC_READY_WAIT.min(deadline);
         call.wait_until(wait, |view| made.iter().all(|name| call.has_leaders(view, name))).await;
     }
-    let nodes = view.metadata.nodes.len();
     let describe = |(topic, result): (&CreatableTopic, Result<(NewTopic, Option<TopicId>), Failure>)| match result {
         Ok((made, id)) if call.caller.may(AclOperation::DescribeConfigs, ResourceType::Topic, &made.name) => {
-            success(made, id, nodes)
+            success(made, id, &view.metadata)
         }
-        Ok((made, id)) => success(made, id, nodes)
+        Ok((made, id)) => success(made, id, &view.metadata)
             .with_configs(Some(Vec::new()))
             .with_num_partitions(-1)
             .with_replication_factor(-1)
@@ -96,20 +95,19 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, mut request: Creat
     context.answer(CreateTopicsResponse::default().with_topics(topics))
 }
 
-fn success(topic: NewTopic, id: Option<TopicId>, nodes: usize) -> CreatableTopicResult {
-    let elastic = base::limits::ELASTIC_REPLICATION_FACTOR.min(nodes);
+fn success(topic: NewTopic, id: Option<TopicId>, metadata: &Metadata) -> CreatableTopicResult {
+    let elastic = base::limits::ELASTIC_REPLICATION_FACTOR.min(metadata.nodes.len());
     let factor = topic.replication_factor.map_or(elastic, usize::from);
     // Also the defaults (KIP-525).
     let config = |setting: &topic::Setting| {
-        let own = topic.config.iter().find(|(key, _)| key == setting.key);
-        let (value, source) = own.map_or((setting.default, SOURCE_DEFAULT), |(_, value)| (value, SOURCE_TOPIC));
+        let (_, value, source) = values_of(metadata, &topic.name, &topic.config, setting)[0];
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_static_str(setting.key))
             .with_value(Some(StrBytes::from_string(value.to_owned())))
             .with_config_source(source)
     };
     CreatableTopicResult::default()
-        .with_name(TopicName(StrBytes::from_string(topic.name)))
+        .with_name(TopicName(StrBytes::from_string(topic.name.clone())))
         .with_topic_id(id.map_or(Uuid::nil(), |id| Uuid::from_bytes(id.0)))
         .with_error_message(None)
         .with_num_partitions(i32::try_from(topic.partitions).unwrap_or(i32::MAX))
@@ -129,6 +127,9 @@ fn check(topic: &CreatableTopic, view: &View) -> Result<NewTopic, Failure> {
     let assignments = assignments(topic, view)?;
     let (partitions, factor) = match assignments.first() {
         Some(first) => (assignments.len() as i64, first.len() as i64),
+        None if topic.replication_factor == -1 => {
+            (topic.num_partitions.into(), view.metadata.default_replication_factor().map_or(-1, i64::from))
+        }
         None => (topic.num_partitions.into(), topic.replication_factor.into()),
     };
     let partitions = topic::check_partitions(partitions).map_err(refuse(ResponseError::InvalidPartitions))?;

@@ -56,7 +56,7 @@ async fn start_at(
     // What muster writes there is deleted by its own settings only.
     let name = view.topic(topic)?.name.clone();
     view.metadata.check_writable(&name).map_err(|_| ResponseError::PolicyViolation)?;
-    if !stream::topic::allows_deletion(&view.topic(topic)?.config) {
+    if !stream::topic::allows_deletion(&view.metadata.topic_config(view.topic(topic)?)) {
         return Err(ResponseError::PolicyViolation);
     }
     drop(view);

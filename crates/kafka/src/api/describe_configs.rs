@@ -10,9 +10,11 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
+use metadata::{Metadata, OwnTopic, cluster_settings};
 use stream::topic::{self, Effect, Setting, ValueType};
 
 use crate::access::{Caller, listener_name};
+use crate::api::admin::broker_configs::SOURCE_ALL_BROKERS;
 use crate::api::admin::{broker_configs, features};
 use crate::api::create_topics::{Failure, SOURCE_TOPIC};
 use crate::call::Call;
@@ -29,7 +31,7 @@ pub(crate) const GROUP: i8 = 32;
 /// Given to the node when it was started (Kafka's `ConfigSource.STATIC_BROKER_CONFIG`).
 const SOURCE_NODE: i8 = 4;
 /// Set nowhere (`ConfigSource.DEFAULT_CONFIG`).
-pub(super) const SOURCE_DEFAULT: i8 = 5;
+const SOURCE_DEFAULT: i8 = 5;
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE_LOGGER: i8 = 6;
 
@@ -44,7 +46,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeConfigsReq
             TOPIC => of_topic(&view, &resource.resource_name),
             BROKER => of_broker(call, &view, &resource.resource_name),
             BROKER_LOGGER => broker_configs::named(&view.metadata, &resource.resource_name).map(|_| of_logger()),
-            GROUP => Ok(of_groups()),
+            GROUP => Ok(of_groups(&view.metadata)),
             CLIENT_METRICS => Ok(Vec::new()),
             other => Err((ResponseError::InvalidRequest, format!("there is no resource type {other}"))),
         });
@@ -84,20 +86,34 @@ fn of_topic(view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult
     let topic = view.metadata.topics.get(name);
     let topic = topic.ok_or_else(|| (ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}")))?;
     let configs = topic::settings().map(|setting| {
-        let own = topic.config.iter().find(|(key, _)| key == setting.key).map(|(_, value)| value);
-        let own = own.map(|value| StrBytes::from_string(value.clone()));
-        let default = StrBytes::from_static_str(setting.default);
-        let default_key = setting.effect().map_or(setting.key, |effect| effect.broker_key);
-        let synonyms = own.iter().map(|value| synonym(setting.key, value.clone(), SOURCE_TOPIC));
-        let synonyms = synonyms.chain([synonym(default_key, default.clone(), SOURCE_DEFAULT)]).collect();
-        let source = if own.is_some() { SOURCE_TOPIC } else { SOURCE_DEFAULT };
-        let fixed = metadata::check_topic_changes(name, &[(setting.key.to_owned(), None)]).is_err();
-        config(setting.key, setting.value_type, own.unwrap_or(default), source)
+        let values = values_of(&view.metadata, name, &topic.config, setting);
+        let (_, value, source) = values[0];
+        let synonyms =
+            values.iter().map(|&(key, value, source)| synonym(key, value.to_owned().into(), source)).collect();
+        let fixed = match view.metadata.own_topic(name) {
+            Some(OwnTopic::Offsets) => !topic::is_throttle(setting.key),
+            _ => metadata::check_topic_changes(name, &[(setting.key.to_owned(), None)]).is_err(),
+        };
+        config(setting.key, setting.value_type, value.to_owned().into(), source)
             .with_read_only(fixed)
             .with_synonyms(synonyms)
             .with_documentation(Some(StrBytes::from_string(documentation(setting, setting.effect()))))
     });
     Ok(configs.collect())
+}
+
+/// Name, value and source for each place where a topic's setting has a value. The first one is in force, and the last one
+/// is the built-in default.
+pub(super) fn values_of<'a>(
+    metadata: &'a Metadata,
+    topic: &str,
+    config: &'a [(String, String)],
+    setting: &Setting,
+) -> Vec<(&'static str, &'a str, i8)> {
+    let broker_key = setting.effect().map_or(setting.key, |effect| effect.broker_key);
+    let own = config.iter().find(|(key, _)| key == setting.key).map(|(_, value)| (setting.key, &**value, SOURCE_TOPIC));
+    let cluster = metadata.topic_default(topic, setting).map(|value| (broker_key, value, SOURCE_ALL_BROKERS));
+    own.into_iter().chain(cluster).chain([(broker_key, setting.default, SOURCE_DEFAULT)]).collect()
 }
 
 fn documentation(setting: &Setting, effect: Option<&Effect>) -> String {
@@ -116,34 +132,41 @@ fn of_logger() -> Vec<DescribeConfigsResourceResult> {
 }
 
 /// The same for all groups.
-fn of_groups() -> Vec<DescribeConfigsResourceResult> {
-    let times = [
-        ("consumer.heartbeat.interval.ms", limits::CONSUMER_HEARTBEAT_INTERVAL),
-        ("consumer.session.timeout.ms", limits::CONSUMER_SESSION_TIMEOUT),
-    ];
-    times
-        .map(|(key, time)| config(key, ValueType::Int, time.0.to_string().into(), SOURCE_DEFAULT).with_read_only(true))
-        .to_vec()
+fn of_groups(metadata: &Metadata) -> Vec<DescribeConfigsResourceResult> {
+    let times = [cluster_settings::CONSUMER_HEARTBEAT_INTERVAL, cluster_settings::CONSUMER_SESSION_TIMEOUT];
+    let described = times.map(|setting| {
+        let value = metadata.cluster_number(&setting).to_string().into();
+        config(setting.key.trim_start_matches("group."), ValueType::Int, value, SOURCE_DEFAULT).with_read_only(true)
+    });
+    described.to_vec()
 }
 
-/// Limits of muster, under the names of Kafka's broker settings.
-const LIMITS: [(&str, ValueType, u64); 9] = [
-    ("group.consumer.heartbeat.interval.ms", ValueType::Int, limits::CONSUMER_HEARTBEAT_INTERVAL.0),
-    ("group.consumer.session.timeout.ms", ValueType::Int, limits::CONSUMER_SESSION_TIMEOUT.0),
-    ("group.initial.rebalance.delay.ms", ValueType::Int, limits::GROUP_INITIAL_DELAY.0),
-    ("group.max.session.timeout.ms", ValueType::Int, limits::GROUP_SESSION_TIMEOUT_MAX.0),
-    ("group.min.session.timeout.ms", ValueType::Int, limits::GROUP_SESSION_TIMEOUT_MIN.0),
-    ("offsets.retention.minutes", ValueType::Int, limits::OFFSETS_RETENTION.0 / 60_000),
-    ("replica.lag.time.max.ms", ValueType::Long, limits::REPLICA_LAG_MAX.0),
-    ("transaction.max.timeout.ms", ValueType::Int, limits::TRANSACTION_TIMEOUT_MAX.0),
-    ("transactional.id.expiration.ms", ValueType::Int, limits::TRANSACTIONAL_ID_RETENTION.0),
-];
+/// The settings of the cluster, which clients change as the defaults of all brokers.
+fn of_cluster(call: &Call, metadata: &Metadata) -> Vec<DescribeConfigsResourceResult> {
+    let of_node = [
+        (cluster_settings::AUTO_CREATE_TOPICS, call.config.auto_create_topics.to_string()),
+        (cluster_settings::NUM_PARTITIONS.key, call.config.default_partitions.to_string()),
+        (cluster_settings::REPLICATION_FACTOR.key, ELASTIC_REPLICATION_FACTOR.min(metadata.nodes.len()).to_string()),
+    ];
+    let described = cluster_settings::all().map(|setting| {
+        let default = of_node.iter().find(|(key, _)| *key == setting.key).map_or(setting.default, |it| it.1.clone());
+        let mut described = config(setting.key, setting.value_type, default.into(), SOURCE_DEFAULT);
+        if let Some(value) = metadata.cluster_setting::<String>(setting.key) {
+            described.synonyms.insert(0, synonym(setting.key, value.clone().into(), SOURCE_ALL_BROKERS));
+            described = described.with_value(Some(value.into())).with_config_source(SOURCE_ALL_BROKERS);
+        }
+        described.with_documentation(Some(setting.says.into()))
+    });
+    described.collect()
+}
 
-/// What tools look for before they create topics or show a cluster. A node is configured when it starts, so that all but its
-/// throttles is read-only.
+/// The settings that tools look for before they create topics or show a cluster. Those that a node gets when it starts are
+/// read-only. As in Kafka, the empty name lists only what was set for all brokers.
 fn of_broker(call: &Call, view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
     let node = broker_configs::named(&view.metadata, name)?;
-    let dynamic = broker_configs::describe(&view.metadata, node);
+    let mut dynamic = of_cluster(call, &view.metadata);
+    dynamic.retain(|config| node.is_some() || config.config_source == SOURCE_ALL_BROKERS);
+    dynamic.extend(broker_configs::describe(&view.metadata, node));
     let Some(broker) = node.map(|node| view.broker(node)) else { return Ok(dynamic) };
     let broker = broker.ok_or_else(|| (ResponseError::InvalidRequest, format!("there is no broker {name}")))?;
     let host = if broker.host.contains(':') { format!("[{}]", &*broker.host) } else { broker.host.to_string() };
@@ -166,31 +189,22 @@ fn of_broker(call: &Call, view: &View, name: &str) -> Result<Vec<DescribeConfigs
         .chain(directory)
         .map(|(key, value_type, value)| (key, value_type, value, SOURCE_NODE));
 
-    let replicas = ELASTIC_REPLICATION_FACTOR.min(view.metadata.nodes.len());
     let defaults = [
-        ("auto.create.topics.enable", ValueType::Boolean, call.config.auto_create_topics.to_string()),
         ("auto.leader.rebalance.enable", ValueType::Boolean, "true".to_owned()),
         ("connections.max.idle.ms", ValueType::Long, call.config.idle_timeout.0.to_string()),
-        ("default.replication.factor", ValueType::Int, replicas.to_string()),
+        ("connections.max.reauth.ms", ValueType::Long, call.config.session_lifetime.map_or(0, |it| it.0).to_string()),
         ("delete.topic.enable", ValueType::Boolean, "true".to_owned()),
         ("fetch.max.bytes", ValueType::Int, FETCH_BYTES_MAX.to_string()),
         ("inter.broker.protocol.version", ValueType::String, features::PROTOCOL_RELEASE.to_owned()),
         ("max.connections", ValueType::Int, call.config.connections_max.to_string()),
-        ("num.partitions", ValueType::Int, call.config.default_partitions.to_string()),
+        ("offsets.topic.num.partitions", ValueType::Int, "1".to_owned()),
+        ("replica.lag.time.max.ms", ValueType::Long, limits::REPLICA_LAG_MAX.0.to_string()),
         ("socket.request.max.bytes", ValueType::Int, call.config.frame_bytes_max.to_string()),
         ("unclean.leader.election.enable", ValueType::Boolean, "false".to_owned()),
     ];
-    let of_topics = topic::effective_settings()
-        .map(|(setting, effect)| (effect.broker_key, setting.value_type, setting.default.to_owned()));
-    let limits = LIMITS.map(|(key, value_type, value)| (key, value_type, value.to_string()));
-    let defaults = defaults.into_iter().chain(limits).chain(of_topics);
     let defaults = defaults.map(|(key, value_type, value)| (key, value_type, value, SOURCE_DEFAULT));
     let configs = own.chain(defaults).map(|(key, value_type, value, source)| {
-        let effect = topic::effective_settings().find(|(_, effect)| effect.broker_key == key);
-        let documentation = effect.map(|(_, effect)| StrBytes::from_static_str(effect.says));
-        config(key, value_type, StrBytes::from_string(value), source)
-            .with_read_only(true)
-            .with_documentation(documentation)
+        config(key, value_type, StrBytes::from_string(value), source).with_read_only(true)
     });
     Ok(configs.chain(dynamic).collect())
 }

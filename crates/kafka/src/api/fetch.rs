@@ -192,7 +192,8 @@ fn asked(call: &Call, view: &View, request: &FetchRequest, version: i16) -> Vec<
     for (at, topic) in request.topics.iter().enumerate() {
         let reference = TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE);
         let found = view.topic(&reference);
-        let batch_bytes_max = found.map_or(0, |topic| WriteRules::of(&topic.config).batch_bytes_max);
+        let batch_bytes_max =
+            found.map_or(0, |topic| WriteRules::of(&view.metadata.topic_config(topic)).batch_bytes_max);
         let batch_bytes_max = batch_bytes_max.max(RECORD_BATCH_BYTES_MAX);
         for partition in &topic.partitions {
             let source = match found.and_then(|found| partition_of(found, partition.partition)) {

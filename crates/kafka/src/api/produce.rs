@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use auth::acl::ResourceType;
 use base::limits::PRODUCER_ID_RESERVED_MAX;
-use base::{ErrorCode, GroupId, Millis};
+use base::{ErrorCode, GroupId, Millis, Wall};
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, RequestError, Target, Transactional};
 use futures::FutureExt;
@@ -14,7 +14,8 @@ use futures::future::{BoxFuture, join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
+    TopicProduceResponse,
 };
 use kafka_protocol::messages::{BrokerId, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -27,6 +28,7 @@ use crate::api::create_topics::{Failure, deadline};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
 use crate::errors;
+use crate::limits::RECORD_ERRORS_MAX;
 use crate::slow_checks::TURN;
 use crate::topics::{TopicRef, View, partition_of};
 
@@ -45,6 +47,8 @@ struct Done {
     index: i32,
     group: Option<GroupId>,
     result: Result<(i64, i64), (ResponseError, String)>,
+    /// The records for which the batch is refused, by their index in it (KIP-467).
+    record_errors: Vec<(i32, BatchError)>,
 }
 
 /// Checks everything and hands it to the engine before it returns, so that the requests of a connection keep their
@@ -59,23 +63,19 @@ pub(crate) async fn start(
     let view = call.view(by_id);
     let joins = context.version >= JOINS_SINCE;
     let transaction = request.transactional_id.map(|id| Transactional { id: id.to_string(), joins });
-    let acks = match (request.acks, &transaction) {
-        (0, None) => Ok(Acks::None),
-        (1, None) => Ok(Acks::Leader),
-        (-1, _) => Ok(Acks::All),
-        _ => Err(refusal(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or all (-1)")),
-    };
-    let authorized = transaction.iter().try_for_each(|it| call.caller.authorize(ResourceType::TransactionalId, &it.id));
-    let acks = authorized.map_err(Failure::from).and(acks);
+    let acks = allowed_acks(&call, request.acks, transaction.as_ref());
     let wants_answer = request.acks != 0;
     let deadline = deadline(request.timeout_ms);
     let mut topics = Vec::with_capacity(request.topic_data.len());
+    let mut record_errors_left = RECORD_ERRORS_MAX;
     let mut turn = Instant::now();
     for topic in request.topic_data {
         let reference = TopicRef::of(&topic.name, topic.topic_id, context.version, TOPIC_IDS_SINCE);
         let found = acks.clone().and_then(|acks| Ok((acks, writable(&view, &reference)?)));
-        let start = |data| match &found {
-            Ok((acks, topic)) => one(&call, &view, topic, data, (*acks, transaction.as_ref()), deadline),
+        let mut start = |data| match &found {
+            Ok((acks, topic)) => {
+                one(&call, &view, topic, data, (*acks, transaction.as_ref()), deadline, &mut record_errors_left)
+            }
             Err(refused) => failed(data.index, None, refused.clone()),
         };
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
@@ -119,12 +119,25 @@ pub(crate) async fn start(
     .boxed()
 }
 
+/// Checks the parts of a request that hold for all its partitions.
+fn allowed_acks(call: &Call, acks: i16, transaction: Option<&Transactional>) -> Result<Acks, Failure> {
+    if let Some(transaction) = transaction {
+        call.caller.authorize(ResourceType::TransactionalId, &transaction.id)?;
+    }
+    match (acks, transaction) {
+        (0, None) => Ok(Acks::None),
+        (1, None) => Ok(Acks::Leader),
+        (-1, _) => Ok(Acks::All),
+        _ => Err(refusal(ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or all (-1)")),
+    }
+}
+
 fn refusal(error: ResponseError, message: impl Into<String>) -> (ResponseError, String) {
     (error, message.into())
 }
 
 fn failed(index: i32, group: Option<GroupId>, refused: (ResponseError, String)) -> BoxFuture<'static, Done> {
-    std::future::ready(Done { index, group, append_time: -1, result: Err(refused) }).boxed()
+    std::future::ready(Done { index, group, append_time: -1, result: Err(refused), record_errors: Vec::new() }).boxed()
 }
 
 fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Failure> {
@@ -144,18 +157,32 @@ fn one(
     data: PartitionProduceData,
     (acks, transaction): (Acks, Option<&Transactional>),
     deadline: Millis,
+    record_errors_left: &mut usize,
 ) -> BoxFuture<'static, Done> {
     let index = data.index;
     let group = match partition_of(topic, index) {
         Ok(group) => group,
         Err(error) => return failed(index, None, refusal(error, NOT_FOUND)),
     };
-    let rules = WriteRules::of(&topic.config);
+    let rules = WriteRules::of(&view.metadata.topic_config(topic));
     if let Err(refused) = follows_settings(view, &rules, group, (data.records.as_ref().map_or(0, Bytes::len), acks)) {
         return failed(index, Some(group), refused);
     }
-    let (batch, append_time) = match check(data.records, &rules) {
+    let records = data.records.unwrap_or_default();
+    let wall = runtime::Clock.now().wall;
+    let (batch, append_time) = match check(records.clone(), &rules, wall) {
         Ok(checked) => checked,
+        Err(
+            error @ (BatchError::KeyMissing | BatchError::TimestampAhead { .. } | BatchError::TimestampBehind { .. }),
+        ) => {
+            let record_errors = rules.refused_records(&records, wall, *record_errors_left);
+            *record_errors_left -= record_errors.len();
+            // As in Kafka, one wrong timestamp decides the error code of the batch.
+            let error = record_errors.iter().map(|it| it.1).find(|it| *it != BatchError::KeyMissing).unwrap_or(error);
+            let result = Err(refusal(errors::batch(&error), error.to_string()));
+            return std::future::ready(Done { index, group: Some(group), append_time: -1, result, record_errors })
+                .boxed();
+        }
         Err(error) => return failed(index, Some(group), refusal(errors::batch(&error), error.to_string())),
     };
     let transactional = BatchHeader::read(&batch).is_ok_and(|header| header.is_transactional());
@@ -170,7 +197,7 @@ fn one(
         None => Request::Produce(produce),
     };
     let reply = call.broker.request(Target::Here, deadline, request);
-    async move { Done { index, group: Some(group), append_time, result: outcome(reply.await) } }.boxed()
+    async move { Done { index, group: Some(group), append_time, result: outcome(reply.await), record_errors: Vec::new() } }.boxed()
 }
 
 /// Whether the topic's own settings allow a batch of so many bytes.
@@ -192,8 +219,8 @@ fn follows_settings(
 
 /// The batch, whole, with the right checksum, and with records that consumers can read; and the time that its records got from
 /// this broker, or -1.
-fn check(records: Option<Bytes>, rules: &WriteRules) -> Result<(Bytes, i64), BatchError> {
-    let mut batches = batch::split(records.unwrap_or_default())?;
+fn check(records: Bytes, rules: &WriteRules, wall: Wall) -> Result<(Bytes, i64), BatchError> {
+    let mut batches = batch::split(records)?;
     let one = batches.pop().ok_or(BatchError::Empty)?;
     if !batches.is_empty() {
         return Err(BatchError::Several(batches.len() + 1));
@@ -203,7 +230,7 @@ fn check(records: Option<Bytes>, rules: &WriteRules) -> Result<(Bytes, i64), Bat
         return Err(BatchError::ReservedProducer { producer_id: header.producer_id });
     }
     let check_records = if rules.keyed { stream::check_keyed_records } else { stream::check_records };
-    let (times, wall) = (check_records(&header, &one)?, runtime::Clock.now().wall);
+    let times = check_records(&header, &one)?;
     Ok((rules.apply(one, times, wall)?, if rules.append_time { wall.0 } else { -1 }))
 }
 
@@ -229,7 +256,12 @@ fn describe(
         }
         Err(failure) => failure,
     };
+    let record_error = |(index, error): &(i32, BatchError)| {
+        let message = Some(StrBytes::from_string(error.to_string()));
+        BatchIndexAndErrorMessage::default().with_batch_index(*index).with_batch_index_error_message(message)
+    };
     let response = response
+        .with_record_errors(done.record_errors.iter().map(record_error).collect())
         .with_error_code(error.code())
         .with_error_message(Some(StrBytes::from_string(message)))
         .with_base_offset(-1)

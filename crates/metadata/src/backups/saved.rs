@@ -1,10 +1,11 @@
 //! The cluster's state as a backup has it, and how a fresh cluster takes that over.
 
 use auth::{AccessMode, Sealed};
+use base::ErrorCode;
 use base::limits::RECOVERY_IDS_SKIPPED;
 
 use crate::access::TokenHolder;
-use crate::apply::Context;
+use crate::apply::{Context, refuse};
 use crate::limits::RESTORE_REVISIONS_SKIPPED;
 use crate::{BeamChange, CommandResult, Metadata, WebhookRecord};
 
@@ -96,6 +97,11 @@ impl Metadata {
 
     /// Takes over the tables that refer to no node and no file.
     pub(super) fn adopt(&mut self, context: Context, saved: Metadata) -> Result<(), CommandResult> {
+        self.cluster_settings.extend(saved.cluster_settings.clone());
+        self.check_cluster_changes(&[]).map_err(|reason| {
+            let advice = "reset this cluster's value with `muster cluster configure`";
+            refuse(ErrorCode::FailedPrecondition, format!("with the settings of the backup, {reason}: {advice}"))
+        })?;
         // The old cluster went on after the backup: its revisions, which are fencing tokens, and its ids are not used again.
         self.revision_base = self.revision_base.max(saved.revision() + RESTORE_REVISIONS_SKIPPED);
         self.next.lease = self.next.lease.max(saved.next.lease + RECOVERY_IDS_SKIPPED);

@@ -25,6 +25,7 @@ const OPERATIONS: &[&str] = &[
     "backup.status",
     "cluster.consensus",
     "cluster.doctor",
+    "cluster.settings",
     "cluster.version",
     "group.list",
     "image.list",

@@ -53,6 +53,19 @@ fn topic_settings() {
 }
 
 #[test]
+fn cluster_settings() {
+    let mut table = String::from("| setting | default | |\n|---|---|---|\n");
+    for setting in metadata::cluster_settings::all() {
+        let says = match stream::topic::key_of_default(setting.key) {
+            Some(key) => format!("The default of a topic's `{key}`."),
+            None => format!("{} Accepts {}.", setting.says, setting.accepted()),
+        };
+        writeln!(table, "| `{}` | `{}` | {says} |", setting.key, setting.default).expect("a string takes it");
+    }
+    check("kafka", "cluster settings", &table);
+}
+
+#[test]
 fn limits() {
     let mib = |bytes: usize| format!("{} MiB", bytes >> 20);
     let seconds = |time: Millis| format!("{} s", time.0 / 1_000);
@@ -68,6 +81,7 @@ fn limits() {
         ("topics, partitions and other elements in one request", KAFKA_REQUEST_ELEMENTS_MAX.to_string()),
         ("bytes of one connection's requests in progress; more wait in the socket", mib(KAFKA_CONNECTION_BYTES_MAX)),
         ("requests of one connection in progress at once; more wait in the socket", KAFKA_PIPELINE_MAX.to_string()),
+        ("refused records that one produce response names", kafka::limits::RECORD_ERRORS_MAX.to_string()),
         ("bytes of one request", mib(KAFKA_FRAME_BYTES_MAX)),
         ("bytes of one record batch, as compressed by the producer", RECORD_BATCH_BYTES_MAX.to_string()),
         ("the same, if the topic raises `max.message.bytes`", mib(LARGE_BATCH_BYTES_MAX)),

@@ -8,15 +8,26 @@ use serde::Serialize;
 use crate::Ports;
 use crate::common::command;
 
+mod configure;
 pub(crate) mod consensus;
+pub(crate) mod declared;
 pub(crate) mod hold;
 pub(crate) mod release;
+mod settings;
 pub(crate) mod status;
 mod tolerance;
 pub(crate) mod version;
 
 pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
-    vec![consensus::operation(), hold::operation(), release::operation(), status::operation(), version::operation()]
+    vec![
+        configure::operation(),
+        consensus::operation(),
+        hold::operation(),
+        release::operation(),
+        settings::operation(),
+        status::operation(),
+        version::operation(),
+    ]
 }
 
 /// The cluster version after the change.

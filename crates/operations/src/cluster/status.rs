@@ -70,6 +70,10 @@ struct TopicStatus {
     leaders: Vec<Option<String>>,
     /// How many records were written so far: the sum of the partitions' high watermarks; null if one is unknown.
     records: Option<i64>,
+    /// How many of them retention has left; null if that is unknown. The end of a transaction counts as a record.
+    records_kept: Option<i64>,
+    /// Whether the topic is compacted. It may then have fewer records than `records_kept`.
+    compacted: bool,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -110,10 +114,16 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
             voters_min: view.voters_min,
             leaders: led.iter().map(|leader| leader.map(|(node, _)| node_name(&metadata, *node))).collect(),
             records: led.iter().map(|leader| leader.and_then(|(_, view)| view.high_watermark)).sum(),
+            records_kept: led
+                .iter()
+                .map(|it| it.and_then(|(_, it)| Some(it.high_watermark? - it.log_start_offset?)))
+                .sum(),
+            compacted: stream::topic::Compaction::of(&metadata.topic_config(topic)).is_some(),
         }
     });
     let vms =
         metadata.vm_names.values().filter_map(|id| metadata.vms.get(id)).filter(|vm| call.principal.sees(&vm.name));
+    let silent = crate::vm::SilentNodes::from_answers(&asked);
     Ok(Output {
         cluster: metadata.cluster.to_string(),
         incarnation: metadata.cluster_incarnation.0,
@@ -130,7 +140,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
         nodes: views(&metadata, &asked),
-        vms: vms.map(|vm| crate::vm::view(&call, &metadata, vm)).collect(),
+        vms: vms.map(|vm| crate::vm::view(&call, &metadata, vm, &silent)).collect(),
         topics: topics.collect(),
     })
 }
@@ -245,7 +255,7 @@ const NODE_COLUMNS: &[Column] = &[
     Column::plain("API", "/api"),
     Column::plain("CORES", "/cores"),
     Column { title: "MEMORY", pointer: "/memory_mib", cell: ops::Cell::Mebibytes },
-    Column::plain("VMS", "/vms_running"),
+    Column::plain("RUNNING VMS", "/vms_running"),
     Column::plain("VERSION", "/version"),
     Column::plain("REASON", "/reason"),
 ];
@@ -253,8 +263,9 @@ const NODE_COLUMNS: &[Column] = &[
 const TOPIC_COLUMNS: &[Column] = &[
     Column::plain("TOPIC", "/name"),
     Column::plain("PARTITIONS", "/partitions"),
-    Column::plain("VOTERS", "/voters_min"),
-    Column::plain("RECORDS", "/records"),
+    Column::plain("MIN VOTERS", "/voters_min"),
+    Column::plain("WRITTEN", "/records"),
+    Column::plain("KEPT", "/records_kept"),
     Column::plain("LEADERS", "/leaders"),
 ];
 
@@ -296,7 +307,7 @@ fn text(output: &Value) -> String {
     };
     text.push_str(&section(NODE_COLUMNS, &nodes, "muster node list"));
     text.push_str(&section(crate::vm::list::COLUMNS, &vms, "muster vm list"));
-    let topics: Vec<Value> = rows("topics").into_iter().map(summarize_leaders).collect();
+    let topics: Vec<Value> = rows("topics").into_iter().map(summarize_leaders).map(mark_upper_bound).collect();
     text.push_str(&section(TOPIC_COLUMNS, &topics, "muster topic list"));
     text.trim_end().to_owned()
 }
@@ -310,6 +321,14 @@ fn summarize_leaders(mut topic: Value) -> Value {
     }
     let shown = counts.iter().map(|(name, n)| if *n == 1 { name.clone() } else { format!("{name}×{n}") });
     topic["leaders"] = shown.collect::<Vec<_>>().into();
+    topic
+}
+
+/// Offsets do not tell how many records compaction has removed.
+fn mark_upper_bound(mut topic: Value) -> Value {
+    if let Some(kept @ 1..) = topic["records_kept"].as_i64().filter(|_| topic["compacted"] == true) {
+        topic["records_kept"] = format!("<={kept}").into();
+    }
     topic
 }
 

@@ -17,9 +17,9 @@ const VALUE_COLUMNS_MAX: usize = 1_000;
 pub(crate) struct Change {
     /// `create`, `update` or `delete`.
     pub action: &'static str,
-    /// `topic`, `volume`, `vm`, `user` or `acl`.
+    /// `cluster`, `topic`, `volume`, `vm`, `user` or `acl`.
     pub kind: &'static str,
-    /// Of an ACL, its user.
+    /// Of an ACL, its user. Of the cluster, `settings`.
     pub name: String,
     /// Where its entry begins in the file.
     pub line: usize,
@@ -49,6 +49,10 @@ pub(crate) struct Step {
 impl Change {
     pub fn step(&mut self, operation: &'static str, input: Value) {
         self.steps.push(Step { operation, input });
+    }
+
+    pub fn add_notes(&mut self, notes: impl IntoIterator<Item = String>) {
+        self.note = self.note.take().into_iter().chain(notes).reduce(|all, next| format!("{all}; {next}"));
     }
 
     /// Notes how two entries differ. `before` is null for a new object.

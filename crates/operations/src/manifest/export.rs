@@ -12,13 +12,13 @@ use crate::Ports;
 use crate::common::{READ_ERRORS, latest};
 
 /// Keys that come first, in this order.
-const LEADING: [&str; 10] =
-    ["topics", "volumes", "vms", "users", "name", "state", "image", "user", "path", "partitions"];
+const LEADING: [&str; 11] =
+    ["cluster", "topics", "volumes", "vms", "users", "name", "state", "image", "user", "path", "partitions"];
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Input {
-    /// Only these lists: topics, volumes, vms, users or acls.
+    /// Only these parts: cluster, topics, volumes, vms, users or acls.
     #[serde(default)]
     only: Vec<String>,
     /// Only names that begin with this. An ACL goes by its user.
@@ -49,14 +49,16 @@ pub(super) fn operation() -> Operation<Ports> {
         .human(Human::Text(text))
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<&'static str, Vec<Value>>, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<&'static str, Value>, OpError> {
     let (kinds, metadata, mut manifest) = (chosen(&input.only)?, latest(&call).await?, BTreeMap::new());
     for kind in kinds {
         let mut entries = (kind.export)(&call, &metadata);
         entries.retain(|entry| name_of(entry).starts_with(input.prefix.as_deref().unwrap_or_default()));
-        manifest.extend((!entries.is_empty()).then_some((kind.list, entries)));
+        if !entries.is_empty() {
+            manifest.insert(kind.list, if kind.is_single() { entries.remove(0) } else { entries.into() });
+        }
     }
-    for vm in manifest.get_mut("vms").into_iter().flatten() {
+    for vm in manifest.get_mut("vms").and_then(Value::as_array_mut).into_iter().flatten() {
         match input.with_values {
             true => ops::require(&call.principal, Role::Operator, name_of(vm))?,
             false => crate::vm::entry::hide_values(vm),

@@ -1,4 +1,4 @@
-//! Manifests: files that declare topics, volumes, VMs, users and ACLs (docs/contribute/design/manifests.md).
+//! Manifests: files that declare settings, topics, volumes, VMs, users and ACLs (docs/contribute/design/manifests.md).
 //!
 //! What an entry means is up to its noun, in a file `declared.rs` beside the noun's operations.
 
@@ -19,14 +19,20 @@ use serde_json::Value;
 
 pub(crate) use self::change::Change;
 pub(crate) use self::planner::Planner;
-use crate::{Ports, acl, topic, user, vm, volume};
+use crate::{Ports, acl, cluster, topic, user, vm, volume};
 
 /// Stands for a value that may be a secret. In a manifest it means the value that the VM has.
 pub(crate) const HIDDEN: &str = "(hidden)";
 
 /// In the order of an exported file.
-const KINDS: [&Kind; 5] =
-    [&topic::declared::KIND, &volume::declared::KIND, &vm::declared::KIND, &user::declared::KIND, &acl::declared::KIND];
+const KINDS: [&Kind; 6] = [
+    &cluster::declared::KIND,
+    &topic::declared::KIND,
+    &volume::declared::KIND,
+    &vm::declared::KIND,
+    &user::declared::KIND,
+    &acl::declared::KIND,
+];
 
 type PlanEntry = fn(&mut Planner<'_>, &mut Change, &Value) -> Result<(), OpError>;
 
@@ -40,6 +46,18 @@ pub(crate) struct Kind {
     pub absent: PlanEntry,
     /// The entries that the caller may see.
     pub export: fn(&Call<Ports>, &Metadata) -> Vec<Value>,
+}
+
+impl Kind {
+    /// Whether a manifest has one entry of this kind in place of a list.
+    fn is_single(&self) -> bool {
+        self.list == self.noun
+    }
+
+    fn entries<'a>(&self, manifest: &'a Value) -> impl Iterator<Item = &'a Value> + use<'a> {
+        let value = &manifest[self.list];
+        items(value).chain(value.is_object().then_some(value))
+    }
 }
 
 pub(crate) fn operations() -> [Operation<Ports>; 2] {

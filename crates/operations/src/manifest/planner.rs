@@ -9,7 +9,7 @@ use ops::{Call, OpError, human};
 use serde_json::Value;
 
 use super::yaml::Node;
-use super::{Change, KINDS, Kind, items, name_of};
+use super::{Change, KINDS, Kind, name_of};
 use crate::Ports;
 
 pub(crate) struct Planner<'a> {
@@ -40,12 +40,16 @@ impl Planner<'_> {
     /// A change for each entry, in the order in which they can be made. One without steps changes nothing.
     pub(super) fn plan(mut self, file: &Node) -> Result<Vec<Change>, OpError> {
         let manifest = self.manifest;
-        let of_kind = |kind: &'static Kind| items(&manifest[kind.list]).enumerate().map(move |entry| (kind, entry));
+        let of_kind = |kind: &'static Kind| kind.entries(manifest).enumerate().map(move |entry| (kind, entry));
         let mut entries: Vec<_> = KINDS.into_iter().flat_map(of_kind).collect();
-        entries.sort_by_key(|(kind, (_, entry))| self.phase(kind, entry));
+        entries.sort_by_key(|(kind, (_, entry))| (!self.precedes_defaults(kind, entry), self.phase(kind, entry)));
         let (mut changes, mut seen) = (Vec::new(), BTreeMap::new());
         for (kind, (index, entry)) in entries {
-            let (path, name) = (format!("{}[{index}]", kind.list), name_of(entry));
+            let (path, name) = if kind.is_single() {
+                (kind.list.to_owned(), "settings")
+            } else {
+                (format!("{}[{index}]", kind.list), name_of(entry))
+            };
             let mut change =
                 Change { kind: kind.noun, name: name.into(), line: file.line_of(&path), ..Change::default() };
             let planned = match entry.get("name").and_then(|_| seen.insert((kind.list, name), change.line)) {
@@ -77,10 +81,19 @@ impl Planner<'_> {
         })
     }
 
+    /// Whether the entry is an existing topic that resets none of its settings. Such a topic is changed before the cluster's
+    /// defaults, so that a default which the file overrides for it never applies to it.
+    fn precedes_defaults(&self, kind: &Kind, entry: &Value) -> bool {
+        let topic =
+            self.state.topics.get(name_of(entry)).filter(|_| kind.noun == "topic" && entry["state"] != "absent");
+        self.manifest["cluster"].is_object()
+            && topic.is_some_and(|topic| topic.config.iter().all(|(key, _)| entry["config"].get(key).is_some()))
+    }
+
     /// What others need comes first. Records and volumes are deleted only after all else has worked.
     fn phase(&self, kind: &Kind, entry: &Value) -> u8 {
         match (kind.noun, entry["state"] == "absent") {
-            ("topic" | "volume", false) | ("user", _) => 0,
+            ("cluster" | "topic" | "volume", false) | ("user", _) => 0,
             ("acl", false) => 1,
             ("acl" | "vm", true) => 2,
             // It may give up a volume that a new VM gets.

@@ -68,16 +68,19 @@ fn ask(world: &Arc<World>, operation: &str, input: Value) -> Result<Value, OpErr
     }
 }
 
+fn import(world: &World, name: &str, digit: &str) {
+    let kind = compute::ImageKind::System;
+    let image = compute::ImageRef { digest: digit.repeat(64), kind, bytes: 1, config: Default::default() };
+    let record = Box::new(ImageRecord { image, source: String::new(), fingerprint: None, imported: base::Wall(0) });
+    world
+        .apply(Command::ChangeImages { change: ImageChange::Put { name: name.into(), record, node: base::NodeId(1) } });
+}
+
 fn cluster() -> Arc<World> {
     let world = World::new(2);
     // `ask()` does not follow the stream of `vm.wait`.
     world.hang_ups();
-    let kind = compute::ImageKind::System;
-    let image = compute::ImageRef { digest: "0".repeat(64), kind, bytes: 1, config: Default::default() };
-    let record = Box::new(ImageRecord { image, source: String::new(), fingerprint: None, imported: base::Wall(0) });
-    world.apply(Command::ChangeImages {
-        change: ImageChange::Put { name: "system".into(), record, node: base::NodeId(1) },
-    });
+    import(&world, "system", "0");
     ask(&world, "secret.put", json!({ "name": "db", "value": "x" })).unwrap();
     world
 }
@@ -110,6 +113,34 @@ fn spec(world: &Arc<World>, vm: &str) -> compute::VmSpec {
 }
 
 #[test]
+fn a_new_image_of_the_same_name_is_deployed() {
+    let world = cluster();
+    let file = "vms: [{name: web, image: system}, {name: pet, image: system, keep_root: yes}]";
+    let digest = |vm| spec(&world, vm).imported_image().unwrap().digest[..1].to_owned();
+    apply(&world, file);
+    import(&world, "system", "1");
+    apply(&world, file);
+    assert_eq!([digest("web"), digest("pet")], ["1", "0"]);
+    assert!(world.shown("manifest.plan", json!({ "file": file })).starts_with("note: vm pet: its image has a newer"));
+    let smaller = ask(&world, "vm.update", json!({ "name": "pet", "root_size": "1G" }));
+    assert!(smaller.unwrap_err().message.contains("cannot shrink"));
+
+    // Only the rollback still needs the old file.
+    ask(&world, "vm.delete", json!({ "name": "pet" })).unwrap();
+    ask(&world, "vm.rollback", json!({ "name": "web" })).unwrap();
+    assert_eq!(digest("web"), "0");
+}
+
+#[test]
+fn a_missing_reference_is_pulled_once_and_a_path_never() {
+    let world = cluster();
+    let planned = changes(&world, "vms: [{name: a, image: 'shop:2'}, {name: b, image: 'shop:2'}]").unwrap();
+    let steps: Vec<_> = items(&planned).flat_map(|it| items(&it["steps"])).map(|step| &step["operation"]).collect();
+    assert_eq!(steps, ["image.pull", "vm.create", "vm.create"]);
+    assert!(changes(&world, "vms: [{name: a, image: build/shop.tar}]").is_err());
+}
+
+#[test]
 fn every_setting_survives_export_and_apply() {
     let (first, second) = (shop(), cluster());
     let with_values = json!({ "with_values": true });
@@ -122,6 +153,39 @@ fn every_setting_survives_export_and_apply() {
     apply(&second, &first.shown("manifest.export", with_values.clone()));
     assert_eq!(ask(&second, "manifest.export", with_values).unwrap(), exported);
     assert_eq!(spec(&first, "web"), spec(&second, "web"));
+}
+
+#[test]
+fn the_clusters_settings_are_applied_and_exported() {
+    let world = cluster();
+    apply(&world, "topics: [{name: orders}]\ncluster: {config: {log.retention.hours: -1, num.partitions: 2}}");
+    assert_eq!(world.metadata().topics["orders"].partitions.len(), 2);
+    let exported = ask(&world, "manifest.export", json!({ "only": ["cluster"] })).unwrap();
+    assert_eq!(exported, json!({ "cluster": { "config": { "log.retention.ms": "-1", "num.partitions": "2" } } }));
+    for (file, loses) in [
+        ("cluster: {config: {}}", true),
+        ("topics: [{name: orders, config: {retention.ms: 999999999999}}]", true),
+        ("cluster: {config: {}}\ntopics: [{name: orders, config: {retention.ms: -1}}]", false),
+    ] {
+        assert_eq!(items(&changes(&world, file).unwrap()).any(|it| it["data_loss"].is_string()), loses, "{file}");
+    }
+    let refusal = changes(&world, "cluster:\n  config:\n    retention.ms: 1").unwrap_err().message;
+    assert!(refusal.starts_with("line 3: ") && refusal.contains("'log.retention.ms'?"), "{refusal}");
+}
+
+#[test]
+fn a_setting_without_effect_is_called_so_everywhere() {
+    let world = cluster();
+    let topic = json!({ "name": "orders", "config": { "flush.ms": "5", "retention.ms": "5" } });
+    for (operation, input) in [
+        ("manifest.plan", json!({ "file": json!({ "topics": [topic] }).to_string() })),
+        ("topic.create", topic.clone()),
+        ("topic.configure", topic),
+        ("topic.describe", json!({ "name": "orders" })),
+    ] {
+        let shown = world.shown(operation, input);
+        assert!(shown.contains("note: flush.ms has no effect") && shown.matches("no effect").count() == 1, "{shown}");
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::common::{WRITE_ERRORS, age_ms, command};
 use crate::rights;
 
 /// The value that resets a setting.
-pub(super) const DEFAULT: &str = "default";
+pub(crate) const DEFAULT: &str = "default";
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -39,7 +39,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
             Example {
                 command: "muster topic configure orders --config retention.ms=default",
-                says: "keep them for 7 days, which is the default",
+                says: "use the cluster's default: 7 days unless it was changed",
             },
         ])
         .permission(Permission::Operate)
@@ -70,8 +70,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
 
 fn text(output: &Value) -> String {
     let name = ops::human::text(&output["name"]);
-    match ops::human::text(&output["config"]).as_str() {
+    let text = match ops::human::text(&output["config"]).as_str() {
         "" => format!("topic {name} has the default settings"),
         settings => format!("topic {name} is configured: {settings}"),
-    }
+    };
+    text + &super::notes_text(output)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base::TopicId;
 use metadata::Command;
+use metadata::cluster_settings::NUM_PARTITIONS;
 use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -20,20 +21,15 @@ struct Input {
     /// The topic's name: letters, digits, `.`, `_` and `-`. `muster.events`, `muster.audit` and `vm.*.console` are reserved.
     #[schemars(length(min = 1, max = 249))]
     name: String,
-    /// How many partitions.
-    #[serde(default = "one")]
+    /// How many partitions. By default 1, or the cluster's `num.partitions`.
     #[schemars(range(min = 1, max = 1024))]
-    partitions: u32,
-    /// How many nodes store each partition. By default up to three, growing as nodes join.
+    partitions: Option<u32>,
+    /// How many nodes store each partition. By default up to three, growing as nodes join, or the cluster's `default.replication.factor`.
     #[schemars(range(min = 1, max = 512))]
     replication_factor: Option<u16>,
     /// Topic settings, under the names that Kafka uses.
     #[serde(default)]
     config: BTreeMap<String, String>,
-}
-
-fn one() -> u32 {
-    1
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -74,11 +70,12 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
     }
     let mut id = [0; 16];
     call.context.random.fill(&mut id).map_err(failure)?;
+    let defaults = call.context.core.metadata();
     let create = Command::CreateTopic {
         name: input.name.clone(),
         topic_id: TopicId(id),
-        partitions: input.partitions,
-        replication_factor: input.replication_factor,
+        partitions: input.partitions.or(defaults.cluster_setting(NUM_PARTITIONS.key)).unwrap_or(1),
+        replication_factor: input.replication_factor.or(defaults.default_replication_factor()),
         config: input.config.into_iter().collect(),
     };
     let (_, metadata) = command(&call, create).await?;
@@ -90,4 +87,5 @@ fn text(output: &Value) -> String {
     let partitions = output["partitions"].as_u64().unwrap_or(0);
     let name = ops::human::text(&output["name"]);
     format!("topic {name} is created: {}", crate::common::count(partitions as usize, "partition"))
+        + &super::notes_text(output)
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::TopicId;
+use metadata::cluster_settings::NUM_PARTITIONS;
 use metadata::{Command, Metadata, TopicRecord};
 use ops::{Call, OpError, Role};
 use schemars::JsonSchema;
@@ -57,11 +58,13 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
             return Err(OpError::field(field, "is temporary: set it with `muster topic configure`"));
         }
     }
+    change.add_notes(super::caveats(&Vec::from_iter(entry.config.clone())));
     if let Some(topic) = planner.state.topics.get(&entry.name).cloned() {
         return update(planner, change, &topic, entry);
     }
     planner.state.check_collision(&entry.name).map_err(|error| invalid("name", error))?;
-    entry.partitions.get_or_insert(1);
+    entry.partitions.get_or_insert(planner.state.cluster_setting(NUM_PARTITIONS.key).unwrap_or(1));
+    entry.replication_factor = entry.replication_factor.or(planner.state.default_replication_factor());
     let input = concise(json!(entry));
     change.compare(&Value::Null, &input);
     change.step("topic.create", input);
@@ -91,7 +94,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
         let one_more = topic.partitions.len() as u32 + 1;
         planner.rehearse(Command::GrowTopic { name: name.clone(), partitions: one_more, replication_factor })?;
         change.step("topic.grow", json!({ "name": name, "partitions": partitions }));
-        change.note = Some("new records with the same key may go to another partition".into());
+        change.add_notes(["new records with the same key may go to another partition".into()]);
     }
     if entry.config != before.config {
         let keys = before.config.keys().chain(entry.config.keys());
@@ -99,7 +102,8 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
         let config: Value = changes.iter().map(|(key, value)| (key, value.as_deref().unwrap_or(DEFAULT))).collect();
         planner.rehearse(Command::ConfigureTopic { name: name.clone(), changes, replace: false })?;
         change.step("topic.configure", json!({ "name": name, "config": config }));
-        change.data_loss = data_loss(&topic.config, &Vec::from_iter(entry.config.clone()));
+        let state = &planner.state;
+        change.data_loss = data_loss(&state.topic_config(topic), &state.topic_config(&state.topics[name]));
     }
     let after = Entry { partitions: entry.partitions.or(before.partitions), replication_factor, ..entry };
     change.compare(&json!(before), &json!(after));
@@ -107,7 +111,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
 }
 
 /// What the topic has kept so far, and would not keep any longer.
-fn data_loss(before: &[(String, String)], after: &[(String, String)]) -> Option<&'static str> {
+pub(crate) fn data_loss(before: &[(String, String)], after: &[(String, String)]) -> Option<&'static str> {
     let [old, new] = [before, after].map(Retention::of);
     let shrinks = |old: Option<u64>, new: Option<u64>| new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
     if shrinks(old.ms, new.ms) || shrinks(old.bytes, new.bytes) {

@@ -1,6 +1,6 @@
 //! `topic.describe`: shows a topic and its partitions.
 
-use metadata::TopicRecord;
+use metadata::{Metadata, TopicRecord};
 use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,8 @@ struct PartitionView {
     leader: Option<String>,
     /// Raft term; null while unknown.
     term: Option<u64>,
+    /// Offset of the first record that is kept; null while unknown.
+    log_start_offset: Option<i64>,
     /// Offset after the last committed record; null while unknown.
     high_watermark: Option<i64>,
     /// The nodes that store it.
@@ -56,7 +58,7 @@ struct PartitionView {
 struct SettingView {
     name: &'static str,
     value: String,
-    /// `topic` if the topic sets it, otherwise `default`.
+    /// `topic` if the topic sets it, `cluster` if the cluster does, otherwise `default`.
     source: &'static str,
 }
 
@@ -106,6 +108,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             group: group.0,
             leader: leader.map(|(node, _)| node_name(&metadata, *node)),
             term: leader.map(|(_, view)| view.term),
+            log_start_offset: leader.and_then(|(_, view)| view.log_start_offset),
             high_watermark: leader.and_then(|(_, view)| view.high_watermark),
             replicas,
             voters,
@@ -119,19 +122,20 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output {
         topic: super::view(&metadata, topic, age_ms(&call, topic.created)),
         partitions: partitions.collect(),
-        settings: settings(topic),
+        settings: settings(&metadata, topic),
         unreachable: silent.collect(),
     })
 }
 
-fn settings(topic: &TopicRecord) -> Vec<SettingView> {
+fn settings(metadata: &Metadata, topic: &TopicRecord) -> Vec<SettingView> {
     let own =
         |setting: &Setting| topic.config.iter().find(|(key, _)| key == setting.key).map(|(_, value)| value.clone());
     let effective = stream::topic::effective_settings().map(|(setting, _)| setting);
     let others = stream::topic::settings().filter(|setting| setting.effect().is_none() && own(setting).is_some());
-    let view = |setting: &'static Setting| match own(setting) {
-        Some(value) => SettingView { name: setting.key, value, source: "topic" },
-        None => SettingView { name: setting.key, value: setting.default.to_owned(), source: "default" },
+    let view = |setting: &'static Setting| match (own(setting), metadata.topic_default(&topic.name, setting)) {
+        (Some(value), _) => SettingView { name: setting.key, value, source: "topic" },
+        (None, Some(value)) => SettingView { name: setting.key, value: value.to_owned(), source: "cluster" },
+        (None, None) => SettingView { name: setting.key, value: setting.default.to_owned(), source: "default" },
     };
     effective.chain(others).map(view).collect()
 }
@@ -162,6 +166,7 @@ fn text(output: &Value) -> String {
     }
     text.push_str("\n\n");
     text.push_str(&ops::human::json_table(SETTINGS, output["settings"].as_array().map_or(&[], Vec::as_slice)));
+    text.push_str(&super::notes_text(&output["topic"]));
     for silent in output["unreachable"].as_array().into_iter().flatten() {
         text.push_str("\nno answer from ");
         text.push_str(&ops::human::text(silent));

@@ -35,7 +35,7 @@ const COLUMNS: &[Column] = &[
     Column::plain("TOPIC", "/name"),
     Column::plain("PARTITIONS", "/partitions"),
     Column::plain("FACTOR", "/replication_factor"),
-    Column::plain("VOTERS", "/voters_min"),
+    Column::plain("MIN VOTERS", "/voters_min"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("CONFIG", "/config"),
 ];
@@ -60,8 +60,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
     let topics = metadata.topics.range((from, Bound::Unbounded)).filter(|(name, _)| rights::sees_topic(&call, name));
     let topics = topics.map(|(_, topic)| super::view(&metadata, topic, age_ms(&call, topic.created)));
-    let size =
-        |topic: &TopicView| 384 + topic.name.len() + topic.config.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>();
+    let size = |topic: &TopicView| {
+        384 + 128 * topic.notes.len()
+            + topic.name.len()
+            + topic.config.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
+    };
     let (topics, more) = page(topics, input.limit, size);
     let next = topics.last().filter(|_| more).map(|last| last.name.clone());
     Ok(Output { topics, next })

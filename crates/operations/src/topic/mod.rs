@@ -60,6 +60,9 @@ pub(crate) struct TopicView {
     pub voters_min: usize,
     /// The topic's own settings.
     pub config: BTreeMap<String, String>,
+    /// Which of these settings have no effect, or work differently than in Kafka.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// How long ago it was created.
     pub age_ms: u64,
 }
@@ -72,8 +75,19 @@ pub(crate) fn view(metadata: &Metadata, topic: &TopicRecord, age_ms: u64) -> Top
         replication_factor: topic.replication_factor,
         voters_min: topic.partitions.iter().map(|group| metadata.voters(*group)).min().unwrap_or(0),
         config: topic.config.iter().cloned().collect(),
+        notes: caveats(&topic.config),
         age_ms,
     }
+}
+
+/// A sentence for each setting that has no effect, or works differently than in Kafka.
+fn caveats(config: &[(String, String)]) -> Vec<String> {
+    config.iter().filter_map(|(key, value)| Some(format!("{key} {}", stream::topic::caveat(key, value)?))).collect()
+}
+
+/// The `notes` of an output, each on a new line.
+pub(crate) fn notes_text(output: &serde_json::Value) -> String {
+    crate::manifest::items(&output["notes"]).map(|note| format!("\nnote: {}", ops::human::text(note))).collect()
 }
 
 /// The leader's own view of each group, among all answers: of the highest term, if two claim it.

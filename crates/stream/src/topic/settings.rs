@@ -1,6 +1,6 @@
 //! Topic settings: their names, types and defaults, the values that muster accepts, and what it does with them.
 
-use base::limits::TOPIC_SETTING_BYTES_MAX;
+use base::limits::{LARGE_BATCH_BYTES_MAX, TOPIC_SETTING_BYTES_MAX};
 
 use super::compaction::{CLEANUP_POLICY, COMPACT, DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LAG_MAX_MS, LAG_MIN_MS};
 use super::throttle::{self, ThrottleSide};
@@ -244,12 +244,36 @@ pub fn effective_settings() -> impl Iterator<Item = (&'static Setting, &'static 
     EFFECTS.iter().filter_map(|effect| Some((find(effect.key).ok()?, effect)))
 }
 
+/// The topic setting for which a broker setting is the default.
+#[must_use]
+pub fn key_of_default(broker_key: &str) -> Option<&'static str> {
+    EFFECTS.iter().find(|effect| effect.broker_key == broker_key).map(|effect| effect.key)
+}
+
+/// If muster accepts a value but does not do what Kafka would: how it differs, in words that follow the setting's name.
+#[must_use]
+pub fn caveat(key: &str, value: &str) -> Option<&'static str> {
+    let number = value.trim().parse::<usize>().unwrap_or(0);
+    Some(match key {
+        MAX_MESSAGE_BYTES if number > LARGE_BATCH_BYTES_MAX => "counts as 16 MiB, which is the maximum",
+        SEGMENT_BYTES if number > 64 << 20 => "counts as 64 MiB, which is the maximum",
+        SEGMENT_BYTES if number < 4 << 20 => "counts as 4 MiB for deletion, which is the minimum",
+        _ if throttle::is_throttle(key) || find(key).ok()?.effect().is_some() => return None,
+        UNCLEAN_ELECTION => "has no effect: only a replica with every acknowledged record can lead",
+        _ if key.starts_with("flush.") => "has no effect: every write is synced before it is acknowledged",
+        _ if key.starts_with("compression.") => "has no effect: set the level in the producer",
+        _ if key.starts_with("remote.") || key.starts_with("local.") => "has no effect: there is no tiered storage",
+        _ => "has no effect: it is only stored, for Kafka's tools",
+    })
+}
+
 /// The setting of that name.
 ///
 /// # Errors
 /// An unknown name, with the nearest known one.
 pub fn find(key: &str) -> Result<&'static Setting, TopicError> {
-    let unknown = || TopicError::ConfigUnknown { key: key.to_owned(), suggestion: nearest(key) };
+    let unknown =
+        || TopicError::ConfigUnknown { key: key.to_owned(), suggestion: nearest(key, settings().map(|it| it.key)) };
     SETTINGS.iter().find(|setting| setting.key == key).ok_or_else(unknown)
 }
 
@@ -266,13 +290,13 @@ pub fn check_config(key: &str, value: &str) -> Result<(), TopicError> {
 }
 
 /// The known key nearest to `key`, if it is near enough to be a slip of the pen.
-fn nearest(key: &str) -> Option<&'static str> {
+pub fn nearest(key: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     // Keys beyond every known one's length are not worth comparing, whoever sends them.
     if key.len() > 64 {
         return None;
     }
     let key = key.to_ascii_lowercase().replace(['_', '-'], ".");
-    let scored = SETTINGS.iter().map(|known| (edit_distance(&key, known.key), known.key));
+    let scored = known.map(|known| (edit_distance(&key, known), known));
     scored.min().filter(|(distance, known)| *distance <= known.len() / 3).map(|(_, known)| known)
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use base::{GroupId, Now, TopicId};
 use coordinator::{
     Action, Commit, CommittedOffset, Coordinator, GroupError, Groups, GroupsCommand, GroupsReply, GroupsRequest,
-    InPartitions, InTransaction, Marker, Member, Ticket, Token, TopicCommit, Topics, TransactionAction,
+    InPartitions, InTransaction, Marker, Member, Settings, Ticket, Token, TopicCommit, Topics, TransactionAction,
     TransactionCoordinator, TransactionError, Transactions, TransactionsCommand, TransactionsReply,
     TransactionsRequest, TransactionsView, View,
 };
@@ -60,7 +60,12 @@ impl Topics for OneTopic {
 impl TransactionsNode {
     pub fn new(now: Now) -> TransactionsNode {
         let transactions = Transactions::default();
-        let view = TransactionsView { transactions: &transactions, now, producer_id: &Cell::new(None) };
+        let view = TransactionsView {
+            settings: Settings::DEFAULT,
+            transactions: &transactions,
+            now,
+            producer_id: &Cell::new(None),
+        };
         let leader = TransactionCoordinator::begin(&view);
         let (log, asked) = (VecDeque::new(), BTreeMap::new());
         TransactionsNode { transactions, leader, log, asked, tickets: 0, next_producer_id: 5_000 }
@@ -70,7 +75,8 @@ impl TransactionsNode {
 impl GroupsNode {
     pub fn new(now: Now) -> GroupsNode {
         let groups = Groups::default();
-        let leader = Coordinator::begin(&View { groups: &groups, topics: &OneTopic, now }, 1);
+        let leader =
+            Coordinator::begin(&View { settings: Settings::DEFAULT, groups: &groups, topics: &OneTopic, now }, 1);
         let (log, asked) = (VecDeque::new(), BTreeMap::new());
         GroupsNode { groups, leader, log, asked, tickets: 0, held: BTreeMap::new() }
     }
@@ -83,7 +89,12 @@ impl World {
     ) {
         let node = &mut self.transactions;
         let id = Cell::new(Some(node.next_producer_id));
-        let view = TransactionsView { transactions: &node.transactions, now: self.now, producer_id: &id };
+        let view = TransactionsView {
+            settings: Settings::DEFAULT,
+            transactions: &node.transactions,
+            now: self.now,
+            producer_id: &id,
+        };
         let actions = call(&mut node.leader, &view);
         node.next_producer_id += i64::from(id.get().is_none());
         self.carry_out(actions);
@@ -140,7 +151,12 @@ impl World {
         }
         let bytes = wire::encode(&node.transactions.snapshot());
         node.transactions = Transactions::restore(wire::decode(&bytes).unwrap());
-        let view = TransactionsView { transactions: &node.transactions, now, producer_id: &Cell::new(None) };
+        let view = TransactionsView {
+            settings: Settings::DEFAULT,
+            transactions: &node.transactions,
+            now,
+            producer_id: &Cell::new(None),
+        };
         let next = TransactionCoordinator::begin(&view);
         for ticket in std::mem::replace(&mut node.leader, next).end() {
             let asker = self.transactions.asked.remove(&ticket).unwrap();
@@ -163,7 +179,10 @@ impl World {
 
     fn with_groups(&mut self, call: impl FnOnce(&mut Coordinator, &View<'_>) -> Vec<Action>) {
         let node = &mut self.groups;
-        let actions = call(&mut node.leader, &View { groups: &node.groups, topics: &OneTopic, now: self.now });
+        let actions = call(
+            &mut node.leader,
+            &View { settings: Settings::DEFAULT, groups: &node.groups, topics: &OneTopic, now: self.now },
+        );
         for action in actions {
             match action {
                 Action::Answer(ticket, reply) => self.groups_answered(ticket, &reply),
@@ -259,7 +278,10 @@ impl World {
         }
         let bytes = wire::encode(&node.groups.snapshot());
         node.groups = Groups::restore(wire::decode(&bytes).unwrap());
-        let next = Coordinator::begin(&View { groups: &node.groups, topics: &OneTopic, now }, seed);
+        let next = Coordinator::begin(
+            &View { settings: Settings::DEFAULT, groups: &node.groups, topics: &OneTopic, now },
+            seed,
+        );
         node.held.clear();
         for ticket in std::mem::replace(&mut node.leader, next).end() {
             self.groups_answered(ticket, &GroupsReply::Refused(GroupError::NotCoordinator));

@@ -133,9 +133,9 @@ pub struct Release {
 }
 
 pub const RELEASE_0_1: Release = Release { commit: "57b4f19", cluster_version: 2, bulk_path: "quic" };
-const RELEASE_0_2: Release = Release { commit: "106c85a", cluster_version: 3, bulk_path: "tcp" };
+pub const RELEASE_0_2: Release = Release { commit: "106c85a", cluster_version: 3, bulk_path: "tcp" };
 /// The cluster version of the binary under test.
-const NEWEST: u64 = 3;
+const NEWEST: u64 = 4;
 
 impl Release {
     /// Unpacks its binary into `folder`.

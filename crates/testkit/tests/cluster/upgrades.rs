@@ -60,15 +60,15 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
             }
         }
         for node in &cluster.nodes {
-            wait_active(node, 3)?;
+            wait_active(node, 4)?;
         }
         let held = cluster.nodes[1].cli_json(&["cluster", "hold"])?;
-        ensure!(held["held_at"] == 3, "{held}");
+        ensure!(held["held_at"] == 4, "{held}");
         // Whichever node is asked, it knows.
         let told = cluster.nodes[2].cli_json(&["cluster", "version"])?;
-        ensure!(told == json!({ "active": 3, "possible": 3, "held_at": 3, "waits_for": [] }), "{told}");
+        ensure!(told == json!({ "active": 4, "possible": 4, "held_at": 4, "waits_for": [] }), "{told}");
         let told = cluster.nodes[0].cli(&["cluster", "version"])?;
-        ensure!(told.text() == "cluster version: 3 (held at 3)\n", "{:?}", told.text());
+        ensure!(told.text() == "cluster version: 4 (held at 4)\n", "{:?}", told.text());
         let released = cluster.nodes[2].cli_json(&["cluster", "release"])?;
         ensure!(released["held_at"].is_null(), "{released}");
 
@@ -77,7 +77,7 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
         set_older(&mut cluster.nodes[2], true);
         let ended = cluster.nodes[2].start_again(&Start::Up)?;
         ensure!(!ended.status.success(), "an older one runs:\n{}", ended.text());
-        for expect in ["at cluster version 3", "upgrade muster on this host again", "Nothing was changed"] {
+        for expect in ["at cluster version 4", "upgrade muster on this host again", "Nothing was changed"] {
             ensure!(ended.text().contains(expect), "it does not say {expect:?}:\n{}", ended.text());
         }
         // ... nor for one that would join, ...
@@ -85,7 +85,7 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
         set_older(&mut stranger, true);
         let refused = stranger.start_again(&Start::Join(cluster.token(1)?))?;
         ensure!(!refused.status.success(), "it joined:\n{}", refused.text());
-        ensure!(refused.text().contains("the cluster is at cluster version 3"), "no reason:\n{}", refused.text());
+        ensure!(refused.text().contains("the cluster is at cluster version 4"), "no reason:\n{}", refused.text());
         // ... and the member's data is as it was.
         set_older(&mut cluster.nodes[2], false);
         cluster.nodes[2].start(&Start::Up)?;

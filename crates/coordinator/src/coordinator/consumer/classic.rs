@@ -48,7 +48,7 @@ impl Coordinator {
     }
 
     fn classic_join(&mut self, view: &View<'_>, ticket: Ticket, join: Join) -> Result<(), GroupError> {
-        Coordinator::check_join(&join)?;
+        Coordinator::check_join(&join, &view.settings)?;
         let is_full = self.is_full(view);
         let new_id = join.member.is_empty().then(|| self.member_ids.next(&join.client_id));
         let (draft, live) = self.draft(view, &join.group.clone(), false)?;

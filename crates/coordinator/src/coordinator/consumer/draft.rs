@@ -2,8 +2,6 @@
 
 use std::mem;
 
-use base::limits::CONSUMER_HEARTBEAT_INTERVAL;
-
 use super::{LiveConsumers, reconcile};
 use crate::coordinator::group::millis;
 use crate::coordinator::{Ticket, View};
@@ -109,6 +107,7 @@ impl Draft {
         let deadline = view.now.mono.plus(millis(member.metadata.rebalance_timeout_ms));
         let reply = match asked.by {
             Request::Heartbeat { in_full } => GroupsReply::ConsumerHeartbeat(heartbeat_reply(
+                view,
                 id,
                 &next,
                 in_full || next.assigned != member.current.assigned,
@@ -138,11 +137,16 @@ impl Draft {
     }
 }
 
-fn heartbeat_reply(id: &str, current: &CurrentAssignment, tell_assignment: bool) -> ConsumerHeartbeatReply {
+fn heartbeat_reply(
+    view: &View<'_>,
+    id: &str,
+    current: &CurrentAssignment,
+    tell_assignment: bool,
+) -> ConsumerHeartbeatReply {
     ConsumerHeartbeatReply {
         member_id: id.to_owned(),
         member_epoch: current.member_epoch,
-        heartbeat_interval_ms: i32::try_from(CONSUMER_HEARTBEAT_INTERVAL.0).unwrap_or(i32::MAX),
+        heartbeat_interval_ms: i32::try_from(view.settings.consumer_heartbeat_interval.0).unwrap_or(i32::MAX),
         assignment: tell_assignment.then(|| current.assigned.clone()),
     }
 }

@@ -44,8 +44,9 @@ pub(super) struct LiveConsumers {
 }
 
 impl LiveConsumers {
-    pub fn begin(group: &ConsumerGroup, now: Mono) -> LiveConsumers {
-        LiveConsumers { sessions: Sessions::begin(group, now), topics: SeenTopics::default(), armed: None }
+    pub fn begin(group: &ConsumerGroup, view: &View<'_>) -> LiveConsumers {
+        let sessions = Sessions::begin(group, view.settings.consumer_session_timeout, view.now.mono);
+        LiveConsumers { sessions, topics: SeenTopics::default(), armed: None }
     }
 }
 
@@ -85,8 +86,9 @@ impl Coordinator {
             });
         }
         let draft = self.draft.as_mut().ok_or(GroupError::GroupIdNotFound)?;
-        let begin = || LiveConsumers::begin(&draft.group, view.now.mono);
+        let begin = || LiveConsumers::begin(&draft.group, view);
         let live = self.consumers.entry(name.to_owned()).or_insert_with(begin);
+        live.sessions.timeout = view.settings.consumer_session_timeout;
         Ok((draft, live))
     }
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::Mono;
-use base::limits::CONSUMER_SESSION_TIMEOUT;
+use base::{Millis, Mono};
 
 use crate::coordinator::group::millis;
 use crate::{ConsumerGroup, MemberMetadata};
@@ -11,6 +10,8 @@ use crate::{ConsumerGroup, MemberMetadata};
 /// Not written: after a failover all begin in full.
 #[derive(Debug)]
 pub struct Sessions {
+    /// The session timeout of members that do not use the classic protocol.
+    pub timeout: Millis,
     /// By member id.
     sessions: BTreeMap<String, Session>,
     /// No session ends earlier. Heartbeats only move ends, so this need not be found out again with each of them.
@@ -32,8 +33,8 @@ impl Session {
 }
 
 impl Sessions {
-    pub fn begin(group: &ConsumerGroup, now: Mono) -> Sessions {
-        let mut sessions = Sessions { sessions: BTreeMap::new(), due: None };
+    pub fn begin(group: &ConsumerGroup, timeout: Millis, now: Mono) -> Sessions {
+        let mut sessions = Sessions { timeout, sessions: BTreeMap::new(), due: None };
         for (id, member) in group.members() {
             sessions.heard_of(id, &member.metadata, now);
             if member.metadata.classic.is_none() && !member.current.pending_revocation.is_empty() {
@@ -54,7 +55,7 @@ impl Sessions {
 
     pub fn heard_of(&mut self, member: &str, metadata: &MemberMetadata, now: Mono) {
         let asked_for = metadata.classic.as_ref().map(|classic| millis(classic.session_timeout_ms));
-        let ends = now.plus(asked_for.unwrap_or(CONSUMER_SESSION_TIMEOUT));
+        let ends = now.plus(asked_for.unwrap_or(self.timeout));
         match self.sessions.get_mut(member) {
             Some(session) => session.ends = ends,
             None => drop(self.sessions.insert(member.to_owned(), Session { ends, acts_by: None })),

@@ -12,7 +12,7 @@ use crate::{Assigned, Commit, CommittedOffset, GroupState, Joined, Leaving, Memb
 /// `world.view()` would borrow the coordinator as well.
 macro_rules! view {
     ($world:expr) => {
-        &View { groups: &$world.groups, topics: &$world.topics, now: $world.now }
+        &View { settings: $world.settings, groups: &$world.groups, topics: &$world.topics, now: $world.now }
     };
 }
 
@@ -25,6 +25,7 @@ mod owners;
 mod random;
 mod random_consumers;
 mod sessions;
+mod settings;
 mod static_members;
 mod syncing;
 mod transactional;
@@ -35,6 +36,7 @@ const SESSION: Millis = Millis(10_000);
 const REBALANCE: Millis = Millis(60_000);
 
 struct World {
+    settings: Settings,
     groups: Groups,
     topics: BTreeMap<String, (TopicId, u32)>,
     now: Now,
@@ -70,8 +72,10 @@ impl World {
         let topics = BTreeMap::from([("orders".into(), (topic_id(1), 8)), ("bills".into(), (topic_id(2), 8))]);
         let now = Now { mono: Mono(1_000_000_000), wall: Wall(1_700_000_000_000) };
         let groups = Groups::default();
-        let coordinator = Coordinator::begin(&View { groups: &groups, topics: &topics, now }, 1);
+        let coordinator =
+            Coordinator::begin(&View { settings: Settings::DEFAULT, groups: &groups, topics: &topics, now }, 1);
         World {
+            settings: Settings::DEFAULT,
             groups,
             topics,
             now,

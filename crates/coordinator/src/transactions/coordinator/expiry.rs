@@ -2,7 +2,6 @@
 
 use base::Mono;
 use base::Wall;
-use base::limits::TRANSACTIONAL_ID_RETENTION;
 
 use super::{Busy, TransactionCoordinator, TransactionsView};
 use crate::limits::{TRANSACTIONAL_IDS_CHECK, TRANSACTIONAL_IDS_CHECK_PAUSE, TRANSACTIONAL_IDS_CHECK_STEP};
@@ -36,7 +35,7 @@ impl TransactionCoordinator {
                 return;
             }
             let is_idle = matches!(record.phase, Phase::Empty | Phase::Ended { .. }) && self.busy(id).is_none();
-            if is_idle && Wall(record.changed).plus(TRANSACTIONAL_ID_RETENTION) <= now.wall {
+            if is_idle && Wall(record.changed).plus(view.settings.transactional_id_retention) <= now.wall {
                 self.propose(Busy::Changing, TransactionsCommand::Delete { id: id.to_owned() }, Vec::new());
             }
         }

@@ -1,7 +1,6 @@
 //! Producers get their ids and epochs (KIP-98, KIP-360).
 
 use base::Millis;
-use base::limits::TRANSACTION_TIMEOUT_MAX;
 
 use super::{Busy, TransactionCoordinator, TransactionsView};
 use crate::limits::TRANSACTIONAL_ID_BYTES_MAX;
@@ -20,7 +19,7 @@ impl TransactionCoordinator {
         if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
             return Err(TransactionError::InvalidTransactionalId);
         }
-        if !u64::try_from(timeout_ms).is_ok_and(|ms| (1..=TRANSACTION_TIMEOUT_MAX.0).contains(&ms)) {
+        if !u64::try_from(timeout_ms).is_ok_and(|ms| (1..=view.settings.transaction_timeout_max.0).contains(&ms)) {
             return Err(TransactionError::InvalidTransactionTimeout);
         }
         let record = view.transactions.get(&id);

@@ -23,7 +23,7 @@ use super::{
     TransactionsCommand, TransactionsReply, TransactionsRequest,
 };
 use crate::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, TRANSACTION_RETRY};
-use crate::{Ticket, Token};
+use crate::{Settings, Ticket, Token};
 use expiry::Expiry;
 
 /// What is to be done, in order.
@@ -41,6 +41,7 @@ pub enum TransactionAction {
 /// What there is to see, all of one moment.
 #[derive(Clone, Copy)]
 pub struct TransactionsView<'a> {
+    pub settings: Settings,
     pub transactions: &'a Transactions,
     pub now: Now,
     /// A producer id that nobody else in the cluster has or gets. [`TransactionCoordinator::request`] may take it, and then

@@ -1,10 +1,11 @@
-//! The settings of brokers that clients can change (KIP-226): the rates of throttles.
+//! The settings of brokers that clients can change (KIP-226): the rates of throttles, and the settings of the cluster.
 
 use std::collections::BTreeMap;
 
 use base::NodeId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use metadata::cluster_settings::{self, SettingError};
 use metadata::{Command, Metadata};
 use stream::topic::{ThrottleSide, ValueType};
 
@@ -13,7 +14,7 @@ use crate::api::describe_configs::{config, synonym};
 
 /// Kafka's `ConfigSource.DYNAMIC_BROKER_CONFIG` and `DYNAMIC_DEFAULT_BROKER_CONFIG`.
 const SOURCE_BROKER: i8 = 2;
-const SOURCE_ALL_BROKERS: i8 = 3;
+pub(crate) const SOURCE_ALL_BROKERS: i8 = 3;
 
 /// The last one limits moves between a node's directories. There are none, but tools set and remove it with the others.
 const KEYS: [&str; 3] = [
@@ -30,7 +31,7 @@ pub(crate) fn named(metadata: &Metadata, name: &str) -> Result<Option<NodeId>, F
     }
 }
 
-/// Those that are set. As in Kafka, the others are not listed.
+/// The throttles that are set. As in Kafka, the others are not listed.
 pub(crate) fn describe(metadata: &Metadata, node: Option<NodeId>) -> Vec<DescribeConfigsResourceResult> {
     let described = KEYS.into_iter().filter_map(|key| {
         let places = node.map(|_| (node, SOURCE_BROKER)).into_iter().chain([(None, SOURCE_ALL_BROKERS)]);
@@ -42,19 +43,41 @@ pub(crate) fn describe(metadata: &Metadata, node: Option<NodeId>) -> Vec<Describ
     described.collect()
 }
 
-/// The command for these changes. With `replace`, settings that are not named are removed.
-pub(crate) fn command(
+/// The commands for these changes. With `replace`, settings that are not named are removed.
+pub(crate) fn commands(
+    metadata: &Metadata,
     node: Option<NodeId>,
     asked: Vec<(String, Option<String>)>,
     replace: bool,
-) -> Result<Command, Failure> {
+) -> Result<Vec<Command>, Failure> {
+    let (throttles, mut settings): (Vec<_>, Vec<_>) = asked.into_iter().partition(|(key, _)| KEYS.contains(&&**key));
+    // Resetting a setting that cannot be set does nothing.
+    settings.retain(|(key, value)| value.is_some() || node.is_none() && cluster_settings::find(key).is_ok());
+    if replace && node.is_none() {
+        settings.extend(metadata.cluster_settings.keys().map(|key| (key.clone(), None)));
+    }
+    let changes = cluster_settings::checked(settings).map_err(|error| match error {
+        SettingError::Unknown { .. } => (ResponseError::InvalidRequest, error.to_string()),
+        SettingError::Value { .. } => (ResponseError::InvalidConfig, error.to_string()),
+    })?;
+    if let (Some(_), Some((key, _))) = (node, changes.first()) {
+        let message = format!("{key} is the same on all brokers: use --entity-default, or `muster cluster configure`");
+        return Err((ResponseError::InvalidRequest, message));
+    }
+    metadata.check_cluster_changes(&changes).map_err(|reason| (ResponseError::InvalidConfig, reason))?;
+    let mut commands = Vec::new();
+    if !changes.is_empty() {
+        commands.push(Command::ConfigureCluster { changes });
+    }
+    if replace || !throttles.is_empty() {
+        commands.push(of_throttles(node, throttles, replace)?);
+    }
+    Ok(commands)
+}
+
+fn of_throttles(node: Option<NodeId>, asked: Vec<(String, Option<String>)>, replace: bool) -> Result<Command, Failure> {
     let mut changes: BTreeMap<_, _> = KEYS.into_iter().filter(|_| replace).map(|key| (key.to_owned(), None)).collect();
     for (key, value) in asked {
-        if !KEYS.contains(&key.as_str()) {
-            let message =
-                format!("{key} cannot be changed: except for throttles, nodes are configured when they start");
-            return Err((ResponseError::InvalidRequest, message));
-        }
         let invalid = || (ResponseError::InvalidConfig, format!("{key} is in bytes per second: a whole number from 0"));
         let parse = |text: String| u64::try_from(text.trim().parse::<i64>().ok()?).ok();
         let rate = value.map(|text| parse(text).ok_or_else(invalid)).transpose()?;

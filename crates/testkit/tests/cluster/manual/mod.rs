@@ -65,6 +65,11 @@ fn manifests() -> anyhow::Result<()> {
 }
 
 #[test]
+fn moving_from_kafka() -> anyhow::Result<()> {
+    try_page("moving_from_kafka", "docs/guides/moving-from-kafka.md")
+}
+
+#[test]
 fn output_formats() -> anyhow::Result<()> {
     try_page("output_formats", "docs/reference/output.md")
 }

@@ -86,7 +86,12 @@ fn when_epochs_run_out_there_is_a_new_producer_id() {
 fn without_a_producer_id_at_hand_clients_ask_again() {
     let mut world = World::new();
     let none = Cell::new(None);
-    let view = TransactionsView { transactions: &world.transactions, now: world.now, producer_id: &none };
+    let view = TransactionsView {
+        settings: Settings::DEFAULT,
+        transactions: &world.transactions,
+        now: world.now,
+        producer_id: &none,
+    };
     let init = TransactionsRequest::Init(Init { id: ID.into(), timeout_ms: 1, producer: None });
     let actions = world.coordinator.request(&view, Ticket(1), init);
     let busy = TransactionsReply::Refused(TransactionError::Busy);

@@ -37,7 +37,7 @@ struct World {
 macro_rules! call {
     ($world:expr, $method:ident $(, $argument:expr)*) => {{
         let id = Cell::new(Some($world.next_id));
-        let view = TransactionsView { transactions: &$world.transactions, now: $world.now, producer_id: &id };
+        let view = TransactionsView { settings: Settings::DEFAULT, transactions: &$world.transactions, now: $world.now, producer_id: &id };
         let actions = $world.coordinator.$method(&view $(, $argument)*);
         $world.next_id += i64::from(id.get().is_none());
         $world.carry_out(actions);
@@ -49,7 +49,12 @@ impl World {
     fn new() -> World {
         let transactions = Transactions::default();
         let now = Now { mono: Mono(1_000_000_000), wall: Wall(1_700_000_000_000) };
-        let view = TransactionsView { transactions: &transactions, now, producer_id: &Cell::new(None) };
+        let view = TransactionsView {
+            settings: Settings::DEFAULT,
+            transactions: &transactions,
+            now,
+            producer_id: &Cell::new(None),
+        };
         let coordinator = TransactionCoordinator::begin(&view);
         World {
             transactions,
@@ -138,7 +143,12 @@ impl World {
     /// Another node leads. What was not in the log by then is lost.
     fn fail_over(&mut self) {
         self.log.clear();
-        let view = TransactionsView { transactions: &self.transactions, now: self.now, producer_id: &Cell::new(None) };
+        let view = TransactionsView {
+            settings: Settings::DEFAULT,
+            transactions: &self.transactions,
+            now: self.now,
+            producer_id: &Cell::new(None),
+        };
         let next = TransactionCoordinator::begin(&view);
         for ticket in std::mem::replace(&mut self.coordinator, next).end() {
             self.answers.insert(ticket, TransactionsReply::Refused(TransactionError::NotCoordinator));
