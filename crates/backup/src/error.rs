@@ -16,6 +16,8 @@ pub enum Error {
     NoStore(String),
     #[error("there is no backup {0:?} in this store; see `muster backup list`")]
     NoBackup(String),
+    #[error("the store has backups of several other clusters; name one instead of `latest`. The newest of each: {0}")]
+    Ambiguous(String),
     #[error("the store is encrypted; give its passphrase with `--passphrase-file`")]
     PassphraseMissing,
     #[error("the passphrase is wrong")]
@@ -39,7 +41,7 @@ impl Error {
     #[must_use]
     pub fn code(&self) -> ErrorCode {
         match self {
-            Error::Invalid(_) => ErrorCode::InvalidArgument,
+            Error::Invalid(_) | Error::Ambiguous(_) => ErrorCode::InvalidArgument,
             Error::NoStore(_) | Error::NoBackup(_) => ErrorCode::NotFound,
             Error::Newer { .. } => ErrorCode::UnsupportedVersion,
             Error::Damaged { .. } => ErrorCode::Corrupt,

@@ -22,7 +22,7 @@ const HASH_BYTES: usize = 32;
 /// What can be seen of a backup without its passphrase.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Names sort by time.
+    /// The time at which it began.
     pub name: String,
     /// When it began, in milliseconds since 1970.
     pub created_ms: i64,
@@ -39,6 +39,14 @@ pub struct Summary {
     pub bytes: u64,
     /// What it added to the store.
     pub added_bytes: u64,
+    /// Counts the backups of its cluster in this store. Release 0.2.0 did not count: its backups have 0.
+    #[serde(default)]
+    pub number: u64,
+    /// Takes the place of `created_ms` in the order of backups, if an earlier backup has a later time.
+    pub rank_ms: Option<i64>,
+    /// The cluster could not read some of its data.
+    #[serde(default)]
+    pub incomplete: bool,
 }
 
 /// A backup in a list.
@@ -55,6 +63,8 @@ pub struct Backup {
     pub summary: Summary,
     /// All that it needs.
     pub chunks: BTreeSet<ChunkId>,
+    /// The sizes of their files, in the same order. Release 0.2.0 did not record them.
+    pub chunk_bytes: Vec<u64>,
     /// Says what they hold.
     pub contents: Vec<u8>,
 }
@@ -73,6 +83,8 @@ struct Body {
     chunks: BTreeSet<ChunkId>,
     #[cbor(n(1), with = "minicbor::bytes")]
     contents: Vec<u8>,
+    #[n(2)]
+    chunk_bytes: Option<Vec<u64>>,
 }
 
 pub(crate) fn path(name: &str) -> String {
@@ -103,8 +115,13 @@ pub(crate) fn summary(name: &str, start: &[u8], length: u64) -> Result<(Summary,
 }
 
 impl Backup {
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (ChunkId, u64)> {
+        self.chunks.iter().copied().zip(self.chunk_bytes.iter().copied())
+    }
+
     pub(crate) fn encode(self, codec: &Codec) -> Vec<u8> {
-        let body = minicbor::to_vec(Body { chunks: self.chunks, contents: self.contents }).expect("memory takes all");
+        let body = Body { chunks: self.chunks, contents: self.contents, chunk_bytes: Some(self.chunk_bytes) };
+        let body = minicbor::to_vec(body).expect("memory takes all");
         let body = codec.pack(&body);
         let head = Head { format: FORMAT, body_bytes: body.len() as u64, summary: self.summary };
         let mut file = [serde_json::to_vec(&head).expect("it has only texts and numbers"), vec![b'\n'], body].concat();
@@ -119,7 +136,7 @@ impl Backup {
             .filter(|(hashed, hash)| blake3::Hash::from(codec.hash(hashed).0) == **hash)
             .and_then(|(hashed, _)| codec.unpack(&hashed[body_at..]))
             .and_then(|body| minicbor::decode(&body).ok());
-        let Body { chunks, contents } = body.ok_or_else(|| Error::altered(&path(name)))?;
-        Ok(Backup { summary, chunks, contents })
+        let Body { chunks, contents, chunk_bytes } = body.ok_or_else(|| Error::altered(&path(name)))?;
+        Ok(Backup { summary, chunks, chunk_bytes: chunk_bytes.unwrap_or_default(), contents })
     }
 }

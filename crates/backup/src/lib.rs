@@ -5,9 +5,11 @@
 //! hash. A chunk is removed only if every backup could be read and none needs it. No error shows a credential. This
 //! crate does not know what the chunks hold.
 
+mod check;
 mod codec;
 mod error;
 mod file;
+mod latest;
 pub mod limits;
 mod lock;
 mod repository;
@@ -15,10 +17,13 @@ mod retention;
 mod store;
 #[cfg(test)]
 mod tests;
+mod writer;
 
+pub use check::Damage;
 pub use codec::ChunkId;
 pub use error::{Error, Result};
 pub use file::{Backup, Listed, Summary};
-pub use repository::{Repository, Writer};
+pub use repository::Repository;
 pub use retention::Retention;
 pub use store::{Location, S3Options, Store};
+pub use writer::Writer;

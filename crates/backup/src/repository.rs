@@ -1,8 +1,7 @@
 //! An opened store: its backups and their chunks.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
@@ -10,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{Codec, WrappedKey, blocking};
 use crate::file::{self, FORMAT, HEAD_BYTES_MAX};
 use crate::limits::{PASSPHRASE_BYTES_MIN, STORE_REQUESTS_MAX};
-use crate::lock::Lock;
 use crate::store::{BACKUPS, CHUNKS, Entry};
-use crate::{Backup, ChunkId, Error, Listed, Result, Store, Summary};
+use crate::{Backup, ChunkId, Error, Listed, Result, Store, latest};
 
 const CONFIG: &str = "muster-store.json";
 
@@ -45,10 +43,10 @@ impl Store {
             Ok(summary.map(|summary| Listed { name: entry.name, summary }))
         };
         let listed = stream::iter(self.backup_files().await?).map(read).buffered(STORE_REQUESTS_MAX);
-        Ok((encrypted, listed.try_collect::<Vec<_>>().await?.into_iter().flatten().collect()))
+        Ok((encrypted, latest::sort(listed.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())))
     }
 
-    /// The oldest first. Files that people or their tools have put there are left alone.
+    /// By name. Files that people or their tools have put there are left alone.
     pub(crate) async fn backup_files(&self) -> Result<Vec<Entry>> {
         let mut files = self.list(BACKUPS).await?;
         files.retain(|entry| is_name(&entry.name) && entry.path == file::path(&entry.name));
@@ -56,9 +54,11 @@ impl Store {
         Ok(files)
     }
 
-    pub(crate) async fn chunks(&self) -> Result<impl Iterator<Item = ChunkId> + use<>> {
-        let id = |entry: Entry| ChunkId::parse(&entry.name).filter(|id| id.path() == entry.path);
-        Ok(self.list(CHUNKS).await?.into_iter().filter_map(id))
+    /// With the sizes of their files.
+    pub(crate) async fn chunks(&self) -> Result<BTreeMap<ChunkId, u64>> {
+        let sized =
+            |entry: Entry| ChunkId::parse(&entry.name).filter(|id| id.path() == entry.path).zip(Some(entry.bytes));
+        Ok(self.list(CHUNKS).await?.into_iter().filter_map(sized).collect())
     }
 }
 
@@ -70,7 +70,7 @@ fn is_name(name: &str) -> bool {
 #[derive(Clone)]
 pub struct Repository {
     pub(crate) store: Store,
-    codec: Arc<Codec>,
+    pub(crate) codec: Arc<Codec>,
 }
 
 impl Repository {
@@ -117,31 +117,35 @@ impl Repository {
         self.codec.is_encrypted()
     }
 
-    /// Reads the backup of that name, or the newest.
+    /// Reads a backup.
     ///
     /// # Errors
-    /// If there is none, or it is damaged or of a newer format. An older one is never taken in its place.
-    pub async fn backup(&self, name: Option<&str>) -> Result<Backup> {
-        let name = match name {
-            Some(name) if is_name(name) => name.to_owned(),
-            Some(name) => return Err(Error::NoBackup(name.to_owned())),
-            None => self.store.backup_files().await?.pop().ok_or_else(|| Error::NoStore(self.store.name.clone()))?.name,
-        };
+    /// If there is none of that name, or it is damaged or of a newer format.
+    pub async fn backup(&self, name: &str) -> Result<Backup> {
+        let name = name.to_owned();
+        if !is_name(&name) {
+            return Err(Error::NoBackup(name));
+        }
         let file = self.store.get(&file::path(&name)).await?.ok_or_else(|| Error::NoBackup(name.clone()))?;
         let codec = self.codec.clone();
         blocking(move || Backup::decode(&name, &file, &codec)).await
     }
 
-    /// The newest backup of a cluster, if it can be read.
+    /// All backups, the oldest first.
     ///
     /// # Errors
     /// If the store cannot be listed.
-    pub async fn newest_of(&self, cluster: &str) -> Result<Option<Backup>> {
-        let (_, listed) = self.store.backups().await?;
-        match listed.iter().rfind(|it| it.summary.as_ref().is_ok_and(|summary| summary.cluster == cluster)) {
-            Some(newest) => Ok(self.backup(Some(&newest.name)).await.ok()),
-            None => Ok(None),
-        }
+    pub async fn list(&self) -> Result<Vec<Listed>> {
+        Ok(self.store.backups().await?.1)
+    }
+
+    /// Reads the last backup of `cluster`, or of the only cluster that has any.
+    ///
+    /// # Errors
+    /// As [`Repository::backup`]; if several other clusters have backups here.
+    pub async fn latest(&self, cluster: &str) -> Result<Backup> {
+        let listed = self.list().await?;
+        self.backup(latest::choose(&listed, cluster)?.ok_or_else(|| Error::NoStore(self.store.name.clone()))?).await
     }
 
     /// Reads a chunk and checks it.
@@ -154,77 +158,5 @@ impl Repository {
         let codec = self.codec.clone();
         let plain = blocking(move || codec.unpack(&stored).filter(|plain| codec.hash(plain) == id)).await;
         plain.ok_or_else(|| Error::altered(&id.path()))
-    }
-
-    /// Lets `work` write a backup. With `full`, it relies on no chunk that is there already.
-    ///
-    /// # Errors
-    /// Those of `work`; if another `owner` is deleting.
-    pub async fn write<T, E: From<Error>, F: Future<Output = std::result::Result<T, E>>>(
-        &self,
-        owner: &str,
-        full: bool,
-        work: impl FnOnce(Arc<Writer>) -> F,
-    ) -> std::result::Result<T, E> {
-        let work = async {
-            let present = if full { BTreeSet::new() } else { self.store.chunks().await?.collect() };
-            let chunks = Mutex::new(Chunks { present, used: BTreeSet::new() });
-            work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: AtomicU64::new(0) })).await
-        };
-        self.store.locked(owner, Lock::Writing, work).await
-    }
-}
-
-struct Chunks {
-    present: BTreeSet<ChunkId>,
-    used: BTreeSet<ChunkId>,
-}
-
-/// One backup in the making. After an error it must not be finished.
-pub struct Writer {
-    repository: Repository,
-    chunks: Mutex<Chunks>,
-    added_bytes: AtomicU64,
-}
-
-impl Writer {
-    /// Stores a chunk, unless the store has it.
-    ///
-    /// # Errors
-    /// The store's.
-    pub async fn put(&self, plain: Vec<u8>) -> Result<ChunkId> {
-        let codec = self.repository.codec.clone();
-        let (id, plain, codec) = blocking(move || (codec.hash(&plain), plain, codec)).await;
-        self.chunks().used.insert(id);
-        if self.chunks().present.insert(id) {
-            let packed = blocking(move || codec.pack(&plain)).await;
-            self.added_bytes.fetch_add(packed.len() as u64, Ordering::Relaxed);
-            self.repository.store.put(&id.path(), packed).await?;
-        }
-        Ok(id)
-    }
-
-    /// Takes over a chunk of an earlier backup; false if the store no longer has it.
-    pub fn reuse(&self, id: ChunkId) -> bool {
-        let mut chunks = self.chunks();
-        let present = chunks.present.contains(&id);
-        chunks.used.extend(present.then_some(id));
-        present
-    }
-
-    /// Makes the backup exist. Every [`Writer::put`] must have returned.
-    ///
-    /// # Errors
-    /// The store's.
-    pub async fn finish(&self, summary: Summary, contents: Vec<u8>) -> Result<Summary> {
-        let summary = Summary { added_bytes: self.added_bytes.load(Ordering::Relaxed), ..summary };
-        let backup = Backup { summary: summary.clone(), chunks: std::mem::take(&mut self.chunks().used), contents };
-        let codec = self.repository.codec.clone();
-        self.repository.store.put(&file::path(&summary.name), blocking(move || backup.encode(&codec)).await).await?;
-        Ok(summary)
-    }
-
-    fn chunks(&self) -> MutexGuard<'_, Chunks> {
-        self.chunks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,19 +15,31 @@ pub struct Retention {
     pub count: u32,
     /// All that are younger, in milliseconds.
     pub age_ms: u64,
+    /// The time between two backups counts for no more than this, so that a clock that jumps ahead expires nothing at once.
+    pub step_ms_max: Option<u64>,
 }
 
 impl Retention {
-    /// The backups that go now that `newest` is complete: only those of its cluster and kind, and none that cannot be read.
+    /// The backups that `newest` replaces: only those of its cluster and kind, and none that cannot be read. An incomplete
+    /// backup replaces none.
     #[must_use]
     pub fn expired(self, listed: &[Listed], newest: &Summary) -> Vec<String> {
-        let older = listed.iter().rev().flat_map(|listed| &listed.summary).filter(|other| {
-            (&other.cluster, other.scheduled) == (&newest.cluster, newest.scheduled) && other.name != newest.name
-        });
-        let too_old = |other: &&Summary| {
-            self.age_ms == 0 || other.created_ms.saturating_add_unsigned(self.age_ms) < newest.created_ms
-        };
-        older.skip(self.count.saturating_sub(1) as usize).filter(too_old).map(|other| other.name.clone()).collect()
+        let older = listed.iter().rev().flat_map(|listed| &listed.summary).filter(|other| newest.succeeds(other));
+        let mut expired = Vec::new();
+        let mut later = newest;
+        let mut age_ms = 0_u64;
+        for (newer, other) in (1..).zip(older) {
+            let step_ms = u64::try_from(later.created_ms.saturating_sub(other.created_ms)).ok();
+            // A backup that is dated after a later one says nothing about the age of the others.
+            if let Some(step_ms) = step_ms {
+                age_ms = age_ms.saturating_add(step_ms.min(self.step_ms_max.unwrap_or(u64::MAX)));
+                later = other;
+            }
+            if !newest.incomplete && newer >= self.count && (self.age_ms == 0 || age_ms > self.age_ms) {
+                expired.push(other.name.clone());
+            }
+        }
+        expired
     }
 }
 
@@ -61,9 +73,9 @@ impl Repository {
     /// If another `owner` is writing, or a backup cannot be read: then nothing is removed.
     pub async fn collect(&self, owner: &str) -> Result<()> {
         let work = async {
-            let mut unused: BTreeSet<_> = self.store.chunks().await?.collect();
+            let mut unused: BTreeSet<_> = self.store.chunks().await?.into_keys().collect();
             for entry in self.store.backup_files().await? {
-                let needed = self.backup(Some(&entry.name)).await?.chunks;
+                let needed = self.backup(&entry.name).await?.chunks;
                 unused.retain(|id| !needed.contains(id));
             }
             let deletions = stream::iter(unused).map(|id| async move { self.store.delete(&id.path()).await });

@@ -14,6 +14,7 @@ fn summary(number: i64) -> Summary {
 
 async fn write(repository: &Repository, number: i64, chunks: &[&str]) -> Summary {
     let work = async |writer: std::sync::Arc<Writer>| {
+        writer.build_on(&repository.latest("a").await.unwrap_or_default());
         for chunk in chunks {
             writer.put(chunk.as_bytes().to_vec()).await?;
         }
@@ -22,7 +23,7 @@ async fn write(repository: &Repository, number: i64, chunks: &[&str]) -> Summary
     repository.write("me", false, work).await.unwrap()
 }
 
-async fn read(repository: &Repository, name: Option<&str>) -> Result<Vec<String>> {
+async fn read(repository: &Repository, name: &str) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for id in repository.backup(name).await?.chunks {
         all.push(String::from_utf8(repository.chunk(id).await?).unwrap());
@@ -37,7 +38,7 @@ async fn every_changed_or_missing_byte_is_noticed() {
         let folder = tempfile::tempdir().unwrap();
         let repository = Repository::open_or_create(store(folder.path()).await, passphrase).await.unwrap();
         write(&repository, 1, &["a visible text"]).await;
-        let chunk = repository.backup(None).await.unwrap().chunks.pop_first().unwrap();
+        let chunk = repository.latest("a").await.unwrap().chunks.pop_first().unwrap();
         for file in ["backups/1".to_owned(), chunk.path()].map(|file| folder.path().join(file)) {
             let whole = std::fs::read(&file).unwrap();
             assert!(passphrase.is_none() || !String::from_utf8_lossy(&whole).contains("visible"));
@@ -46,12 +47,12 @@ async fn every_changed_or_missing_byte_is_noticed() {
                 altered[at] ^= 0x10;
                 for bad in [&altered[..], &whole[..at]] {
                     std::fs::write(&file, bad).unwrap();
-                    assert!(read(&repository, None).await.is_err(), "byte {at} of {}", file.display());
+                    assert!(read(&repository, "1").await.is_err(), "byte {at} of {}", file.display());
                 }
             }
             std::fs::write(&file, whole).unwrap();
         }
-        assert_eq!(read(&repository, None).await.unwrap(), ["a visible text"]);
+        assert_eq!(read(&repository, "1").await.unwrap(), ["a visible text"]);
     }
 }
 
@@ -72,11 +73,11 @@ async fn a_store_opens_only_as_it_was_created() {
 async fn chunks_are_shared_and_go_with_their_last_backup() {
     let folder = tempfile::tempdir().unwrap();
     let repository = Repository::open_or_create(store(folder.path()).await, None).await.unwrap();
-    let stored = async || repository.store.chunks().await.unwrap().count();
+    let stored = async || repository.store.chunks().await.unwrap().len();
     write(&repository, 1, &["old", "both"]).await;
     let newest = write(&repository, 2, &["both"]).await;
     assert_eq!(newest.added_bytes, 0);
-    assert_eq!(repository.expire(Retention { count: 1, age_ms: 0 }, &newest).await.unwrap(), ["1"]);
+    assert_eq!(repository.expire(Retention { count: 1, ..Retention::default() }, &newest).await.unwrap(), ["1"]);
 
     // Neither while another cluster writes, nor while a backup cannot be read.
     let meanwhile = repository.write("other", false, async |_| repository.collect("me").await).await;
@@ -87,7 +88,72 @@ async fn chunks_are_shared_and_go_with_their_last_backup() {
 
     repository.delete("0").await.unwrap();
     repository.collect("me").await.unwrap();
-    assert_eq!((stored().await, read(&repository, Some("2")).await.unwrap()), (1, vec!["both".to_owned()]));
+    assert_eq!((stored().await, read(&repository, "2").await.unwrap()), (1, vec!["both".to_owned()]));
+}
+
+#[tokio::test]
+async fn a_chunk_of_another_size_is_written_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::open_or_create(store(folder.path()).await, None).await.unwrap();
+    write(&repository, 1, &["shared"]).await;
+    let file = folder.path().join(repository.codec.hash(b"shared").path());
+    for (number, bytes) in [(2, 0), (3, 5), (4, 500)] {
+        std::fs::File::options().write(true).open(&file).unwrap().set_len(bytes).unwrap();
+        write(&repository, number, &["shared"]).await;
+        assert_eq!(read(&repository, &number.to_string()).await.unwrap(), ["shared"]);
+    }
+}
+
+#[tokio::test]
+async fn damage_is_found_in_turn_and_before_a_sound_backup_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::open_or_create(store(folder.path()).await, None).await.unwrap();
+    write(&repository, 1, &["first"]).await;
+    write(&repository, 2, &["second"]).await;
+    write(&repository, 3, &["third"]).await;
+    let id = repository.codec.hash(b"second");
+    std::fs::write(folder.path().join(id.path()), repository.codec.pack(b"sec0nd")).unwrap();
+    let mut found = Vec::new();
+    for number in 0..limits::CHECK_SHARES_MAX {
+        let large = Summary { number, bytes: u64::MAX, ..summary(3) };
+        found.extend(repository.check_earlier(&large).await.unwrap());
+        let damage = repository.check_new(&large, vec![id], Some(Retention::default())).await.unwrap();
+        assert!(damage.contains_key(&id));
+    }
+    assert_eq!(found, ["2"]);
+}
+
+/// The list of backups that these clusters made one after the other, with these times.
+fn made(backups: &[(&str, i64)]) -> Vec<Listed> {
+    let mut listed = Vec::new();
+    for (cluster, time) in backups {
+        let summary = Summary { cluster: (*cluster).into(), ..summary(*time) }.after(&listed);
+        listed.push(Listed { name: summary.name.clone(), summary: Ok(summary) });
+    }
+    listed.sort_by_key(|it| it.name.clone());
+    latest::sort(listed)
+}
+
+#[test]
+fn latest_is_the_last_backup_of_this_cluster() {
+    let mut shared = made(&[("a", 1), ("a", 9), ("a", 2), ("b", 3)]);
+    assert_eq!(["a", "b"].map(|cluster| latest::choose(&shared, cluster)), [Ok(Some("2")), Ok(Some("3"))]);
+    assert_eq!(latest::choose(&shared, "new"), Err(Error::Ambiguous("2 (cluster a), 3 (cluster b)".into())));
+    assert_eq!(latest::choose(&made(&[("a", 1), ("a", 2)]), "new"), Ok(Some("2")));
+    shared.push(Listed { name: "4".into(), summary: Err(Error::altered("4")) });
+    shared.sort_by_key(|it| it.name.clone());
+    assert_eq!(latest::choose(&latest::sort(shared), "a"), Ok(Some("4")));
+}
+
+#[test]
+fn neither_a_wrong_clock_nor_an_incomplete_backup_expires_the_others() {
+    let retention = Retention { count: 1, age_ms: 3, step_ms_max: Some(2) };
+    for (times, expired) in [(&[10, 11, 12, 90][..], "10"), (&[10, 11, 90, 13], ""), (&[90, 11, 13, 15], "11 90")] {
+        let listed = made(&times.iter().map(|time| ("a", *time)).collect::<Vec<_>>());
+        let newest = listed.last().unwrap().summary.clone().unwrap();
+        assert_eq!(retention.expired(&listed, &newest).join(" "), expired);
+        assert!(retention.expired(&listed, &Summary { incomplete: true, ..newest }).is_empty());
+    }
 }
 
 #[test]
@@ -96,7 +162,7 @@ fn retention_keeps_by_count_or_age_within_a_cluster_and_kind() {
     (all[0].cluster, all[1].scheduled) = ("b".into(), true);
     let listed: Vec<_> = all.iter().map(|it| Listed { name: it.name.clone(), summary: Ok(it.clone()) }).collect();
     for (count, age_ms, expired) in [(0, 0, "5 4 3"), (2, 0, "4 3"), (1, 2, "3"), (3, 1, "3"), (9, 0, "")] {
-        assert_eq!(Retention { count, age_ms }.expired(&listed, &all[5]).join(" "), expired);
+        assert_eq!(Retention { count, age_ms, step_ms_max: None }.expired(&listed, &all[5]).join(" "), expired);
     }
 }
 

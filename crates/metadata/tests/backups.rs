@@ -106,3 +106,20 @@ fn a_schedule_retries_soon_and_keeps_its_hour() {
         );
     }
 }
+
+#[test]
+fn a_schedule_goes_on_after_a_clock_that_was_a_year_ahead() {
+    const YEAR: i64 = 365 * 24 * HOUR;
+    for first in [Wall(3 * HOUR), Wall(YEAR + 3 * HOUR)] {
+        let mut state = cluster();
+        let schedule =
+            BackupSchedule { every: Millis(24 * HOUR as u64), first, due: first, ..BackupSchedule::default() };
+        assert!(accepts(&mut state, Schedule(Some(Box::new(schedule)))));
+        for now in [YEAR + 4 * HOUR, 5 * HOUR] {
+            assert!(accepts_at(&mut state, now, Command::ChangeBackups { change: Begin(ScheduledBackup, NODE) }));
+            let change = End(state.applied, BackupOutcome::Flawed { name: "1".into(), flaws: "some".into() });
+            assert!(accepts_at(&mut state, now, Command::ChangeBackups { change }));
+        }
+        assert_eq!(state.backups.schedule.as_ref().unwrap().due, Wall(27 * HOUR));
+    }
+}

@@ -21,6 +21,7 @@ pub mod batch;
 mod cleaning;
 mod command;
 mod compression;
+pub mod export;
 mod index;
 mod leader;
 pub mod limits;

@@ -7,7 +7,8 @@ mod saved;
 use std::sync::Arc;
 
 use auth::Sealed;
-use base::{ErrorCode, Millis, NodeId, Wall};
+use base::limits::CLOCK_TOLERANCE;
+use base::{ClusterVersion, ErrorCode, Millis, NodeId, Wall};
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
@@ -33,6 +34,9 @@ pub struct Backups {
     /// Why and when a backup failed, unless a later one succeeded.
     #[n(3)]
     pub failed: Option<(String, Wall)>,
+    /// See [`BackupOutcome::Flawed`]; of the last backup.
+    #[n(4)]
+    pub flaws: Option<String>,
 }
 
 /// Backups that the cluster makes by itself.
@@ -109,6 +113,14 @@ pub enum BackupOutcome {
     Failed(#[n(0)] String),
     #[n(2)]
     Cancelled,
+    /// The backup was made, but it lacks records or found earlier backups damaged.
+    #[n(3)]
+    Flawed {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        flaws: String,
+    },
 }
 
 /// A change to them. Steps of a job that has ended are refused.
@@ -152,6 +164,18 @@ impl BackupJobKind {
 }
 
 impl BackupSchedule {
+    /// Whether a clock that was ahead has put the next backup off by more than an interval.
+    #[must_use]
+    pub fn is_misdated(&self, now: Wall) -> bool {
+        self.due > self.first && self.due > now.plus(self.every).plus(CLOCK_TOLERANCE)
+    }
+
+    /// Moves the first backup back by whole intervals, to `now` or earlier.
+    fn begin_by(&mut self, now: Wall) {
+        let ahead = u64::try_from(self.first.0.saturating_sub(now.0)).unwrap_or(0);
+        self.first.0 = self.first.0.saturating_sub_unsigned(ahead.next_multiple_of(self.every.0.max(1)));
+    }
+
     fn next_after(&self, now: Wall) -> Wall {
         let Ok(passed) = u64::try_from(now.0.saturating_sub(self.first.0)) else { return self.first };
         let every = self.every.0.max(1);
@@ -160,6 +184,12 @@ impl BackupSchedule {
 }
 
 impl Backups {
+    fn succeed(&mut self, name: &str, flaws: Option<String>, now: Wall) {
+        self.succeeded = Some((name.to_owned(), now));
+        self.failed = None;
+        self.flaws = flaws;
+    }
+
     /// From when on the cluster has missed a whole interval of its schedule.
     #[must_use]
     pub fn overdue_at(&self) -> Option<Wall> {
@@ -170,6 +200,13 @@ impl Backups {
 }
 
 impl Metadata {
+    /// Whether the schedule asks for a backup.
+    #[must_use]
+    pub fn is_backup_due(&self, now: Wall) -> bool {
+        let corrects = self.cluster_version >= ClusterVersion::V4;
+        self.backups.schedule.as_ref().is_some_and(|it| it.due <= now || corrects && it.is_misdated(now))
+    }
+
     pub(crate) fn change_backups(&mut self, context: Context, change: &BackupChange) -> CommandResult {
         match change {
             BackupChange::Schedule(schedule) => {
@@ -211,8 +248,7 @@ impl Metadata {
             let message = format!("a {what} is running on {node}; try again once `muster backup status` shows none");
             return refuse(ErrorCode::FailedPrecondition, message);
         }
-        let is_due = self.backups.schedule.as_ref().is_some_and(|schedule| schedule.due <= context.now);
-        if kind == BackupJobKind::ScheduledBackup && !is_due {
+        if kind == BackupJobKind::ScheduledBackup && !self.is_backup_due(context.now) {
             return refuse(ErrorCode::FailedPrecondition, "no backup is due");
         }
         let job = BackupJob { id: context.index, kind, node, began: context.now, restoring: Restoring::default() };
@@ -225,18 +261,25 @@ impl Metadata {
         if !matches!(job.kind, BackupJobKind::Backup | BackupJobKind::ScheduledBackup) {
             return;
         }
-        let backups = Arc::make_mut(&mut self.backups);
         // A schedule that was set meanwhile keeps its own time.
-        let schedule = backups.schedule.as_mut().filter(|schedule| schedule.due <= job.began);
-        if let (Some(schedule), BackupJobKind::ScheduledBackup) = (schedule, job.kind) {
+        let was_due = job.kind == BackupJobKind::ScheduledBackup && self.is_backup_due(job.began);
+        let backups = Arc::make_mut(&mut self.backups);
+        if let Some(schedule) = backups.schedule.as_mut().filter(|_| was_due) {
+            if schedule.is_misdated(job.began) {
+                schedule.begin_by(job.began);
+            }
             schedule.due = match outcome {
-                BackupOutcome::Done(_) => schedule.next_after(context.now),
+                BackupOutcome::Done(_) | BackupOutcome::Flawed { .. } => schedule.next_after(context.now),
                 _ => schedule.next_after(context.now).min(context.now.plus(BACKUP_RETRY)),
             };
         }
         let event = match outcome {
             BackupOutcome::Done(name) => {
-                (backups.succeeded, backups.failed) = (Some((name.clone(), context.now)), None);
+                backups.succeed(name, None, context.now);
+                json!({ "event": "backup.created", "backup": name })
+            }
+            BackupOutcome::Flawed { name, flaws } => {
+                backups.succeed(name, Some(flaws.clone()), context.now);
                 json!({ "event": "backup.created", "backup": name })
             }
             BackupOutcome::Failed(reason) => {

@@ -1,6 +1,7 @@
 //! What the chunks of a backup hold. A change that older releases cannot read needs a new format of stores.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use backup::{Backup, ChunkId};
 use base::ErrorCode;
@@ -35,6 +36,9 @@ pub(super) struct SavedTopic {
     pub partitions: Vec<SavedPartition>,
     #[n(2)]
     pub groups: GroupOffsets,
+    /// Set if the topic was compacted. `record` does not show that if the policy was the cluster's default.
+    #[n(3)]
+    pub compacted: Option<bool>,
 }
 
 /// The committed records of the offsets `start..end`.
@@ -46,9 +50,32 @@ pub(super) struct SavedPartition {
     pub end: i64,
     #[n(2)]
     pub segments: Vec<Segment>,
-    /// Base offset and checksum of the last batch that was read. By it the next backup recognises the log.
-    #[n(3)]
+    /// `None` if release 0.2.0 saved it, which may have left out records. Only that release uses field 3.
+    #[n(4)]
+    pub coverage: Option<Coverage>,
+}
+
+/// Says how far a saved partition can be relied on.
+#[derive(Clone, Default, Encode, Decode)]
+pub(super) struct Coverage {
+    /// No transaction was open below this offset. The next backup continues there.
+    #[n(0)]
+    pub stable_below: i64,
+    /// Base offset and checksum of the last batch below it. By it the next backup recognises the log.
+    #[n(1)]
     pub last_batch: Option<(i64, u32)>,
+    /// The offsets that were damaged in the cluster.
+    #[n(2)]
+    pub lost: Vec<Range<i64>>,
+}
+
+impl Coverage {
+    pub fn lose(&mut self, offsets: Range<i64>) {
+        match self.lost.last_mut() {
+            Some(last) if last.end == offsets.start => last.end = offsets.end,
+            _ => self.lost.push(offsets),
+        }
+    }
 }
 
 /// Record batches, one after the other, with their offsets and without their producers.
@@ -98,6 +125,10 @@ impl Contents {
 }
 
 impl SavedTopic {
+    pub fn is_compacted(&self) -> bool {
+        self.compacted == Some(true) || stream::topic::Compaction::of(&self.record.config).is_some()
+    }
+
     pub fn bytes(&self) -> u64 {
         self.partitions.iter().flat_map(|partition| &partition.segments).map(|segment| segment.bytes).sum()
     }

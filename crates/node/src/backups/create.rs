@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use backup::limits::STORE_REQUESTS_MAX;
 use backup::{Repository, Retention, Summary, Writer};
-use base::ErrorCode;
+use base::{ErrorCode, Millis};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metadata::{Metadata, OwnTopic, TopicRecord};
 use operations::{BackupOptions, BackupStep, StoreAccess};
@@ -17,19 +17,34 @@ use super::contents::{Contents, SavedFile, SavedPartition, SavedTopic};
 use super::files::Source;
 use super::job::Progress;
 use super::requests::view;
-use super::{Backups, Result};
+use super::{Backups, Failure, Result, gaps, verify};
+
+/// One call for a backup.
+#[derive(Clone, Copy)]
+pub(super) struct Creation<'a> {
+    pub repository: &'a Repository,
+    pub options: &'a BackupOptions,
+    /// The interval of the schedule, if that asks for it.
+    pub every: Option<Millis>,
+    pub progress: &'a Progress,
+}
+
+impl Creation<'_> {
+    fn retention(&self) -> Option<Retention> {
+        let BackupOptions { keep, keep_for_ms, .. } = self.options;
+        (keep.is_some() || keep_for_ms.is_some()).then(|| Retention {
+            count: keep.unwrap_or(1),
+            age_ms: keep_for_ms.unwrap_or(0),
+            step_ms_max: self.every.map(|every| every.0.saturating_mul(2)),
+        })
+    }
+}
 
 impl Backups {
-    pub(super) async fn create(
-        &self,
-        repository: &Repository,
-        access: &StoreAccess,
-        (options, scheduled): (&BackupOptions, bool),
-        progress: &Progress,
-    ) -> Result<BackupStep> {
-        let save = |writer: Arc<Writer>| async move {
-            progress.unless_cancelled(self.save(repository, &writer, (options, scheduled), progress)).await
-        };
+    pub(super) async fn create(&self, access: &StoreAccess, creation: Creation<'_>) -> Result<BackupStep> {
+        let Creation { repository, options, progress, .. } = creation;
+        let save =
+            |writer: Arc<Writer>| async move { progress.unless_cancelled(self.save_checked(&writer, creation)).await };
         let summary = match repository.write(&self.owner(), options.full, save).await {
             Ok(summary) => summary,
             Err(failure) => {
@@ -40,33 +55,73 @@ impl Backups {
                 return Err(failure);
             }
         };
-        if options.keep.is_some() || options.keep_for_ms.is_some() {
-            let retention = Retention { count: options.keep.unwrap_or(1), age_ms: options.keep_for_ms.unwrap_or(0) };
-            match repository.expire(retention, &summary).await {
+        self.tend_store(&summary, creation).await;
+        let store = access.store.as_deref().unwrap_or_default();
+        let node =
+            if store.starts_with('/') { format!(" on {}", self.name_of(self.handle.me())) } else { String::new() };
+        let but = if summary.incomplete { ", but incomplete" } else { "" };
+        let done = progress.done(format!("backup {} is in {store}{node}{but}", summary.name));
+        Ok(BackupStep { backup: Some(view(summary, repository.is_encrypted())), ..done })
+    }
+
+    /// Deletes the backups that `newest` replaces. A schedule also checks those that stay.
+    async fn tend_store(&self, newest: &Summary, creation: Creation<'_>) {
+        let Creation { repository, progress, .. } = creation;
+        if let Some(retention) = creation.retention() {
+            match repository.expire(retention, newest).await {
+                Ok(_) if newest.incomplete => progress.note("no older backup is deleted until a new one is complete"),
                 Ok(expired) => expired.iter().for_each(|name| progress.note(format!("backup {name} is deleted"))),
                 Err(error) => progress.note(format!("older backups were not deleted: {error}")),
             }
             self.collect(repository, progress).await;
         }
-        let store = access.store.as_deref().unwrap_or_default();
-        let node =
-            if store.starts_with('/') { format!(" on {}", self.name_of(self.handle.me())) } else { String::new() };
-        let done = progress.done(format!("backup {} is in {store}{node}", summary.name));
-        Ok(BackupStep { backup: Some(view(summary, repository.is_encrypted())), ..done })
+        if newest.scheduled {
+            match repository.check_earlier(newest).await {
+                Ok(damaged) => {
+                    damaged.iter().for_each(|name| progress.flaw(format!("the earlier backup {name} is damaged")))
+                }
+                Err(error) => progress.flaw(format!("earlier backups cannot be checked: {error}")),
+            }
+        }
     }
 
-    async fn save(
-        &self,
-        repository: &Repository,
-        writer: &Writer,
-        (options, scheduled): (&BackupOptions, bool),
-        progress: &Progress,
-    ) -> Result<Summary> {
-        let (began, cluster) = (Clock.now().wall, self.handle.cluster().to_string());
-        let previous = repository.newest_of(&cluster).await?.and_then(|backup| Contents::of(&backup).ok());
-        let previous = previous.unwrap_or_default();
+    /// Saves everything and reads it back. Data that is damaged in the store is saved once more.
+    async fn save_checked(&self, writer: &Writer, creation: Creation<'_>) -> Result<Summary> {
+        let Creation { repository, progress, .. } = creation;
+        let cluster = self.handle.cluster().to_string();
+        let listed = repository.list().await?;
+        let mut previous = Contents::default();
+        if let Some(last) = listed.iter().rfind(|it| it.summary.as_ref().is_ok_and(|it| it.cluster == cluster))
+            && let Ok(backup) = repository.backup(&last.name).await
+        {
+            writer.build_on(&backup);
+            previous = Contents::of(&backup).unwrap_or_default();
+        }
+        let mut repaired = false;
+        loop {
+            let (summary, contents) = self.save(writer, &previous, creation).await?;
+            let summary = summary.after(&listed);
+            progress.begin("reading the backup back");
+            let damage = repository.check_new(&summary, writer.used(), creation.retention()).await?;
+            if damage.is_empty() {
+                return Ok(writer.finish(summary, wire::encode(&contents).into()).await?);
+            }
+            let files = verify::named(&damage);
+            if std::mem::replace(&mut repaired, true) {
+                let message = format!("the store does not keep what is written to it: {files}; use another store");
+                return Err(Failure::new(ErrorCode::Corrupt, message));
+            }
+            progress.start_over();
+            progress.note(format!("data that was damaged in the store is saved again: {files}"));
+            writer.start_over(damage.into_keys());
+        }
+    }
+
+    async fn save(&self, writer: &Writer, previous: &Contents, creation: Creation<'_>) -> Result<(Summary, Contents)> {
+        let Creation { repository, options, every, progress } = creation;
+        let began = Clock.now().wall;
         let mut contents =
-            Contents { topics: self.save_topics(writer, &previous, progress).await?, ..Contents::default() };
+            Contents { topics: self.save_topics(writer, previous, progress).await?, ..Contents::default() };
 
         progress.begin("saving the cluster's state");
         let metadata = self.latest().await?;
@@ -80,7 +135,7 @@ impl Backups {
             let saved = saved.map_err(|failure| failure.during(&format!("save volume {}", volume.name)))?;
             contents.volumes.extend(saved.map(|file| (volume.name.clone(), file)));
         }
-        contents.images = self.save_images(writer, &metadata, &previous, progress).await?;
+        contents.images = self.save_images(writer, &metadata, previous, progress).await?;
         let lasting = || metadata.vms.values().filter(|vm| vm.spec.owner().is_none());
         for vm in lasting().filter(|vm| vm.spec.keeps_root()) {
             progress.note(format!("the root disk of VM {} is not saved; keep its data in a volume", vm.name));
@@ -90,18 +145,19 @@ impl Backups {
         let summary = Summary {
             name: time.strftime("%Y%m%d-%H%M%S-%3f").to_string(),
             created_ms: began.0,
-            cluster,
+            cluster: self.handle.cluster().to_string(),
             cluster_version: metadata.cluster_version.0.into(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            scheduled,
+            scheduled: every.is_some(),
             topics: contents.topics.keys().filter(|name| OwnTopic::of(name).is_none()).count() as u64,
             vms: lasting().count() as u64,
             volumes: contents.volumes.len() as u64,
             images: contents.images.len() as u64,
             bytes: state_bytes + contents.data_bytes(),
-            added_bytes: 0,
+            incomplete: !progress.flaws().is_empty(),
+            ..Summary::default()
         };
-        Ok(writer.finish(summary, wire::encode(&contents).into()).await?)
+        Ok((summary, contents))
     }
 
     async fn save_topics(
@@ -113,14 +169,22 @@ impl Backups {
         progress.begin("reading the offsets of consumer groups");
         let metadata = self.latest().await?;
         let mut offsets = self.group_offsets(&metadata).await.map_err(|it| it.during("read the offsets of groups"))?;
+        // A topic that was created meanwhile may hold the output for those offsets.
+        let metadata = self.latest().await?;
+        self.await_commits(&metadata).await?;
         let mut topics = BTreeMap::new();
         for (name, record) in &metadata.topics {
-            let own = OwnTopic::of(name).filter(|_| metadata.check_writable(name).is_err());
-            if matches!(own, Some(OwnTopic::Console { .. } | OwnTopic::Samples { .. })) {
+            if matches!(
+                metadata.own_topic(name),
+                Some(OwnTopic::Console { .. } | OwnTopic::Samples { .. } | OwnTopic::Offsets)
+            ) {
                 continue;
             }
             progress.begin(format!("saving topic {name}"));
-            let partitions = match self.save_topic(writer, record, previous.topics.get(name), progress).await {
+            // Of a compacted topic, old segments would keep values whose tombstones came and went between two backups.
+            let compacted = Compaction::of(&metadata.topic_config(record)).is_some();
+            let previous = previous.topics.get(name).filter(|it| !compacted && !it.is_compacted());
+            let partitions = match self.save_topic(writer, record, previous, progress).await {
                 Ok(partitions) => partitions,
                 Err(failure) => {
                     let is_gone =
@@ -132,7 +196,9 @@ impl Backups {
                 }
             };
             let groups = offsets.remove(&record.topic_id).unwrap_or_default();
-            topics.insert(name.clone(), SavedTopic { record: record.clone(), partitions, groups });
+            let saved = SavedTopic { record: record.clone(), partitions, groups, compacted: compacted.then_some(true) };
+            note_omissions(&saved, progress);
+            topics.insert(name.clone(), saved);
         }
         Ok(topics)
     }
@@ -144,12 +210,10 @@ impl Backups {
         previous: Option<&SavedTopic>,
         progress: &Progress,
     ) -> Result<Vec<SavedPartition>> {
-        // Of a compacted topic, old segments would keep values whose tombstones came and went between two backups.
         let previous = previous.filter(|it| it.record.topic_id == record.topic_id);
-        let previous = previous.filter(|it| [record, &it.record].iter().all(|it| Compaction::of(&it.config).is_none()));
         let each = (0..record.partitions.len()).map(|number| {
             let before = previous.and_then(|topic| topic.partitions.get(number));
-            self.save_partition(writer, (record, number), before, progress).boxed()
+            self.save_partition(writer, record.partitions[number], before, progress).boxed()
         });
         futures::stream::iter(each.collect::<Vec<_>>()).buffered(STORE_REQUESTS_MAX).try_collect().await
     }
@@ -181,5 +245,13 @@ impl Backups {
             images.insert(digest.to_owned(), file.map_err(|it| it.during(&format!("save image {name}")))?);
         }
         Ok(images)
+    }
+}
+
+fn note_omissions(topic: &SavedTopic, progress: &Progress) {
+    gaps::lost(topic).into_iter().for_each(|sentence| progress.flaw(sentence));
+    let is_open = |it: &SavedPartition| it.coverage.as_ref().is_some_and(|coverage| coverage.stable_below < it.end);
+    if topic.partitions.iter().any(is_open) {
+        progress.note(format!("{} is saved without the records of an open transaction", topic.record.name));
     }
 }

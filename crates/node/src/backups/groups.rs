@@ -1,10 +1,13 @@
 //! The offsets of consumer groups, to a backup and back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::COORDINATOR_PARTITIONS;
 use base::{ErrorCode, GroupId, Millis, TopicId};
-use coordinator::{Commit, CommittedOffset, GroupState, GroupsReply, GroupsRequest, Listed, Member, TopicCommit};
+use coordinator::{
+    Commit, CommittedOffset, GroupState, GroupsReply, GroupsRequest, Listed, Member, TopicCommit, TransactionState,
+    TransactionsReply, TransactionsRequest,
+};
 use engine::{Reply, Request};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metadata::{Command, CoordinatorKind, Metadata, TopicRecord};
@@ -12,7 +15,7 @@ use runtime::Clock;
 
 use super::contents::{GroupOffsets, SavedTopic};
 use super::job::Progress;
-use super::{Backups, Failure, Result};
+use super::{Backups, Failure, Result, patiently};
 
 const COMMITS_MAX: usize = 32;
 /// Coordinators soon drop the offsets of a topic that does not exist. A staged one does not yet, so its are dated ahead.
@@ -55,6 +58,33 @@ impl Backups {
             }
         }
         Ok(all)
+    }
+
+    /// Waits for the transactions that are being committed. The offsets of one may count before its records have their marker.
+    pub(super) async fn await_commits(&self, metadata: &Metadata) -> Result<()> {
+        for &at in metadata.coordinators.get(&CoordinatorKind::Transactions).into_iter().flatten() {
+            let awaited = self.committing(at).await?;
+            let have_ended = async || match self.committing(at).await?.intersection(&awaited).next() {
+                Some((id, _)) => {
+                    Err(Failure::new(ErrorCode::Busy, format!("the commit of transaction {id:?} does not end")))
+                }
+                None => Ok(()),
+            };
+            if !awaited.is_empty() {
+                patiently(have_ended).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Each by its id and the time at which it began.
+    async fn committing(&self, group: GroupId) -> Result<BTreeSet<(String, i64)>> {
+        let reply = self.ask(group, Request::Transactions { group, request: TransactionsRequest::List }).await?;
+        let Reply::Transactions(TransactionsReply::Listed(mut listed)) = reply else {
+            return Err(Failure::unexpected());
+        };
+        listed.retain(|it| it.state == TransactionState::PrepareCommit);
+        Ok(listed.into_iter().map(|it| (it.id, it.started)).collect())
     }
 
     /// The groups with members, whose offsets only those can set. Under the topic's own name they would read it from the

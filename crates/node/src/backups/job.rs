@@ -2,12 +2,12 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use base::ErrorCode;
+use base::{ClusterVersion, ErrorCode};
 use metadata::{BackupChange, BackupJobKind, BackupOutcome};
 use operations::BackupStep;
 use runtime::CancellationToken;
 
-use super::{Backups, Failure, Result};
+use super::{Backups, Failure, PATIENCE, Result};
 
 /// Of the reason that the cluster's state keeps.
 const REASON_COLUMNS_MAX: usize = 1_000;
@@ -18,6 +18,7 @@ const NOTES_MAX: usize = 100;
 #[derive(Default)]
 pub(super) struct Progress {
     step: Mutex<BackupStep>,
+    flaws: Mutex<Vec<String>>,
     pub cancel: CancellationToken,
 }
 
@@ -49,6 +50,21 @@ impl Progress {
         }
     }
 
+    /// Notes something that also raises an alert.
+    pub fn flaw(&self, flaw: String) {
+        self.note(flaw.clone());
+        self.flaws().push(flaw);
+    }
+
+    pub fn flaws(&self) -> MutexGuard<'_, Vec<String>> {
+        self.flaws.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn start_over(&self) {
+        *self.lock() = BackupStep::default();
+        self.flaws().clear();
+    }
+
     pub fn current(&self) -> BackupStep {
         BackupStep { notes: Vec::new(), ..self.lock().clone() }
     }
@@ -66,6 +82,23 @@ impl Progress {
 }
 
 impl Backups {
+    /// A user cannot know when the schedule is at work, so their job waits a while for it.
+    async fn begin(&self, kind: BackupJobKind, progress: &Progress) -> Result<u64> {
+        let begin = || self.change(BackupChange::Begin(kind, self.handle.me()));
+        match begin().await {
+            Err(Failure(error))
+                if error.code == ErrorCode::FailedPrecondition && kind != BackupJobKind::ScheduledBackup => {}
+            outcome => return outcome,
+        }
+        self.latest().await?;
+        progress.begin("waiting for the scheduled backup");
+        let mut states = self.handle.metadata.clone();
+        let ended = states
+            .wait_for(|state| state.backups.job.as_ref().is_none_or(|job| job.kind != BackupJobKind::ScheduledBackup));
+        progress.unless_cancelled(async { Ok(tokio::time::timeout(PATIENCE, ended).await.is_ok()) }).await?;
+        begin().await
+    }
+
     /// Runs `work` as the cluster's one job, with its id. It is cancelled if the cluster gives the job up.
     pub(super) async fn job<F: Future<Output = Result<BackupStep>>>(
         &self,
@@ -74,7 +107,7 @@ impl Backups {
         work: impl FnOnce(u64) -> F,
     ) -> Result<BackupStep> {
         let _working = self.working.read().await;
-        let id = self.change(BackupChange::Begin(kind, self.handle.me())).await?;
+        let id = self.begin(kind, progress).await?;
         let given_up = async {
             let mut states = self.handle.metadata.clone();
             drop(states.wait_for(|state| state.backups.job.as_ref().is_none_or(|job| job.id != id)).await);
@@ -88,7 +121,15 @@ impl Backups {
         let ended = match &outcome {
             Ok(done) => {
                 tracing::info!(notes = done.notes.join("; "), "{}", done.step);
-                BackupOutcome::Done(done.backup.as_ref().map(|backup| backup.name.clone()).unwrap_or_default())
+                let name = done.backup.as_ref().map(|backup| backup.name.clone()).unwrap_or_default();
+                let flaws = ops::human::shorten(&progress.flaws().join("; "), REASON_COLUMNS_MAX);
+                if flaws.is_empty() {
+                    BackupOutcome::Done(name)
+                } else if self.handle.metadata().cluster_version < ClusterVersion::V4 {
+                    BackupOutcome::Failed(format!("{name} was made, but {flaws}"))
+                } else {
+                    BackupOutcome::Flawed { name, flaws }
+                }
             }
             Err(_) if progress.cancel.is_cancelled() => BackupOutcome::Cancelled,
             Err(Failure(error)) => {

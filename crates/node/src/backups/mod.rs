@@ -4,12 +4,14 @@
 mod contents;
 mod create;
 mod files;
+mod gaps;
 mod groups;
 mod job;
 mod partitions;
 mod plan;
 mod requests;
 mod restore;
+mod save_partition;
 mod state;
 mod upkeep;
 mod verify;

@@ -17,7 +17,7 @@ use super::groups::Restoring;
 use super::job::Progress;
 use super::plan::{Plan, Planner};
 use super::requests::view;
-use super::{Backups, Failure, Result};
+use super::{Backups, Failure, Result, gaps};
 
 impl Backups {
     pub(super) async fn restore(
@@ -26,8 +26,11 @@ impl Backups {
         options: &RestoreOptions,
         progress: &Progress,
     ) -> Result<BackupStep> {
-        let backup = repository.backup(options.backup.as_deref()).await?;
-        let (contents, summary) = (Contents::of(&backup)?, backup.summary);
+        let backup = self.find(repository, options.backup.as_deref()).await?;
+        if options.what != Restored::Cluster {
+            self.note_origin(&backup.summary, progress);
+        }
+        let (mut contents, summary) = (Contents::of(&backup)?, backup.summary);
         let (saved, here) = (super::state::read(repository, &contents.state).await?, self.latest().await?);
         if let Some(reason) = here.too_early(saved.cluster_version) {
             return Err(Failure::new(ErrorCode::UnsupportedVersion, reason));
@@ -37,13 +40,16 @@ impl Backups {
         if nodes.is_empty() {
             return Err(Failure::new(ErrorCode::FailedPrecondition, "no active node answers; see `muster node list`"));
         }
+        for topic in contents.topics.values_mut() {
+            topic.record.config = here.config_to_restore(&saved, &topic.record, options.what == Restored::Cluster);
+        }
         let plan = Planner { contents: &contents, saved: &saved, here: &here, nodes }.plan(options)?;
         let work = async |job| {
             let state = (options.what == Restored::Cluster).then_some(&saved);
             progress.unless_cancelled(self.fill(repository, (job, &plan, state), options, progress)).await?;
             let objects = (plan.vms.len() + saved.attachments.len()) as u32;
             self.change(BackupChange::Publish { job, backup: summary.name.clone(), objects }).await?;
-            let done = conclude(&plan, options, summary.created_ms, progress);
+            let done = conclude(&plan, &saved, options, summary.created_ms, progress);
             let done = progress.done(format!("{done} restored from backup {}", summary.name));
             Ok(BackupStep { backup: Some(view(summary.clone(), repository.is_encrypted())), ..done })
         };
@@ -74,6 +80,8 @@ impl Backups {
             let each = each.map(|(saved, group)| self.restore_partition(repository, *group, saved, progress).boxed());
             let all = futures::stream::iter(each.collect::<Vec<_>>()).buffer_unordered(STORE_REQUESTS_MAX);
             all.try_collect::<()>().await.map_err(|it| it.during(&format!("restore topic {}", saved.record.name)))?;
+            let doubts = gaps::doubtful(repository, saved).await?;
+            gaps::lost(saved).into_iter().chain(doubts).for_each(|note| progress.note(note));
         }
         for (old, volume) in &plan.volumes {
             progress.begin(format!("restoring volume {}", volume.name));
@@ -139,11 +147,17 @@ impl Backups {
 }
 
 /// Notes what remains to be done, and says what is restored.
-fn conclude(plan: &Plan<'_>, options: &RestoreOptions, created_ms: i64, progress: &Progress) -> String {
+fn conclude(
+    plan: &Plan<'_>,
+    state: &Metadata,
+    options: &RestoreOptions,
+    created_ms: i64,
+    progress: &Progress,
+) -> String {
     plan.notes.iter().for_each(|note| progress.note(note.clone()));
     for (name, saved) in &plan.topics {
         let expired = |ms| created_ms.saturating_add_unsigned(ms) < Clock.now().wall.0;
-        if saved.bytes() > 0 && Retention::of(&saved.record.config).ms.is_some_and(expired) {
+        if saved.bytes() > 0 && Retention::of(&state.topic_config(&saved.record)).ms.is_some_and(expired) {
             progress.note(format!(
                 "the records of {name} are older than its retention.ms and will be deleted within minutes; keep them with \
                  `muster topic configure {name} --config retention.ms=-1`"

@@ -9,6 +9,7 @@ use operations::{BackupOptions, BackupStep, StoreAccess};
 use runtime::Clock;
 use tokio::time::sleep;
 
+use super::create::Creation;
 use super::job::Progress;
 use super::volumes::SNAPSHOT;
 use super::{Backups, Failure, PATIENCE, Result};
@@ -45,10 +46,12 @@ impl Backups {
     }
 
     async fn make_due(&self) -> Result<()> {
-        let backups = self.handle.metadata().backups.clone();
+        let metadata = self.handle.metadata();
+        let backups = &metadata.backups;
         let is_due = backups.job.is_none()
             && backups.schedule.as_ref().is_some_and(|schedule| {
-                schedule.due <= Clock.now().wall && schedule.node.map_or(self.leads(), |node| node == self.handle.me())
+                metadata.is_backup_due(Clock.now().wall)
+                    && schedule.node.map_or(self.leads(), |node| node == self.handle.me())
             });
         if is_due {
             let progress = Progress::default();
@@ -71,7 +74,11 @@ impl Backups {
         let options = BackupOptions { keep, keep_for_ms, full: false, without_volumes, unencrypted_secrets };
         // A store that is gone, such as a share that is not mounted, is not silently begun anew.
         let repository = self.open(&access).await?;
-        self.create(&repository, &access, (&options, true), progress).await
+        self.create(
+            &access,
+            Creation { repository: &repository, options: &options, every: Some(schedule.every), progress },
+        )
+        .await
     }
 
     /// `heard`: when the node of the job was last seen up.

@@ -1,46 +1,60 @@
 //! Reads all of a backup.
 
-use backup::limits::STORE_REQUESTS_MAX;
-use backup::{Error, Repository};
+use backup::{Damage, Repository};
 use base::ErrorCode;
-use futures::{StreamExt, stream};
 use operations::BackupStep;
 
 use super::contents::Contents;
 use super::job::Progress;
 use super::requests::view;
-use super::{Failure, Result};
+use super::{Backups, Failure, Result, gaps};
 
 /// Damaged files that are named.
 const NAMED_MAX: usize = 3;
 
-pub(super) async fn run(repository: &Repository, name: Option<&str>, progress: &Progress) -> Result<BackupStep> {
-    let backup = repository.backup(name).await?;
-    let (contents, name) = (Contents::of(&backup)?, &backup.summary.name);
-    progress.begin(format!("reading backup {name}"));
-    progress.expect(backup.summary.bytes);
-    let mut chunks = stream::iter(backup.chunks.clone()).map(|id| repository.chunk(id)).buffered(STORE_REQUESTS_MAX);
-    let (mut damaged, mut named) = (0, Vec::new());
-    while let Some(chunk) = chunks.next().await {
-        match chunk {
-            Ok(chunk) => progress.advance(chunk.len()),
-            Err(Error::Damaged { file, problem }) => {
-                damaged += 1;
-                named.extend((damaged <= NAMED_MAX).then(|| format!("{file} {problem}")));
-            }
-            Err(error) => return Err(error.into()),
+/// The first few damaged files, each with its problem.
+pub(super) fn named(damage: &Damage) -> String {
+    damage.values().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+impl Backups {
+    pub(super) async fn verify(
+        &self,
+        repository: &Repository,
+        name: Option<&str>,
+        progress: &Progress,
+    ) -> Result<BackupStep> {
+        let backup = self.find(repository, name).await?;
+        self.note_origin(&backup.summary, progress);
+        let contents = Contents::of(&backup)?;
+        let name = &backup.summary.name;
+        progress.begin(format!("reading backup {name}"));
+        progress.expect(backup.summary.bytes);
+        let damage = repository.check(backup.chunks.iter().copied().collect(), |bytes| progress.advance(bytes)).await?;
+        if !damage.is_empty() {
+            let message = format!(
+                "backup {name} is damaged in {} of its {} files: {}; later backups may share them, so make a new one \
+                 with `muster backup create --full`",
+                damage.len(),
+                backup.chunks.len(),
+                named(&damage)
+            );
+            return Err(Failure::new(ErrorCode::Corrupt, message));
         }
+        super::state::read(repository, &contents.state).await?;
+        let mut notes = Vec::new();
+        for topic in contents.topics.values() {
+            notes.extend(gaps::lost(topic));
+            notes.extend(gaps::doubtful(repository, topic).await?);
+        }
+        let mut view = view(backup.summary.clone(), repository.is_encrypted());
+        view.complete = view.complete.or(notes.is_empty().then_some(true));
+        let verdict = match view.complete {
+            Some(true) => "is intact",
+            Some(false) => "is unaltered, but incomplete",
+            None => "is unaltered, but may lack records",
+        };
+        notes.into_iter().for_each(|note| progress.note(note));
+        Ok(BackupStep { backup: Some(view), ..progress.done(format!("backup {name} {verdict}")) })
     }
-    if damaged > 0 {
-        let message = format!(
-            "backup {name} is damaged in {damaged} of its {} files: {}; later backups may share them, so make a new one \
-             with `muster backup create --full`",
-            backup.chunks.len(),
-            named.join(", ")
-        );
-        return Err(Failure::new(ErrorCode::Corrupt, message));
-    }
-    super::state::read(repository, &contents.state).await?;
-    let done = progress.done(format!("backup {name} is intact"));
-    Ok(BackupStep { backup: Some(view(backup.summary.clone(), repository.is_encrypted())), ..done })
 }

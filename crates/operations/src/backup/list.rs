@@ -48,7 +48,12 @@ fn text(output: &Value) -> String {
         }
         let cluster = human::text(&backup["cluster"]).chars().take(CLUSTER_DIGITS).collect();
         let kind = if backup["scheduled"] == true { "scheduled" } else { "manual" }.to_owned();
-        vec![name, cluster, kind, size(&backup["size_bytes"]), size(&backup["added_bytes"]), contents(backup)]
+        let caveat = match backup["complete"].as_bool() {
+            Some(true) => "",
+            Some(false) => " (incomplete)",
+            None => " (may lack records: verify it)",
+        };
+        vec![name, cluster, kind, size(&backup["size_bytes"]), size(&backup["added_bytes"]), contents(backup) + caveat]
     };
     let rows: Vec<_> = output["backups"].as_array().into_iter().flatten().map(row).collect();
     match rows.is_empty() {

@@ -11,7 +11,7 @@ use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {
-    /// The backup's name, or `latest`.
+    /// The backup's name, or `latest`: the last one of this cluster, or of the only cluster in the store.
     #[schemars(length(min = 1, max = 64))]
     name: String,
     #[serde(flatten)]

@@ -44,6 +44,8 @@ struct Running {
 #[derive(Serialize, JsonSchema)]
 struct Last {
     name: String,
+    /// Records that it lacks, and earlier backups that it found damaged.
+    flaws: Option<String>,
     age_ms: u64,
 }
 
@@ -84,7 +86,11 @@ pub(super) fn view(call: &Call<Ports>, metadata: &Metadata) -> Status {
             node: node_name(metadata, job.node),
             age_ms: age_ms(call, job.began),
         }),
-        last_backup: backups.succeeded.clone().map(|(name, at)| Last { name, age_ms: age_ms(call, at) }),
+        last_backup: backups.succeeded.clone().map(|(name, at)| Last {
+            name,
+            flaws: backups.flaws.clone(),
+            age_ms: age_ms(call, at),
+        }),
         last_failure: backups.failed.clone().map(|(reason, at)| Failure { reason, age_ms: age_ms(call, at) }),
     }
 }
@@ -112,6 +118,7 @@ pub(super) fn text(status: &Value) -> String {
     }));
     let ago = |it: &Value, field: &str| format!("{} ago: {}", span(&it["age_ms"]), human::text(&it[field]));
     lines.push(("last backup", part("last_backup").map_or("none".to_owned(), |it| ago(it, "name"))));
+    lines.extend(status["last_backup"]["flaws"].as_str().map(|flaws| ("but", human::one_line(flaws))));
     lines.extend(part("last_failure").map(|it| ("failed", ago(it, "reason"))));
     lines.iter().map(|(title, text)| format!("{title:<13}{text}")).collect::<Vec<_>>().join("\n")
 }

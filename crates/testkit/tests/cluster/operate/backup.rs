@@ -1,6 +1,8 @@
 //! Backups: made while the cluster works, restored in whole and in part, and refused when they are not sound.
 
 mod bad_input;
+mod busy;
+mod flaws;
 mod parts;
 mod s3;
 mod whole;

@@ -1,0 +1,118 @@
+//! One backup in the making. It relies on a chunk of the store only if that has the size that it was written with.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::codec::blocking;
+use crate::lock::Lock;
+use crate::{Backup, ChunkId, Error, Repository, Result, Summary, file};
+
+/// Chunks with the sizes of their files.
+#[derive(Default)]
+struct Chunks {
+    listed: BTreeMap<ChunkId, u64>,
+    /// Their sizes are known to be right.
+    sound: BTreeMap<ChunkId, u64>,
+    used: BTreeMap<ChunkId, u64>,
+}
+
+/// Writes one backup. After an error it must not be finished.
+pub struct Writer {
+    repository: Repository,
+    chunks: Mutex<Chunks>,
+    added_bytes: AtomicU64,
+}
+
+impl Repository {
+    /// Lets `work` write a backup. With `full`, it relies on no chunk that is there already.
+    ///
+    /// # Errors
+    /// Those of `work`; if another `owner` is deleting.
+    pub async fn write<T, E: From<Error>, F: Future<Output = std::result::Result<T, E>>>(
+        &self,
+        owner: &str,
+        full: bool,
+        work: impl FnOnce(Arc<Writer>) -> F,
+    ) -> std::result::Result<T, E> {
+        let work = async {
+            let listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
+            let chunks = Mutex::new(Chunks { listed, ..Chunks::default() });
+            work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: AtomicU64::new(0) })).await
+        };
+        self.store.locked(owner, Lock::Writing, work).await
+    }
+}
+
+impl Writer {
+    /// Allows the chunks of an earlier backup to be reused.
+    pub fn build_on(&self, previous: &Backup) {
+        let Chunks { listed, sound, .. } = &mut *self.chunks();
+        sound.extend(previous.sizes().filter(|(id, bytes)| listed.get(id) == Some(bytes)));
+    }
+
+    /// Stores a chunk, unless the store has it.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn put(&self, plain: Vec<u8>) -> Result<ChunkId> {
+        let codec = self.repository.codec.clone();
+        let (id, plain, codec) = blocking(move || (codec.hash(&plain), plain, codec)).await;
+        if self.reuse(id) {
+            return Ok(id);
+        }
+        let packed = blocking(move || codec.pack(&plain)).await;
+        let bytes = packed.len() as u64;
+        let listed = {
+            let mut chunks = self.chunks();
+            chunks.sound.insert(id, bytes);
+            chunks.used.insert(id, bytes);
+            chunks.listed.insert(id, bytes)
+        };
+        if listed != Some(bytes) {
+            self.added_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.repository.store.put(&id.path(), packed).await?;
+        }
+        Ok(id)
+    }
+
+    /// Takes over a chunk of an earlier backup; false if the store no longer has it whole.
+    pub fn reuse(&self, id: ChunkId) -> bool {
+        let mut chunks = self.chunks();
+        let bytes = chunks.sound.get(&id).copied();
+        chunks.used.extend(bytes.map(|bytes| (id, bytes)));
+        bytes.is_some()
+    }
+
+    /// The chunks that the backup needs so far.
+    pub fn used(&self) -> Vec<ChunkId> {
+        self.chunks().used.keys().copied().collect()
+    }
+
+    /// Begins the backup again, as if the store did not have the `damaged` chunks.
+    pub fn start_over(&self, damaged: impl Iterator<Item = ChunkId>) {
+        let mut chunks = self.chunks();
+        chunks.used.clear();
+        for id in damaged {
+            chunks.listed.remove(&id);
+            chunks.sound.remove(&id);
+        }
+    }
+
+    /// Makes the backup exist. Every [`Writer::put`] must have returned.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn finish(&self, summary: Summary, contents: Vec<u8>) -> Result<Summary> {
+        let summary = Summary { added_bytes: self.added_bytes.load(Ordering::Relaxed), ..summary };
+        let (chunks, chunk_bytes) = std::mem::take(&mut self.chunks().used).into_iter().unzip();
+        let backup = Backup { summary: summary.clone(), chunks, chunk_bytes, contents };
+        let codec = self.repository.codec.clone();
+        self.repository.store.put(&file::path(&summary.name), blocking(move || backup.encode(&codec)).await).await?;
+        Ok(summary)
+    }
+
+    fn chunks(&self) -> MutexGuard<'_, Chunks> {
+        self.chunks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,80 @@
+//! Damage in the store is repaired by the next backup. Damage in the cluster is left out, and named.
+
+use std::os::unix::fs::FileExt;
+
+use anyhow::{Context, ensure};
+use testkit::{Cluster, Folder, Start};
+
+use super::{json, shell};
+use crate::support::PATIENCE;
+
+#[test]
+fn a_backup_saves_all_that_is_sound_and_relies_on_nothing_damaged() {
+    Folder::scenario("backup-flaws", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let shell = shell(folder, node).with("S=\"--store $PWD/store\"");
+        shell.run("muster topic create orders; random orders 1; muster backup create $S")?;
+        let chunk = "$(find store/chunks -type f -size +600k)";
+        for damage in [format!("truncate -s 0 {chunk}"), format!("echo altered | dd of={chunk} seek=9 conv=notrunc")] {
+            shell.says(&format!("{damage}; muster backup create $S --keep 1; muster backup verify $S"), "is intact")?;
+        }
+
+        shell.run(
+            "muster topic create clicks; for n in 0 1 2 3; do echo click-$n | kcat -b $KAFKA -P -t clicks; done",
+        )?;
+        node.stop()?;
+        let found = shell.run(&format!("grep -r -o -b -a click-1 {}", node.data_dir.join("journal").display()))?;
+        let (file, at) = found.trim().trim_end_matches(":click-1").rsplit_once(':').context("it is in no file")?;
+        std::fs::File::options().write(true).open(file)?.write_all_at(b"x", at.parse()?)?;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        for command in [
+            "backup create $S --keep 1",
+            "backup verify $S",
+            "status",
+            "backup restore latest $S --topic clicks --as copy",
+        ] {
+            shell.says(&format!("muster {command}"), "clicks/0 lacks 1 offset (1)")?;
+        }
+        shell.says("kcat -b $KAFKA -C -q -e -t copy -f '%o=%s '", "0=click-0 2=click-2 3=click-3 ")?;
+        let listed = json(&shell, "muster backup list $S")?;
+        ensure!(listed["backups"][0]["complete"] == true && listed["backups"][1]["complete"] == false, "{listed}");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
+fn the_holes_that_0_2_left_are_named_and_not_inherited() {
+    Folder::scenario("backup-of-0-2", |folder| {
+        let mut cluster = Cluster::prepare(folder, 1)?;
+        cluster.nodes[0].program = Some(crate::released::RELEASE_0_2.unpack(folder)?);
+        cluster.form()?;
+        let node = &mut cluster.nodes[0];
+        let shell = shell(folder, node).with("S=\"--store $PWD/store\"");
+        shell.run("muster topic create orders; muster topic create quiet; random quiet 1")?;
+        let write = format!("exec /usr/bin/python3 - $KAFKA orders writes <<'END'\n{}END", include_str!("busy.py"));
+        let mut writer = shell.start("writer", &write)?;
+        shell.soon_says(
+            "random orders 9; muster backup create $S; muster backup restore latest $S --topic orders --as try$$
+            kcat -b $KAFKA -C -q -e -t try$$ -f '%o\n' | awk '$1 != NR - 1 { print \"a hole\"; exit }'",
+            "a hole",
+        )?;
+        shell.run("touch stop")?;
+        writer.wait(PATIENCE)?;
+        node.stop()?;
+        node.program = None;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        for command in ["verify", "restore latest --topic orders --as holed"] {
+            let said = shell.run(&format!("muster backup {command} $S"))?;
+            ensure!(
+                said.contains("orders/0 may lack records") && !said.contains("quiet") && !said.contains("intact"),
+                "{said}"
+            );
+        }
+        shell.says("muster backup create $S; muster backup verify $S", "is intact")?;
+        shell.run("muster backup restore latest $S --topic orders --as copy; records copy > copy; records orders | cmp - copy").map(drop)
+    });
+}
