@@ -25,14 +25,20 @@ pub enum FileId {
     ArchiveTemporary { group: GroupId, replica: ReplicaId, first: u64 },
     /// What compaction has left of old entries; the archive's as well.
     Compacted { group: GroupId, replica: ReplicaId, number: u64 },
+    /// See [`FileId::WITNESS`].
+    Witness(u64),
 }
 
 impl FileId {
+    /// The file that says how far the log has been durable. Older releases leave it alone.
+    pub const WITNESS: FileId = FileId::Witness(1);
+
     /// The file's name in the folder.
     #[must_use]
     pub fn name(&self) -> String {
         match self {
             FileId::Wal(sequence) => format!("wal-{sequence:020}"),
+            FileId::Witness(number) => format!("end-{number}"),
             FileId::Spare(number) => format!("spare-{number:020}"),
             FileId::Checkpoint { group, index } => format!("checkpoint-{group}-{index}"),
             FileId::CheckpointTemporary { group, index } => format!("checkpoint-{group}-{index}.tmp"),
@@ -48,6 +54,7 @@ impl FileId {
         let (kind, rest) = name.split_once('-')?;
         let file = match kind {
             "wal" => FileId::Wal(rest.parse().ok()?),
+            "end" => FileId::Witness(rest.parse().ok()?),
             "spare" => FileId::Spare(rest.parse().ok()?),
             "checkpoint" => {
                 let (group, index) = rest.split_once('-')?;
@@ -254,6 +261,9 @@ pub enum JournalError {
     /// Damage below a durable mark, or in a checkpoint.
     #[error("{file} is damaged at byte {offset}: {reason}")]
     Corrupt { file: String, offset: u64, reason: String },
+    /// The log is sound, but ends before what its witness names.
+    #[error("{file} is missing, damaged or an older copy: the log lacks writes that this node has confirmed")]
+    Shortened { file: String },
     /// The disk refused an operation.
     #[error("{operation} failed: {reason}")]
     Disk { operation: String, reason: String },
@@ -275,6 +285,7 @@ mod tests {
         let group = GroupId(7);
         for file in [
             FileId::Wal(1),
+            FileId::WITNESS,
             FileId::Spare(u64::MAX),
             FileId::Checkpoint { group, index: 3 },
             FileId::CheckpointTemporary { group, index: 3 },

@@ -19,6 +19,10 @@ pub(crate) enum Purpose {
     SegmentRename,
     /// The next segment gets its header and states.
     SegmentOpen,
+    /// A file of the log is removed.
+    SegmentRemove,
+    /// The witness is made or written.
+    Witness,
     /// A new spare is made.
     SpareCreate(u64),
     /// A segment becomes a spare.
@@ -135,6 +139,14 @@ impl Io {
             self.full = full;
             self.outputs.push_back(Output::DiskFull(full));
         }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.full
+    }
+
+    pub(crate) fn lacks_space_for(&self, purpose: &Purpose) -> bool {
+        self.waiting.iter().chain(self.flying.values()).any(|flight| flight.starved && flight.purpose == *purpose)
     }
 
     /// Whether nothing is under way.

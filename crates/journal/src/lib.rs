@@ -33,6 +33,7 @@
 //!   only, and whoever reads batches has to verify that checksum.
 //! - A segment is opened only when every frame before it is durable, and used only when its header and the states of
 //!   all replicas are. Segments are numbered without gaps.
+//! - A segment takes frames only when the witness names it. A log that ends before what the witness names is refused.
 //! - A segment is reused only when no log has an entry in it, a durable frame says so, and a later durable frame marks
 //!   that one. The states at the head of the open segment stand in for everything older: recycling forgets no vote.
 //! - A checkpoint counts from the record in the log that names its size and checksum; its file is durable before, and
@@ -62,10 +63,12 @@ mod scan;
 mod segment;
 mod table;
 mod view;
+mod witness;
 mod writer;
 
 pub use api::*;
 pub use contents::{Found, LogRecord, RecordContent, SegmentSummary, read_segment};
+pub use witness::LogEnd;
 
 use base::{GroupId, Mono};
 use wire::SnapshotMeta;
@@ -260,6 +263,18 @@ impl Journal {
     /// quarters of a segment and the log has grown enough to be worth it.
     pub fn move_log(&mut self) {
         self.run(|running, _| running.move_log());
+    }
+
+    /// Replaces every file of the log that has held anything so far, as soon as the disk has room for that. Entries that no
+    /// group keeps are then in no file.
+    pub fn renew_files(&mut self) {
+        self.run(Running::renew_files);
+    }
+
+    /// Whether some of those files are left. Like a long log, they wait for [`Journal::large_log`] to be archived.
+    #[must_use]
+    pub fn is_renewing(&self) -> bool {
+        self.running().is_some_and(Running::is_renewing)
     }
 
     /// So much is free on the disk.

@@ -2,6 +2,8 @@
 //!
 //! One spare is always kept ahead. It is the reserve: when not even that can be made the disk counts as full, while
 //! the open segment still has room for votes and terms.
+//!
+//! A recycled file keeps its old bytes until they are overwritten. While the files are renewed, none is recycled.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,6 +31,10 @@ pub(crate) struct Pool {
     live: BTreeMap<u64, Live>,
     spares: VecDeque<u64>,
     creating: Option<u64>,
+    /// The spare that was made last, and holds only zeros.
+    blank: Option<u64>,
+    /// While the files are renewed: the last segment that may hold old bytes.
+    stale_through: Option<u64>,
     /// Renames to spares under way.
     recycling: usize,
     /// A segment is being removed. One at a time: a deleted topic leaves thousands, and each keeps the disk from the log's
@@ -49,6 +55,8 @@ impl Pool {
             live,
             spares,
             creating: None,
+            blank: None,
+            stale_through: None,
             recycling: 0,
             removing: false,
             next_spare,
@@ -92,10 +100,50 @@ impl Pool {
         !self.spares.is_empty()
     }
 
-    /// Takes a spare for the next segment, if there is one.
-    pub(crate) fn take_spare(&mut self) -> Option<u64> {
+    /// Takes a spare for segment `next`, if there is one.
+    pub(crate) fn take_spare(&mut self, next: u64) -> Option<u64> {
         mark_if(Mark::LogWaitedForSpare, || self.spares.is_empty());
-        self.spares.pop_front()
+        let spare = self.spares.pop_front()?;
+        if self.blank != Some(spare) {
+            self.stale_through = self.stale_through.and(Some(next));
+        }
+        Some(spare)
+    }
+
+    /// Begins to replace the segments up to `latest`, and all spares that were segments.
+    pub(crate) fn renew(&mut self, latest: u64) {
+        self.stale_through = Some(latest);
+    }
+
+    pub(crate) fn is_renewing(&self) -> bool {
+        self.stale_through.is_some()
+    }
+
+    /// A renewal pauses on a nearly full disk, which needs its files to be recycled.
+    fn renews_now(&self, io: &Io) -> bool {
+        self.is_renewing() && self.slack() > 0 && !io.is_full()
+    }
+
+    fn has_blank(&self) -> bool {
+        self.blank.is_some_and(|blank| self.spares.front() == Some(&blank))
+    }
+
+    /// Whether the `open` segment is to be replaced, and a blank file is there for that.
+    pub(crate) fn can_replace(&self, open: u64, io: &Io) -> bool {
+        self.renews_now(io) && self.stale_through >= Some(open) && self.has_blank()
+    }
+
+    /// Removes the spares that were segments, one at a time, and ends the renewal when no stale file is left.
+    fn remove_stale_spares(&mut self, io: &mut Io) {
+        if !self.renews_now(io) || !self.has_blank() || self.removing {
+            return;
+        }
+        if let Some(spare) = self.spares.remove(1) {
+            self.removing = true;
+            io.issue(DiskOpKind::Remove { file: FileId::Spare(spare) }, Purpose::SegmentRemove);
+        } else if self.recycling == 0 && self.live.keys().next().copied() > self.stale_through {
+            self.stale_through = None;
+        }
     }
 
     /// The segment is open.
@@ -121,7 +169,8 @@ impl Pool {
     /// A spare was made.
     pub(crate) fn created(&mut self, spare: u64) {
         self.creating = None;
-        self.spares.push_back(spare);
+        self.blank = Some(spare);
+        self.spares.push_front(spare);
     }
 
     /// A segment has become a spare.
@@ -169,7 +218,7 @@ impl Pool {
             let file = FileId::Wal(sequence);
             let kept = self.spares.len() + self.recycling;
             let kept_max = self.slack().min(self.spares_wanted() as u64 - 1) as usize + 1;
-            if bytes == self.segment_bytes && kept < kept_max {
+            if bytes == self.segment_bytes && kept < kept_max && !self.renews_now(io) {
                 self.live.remove(&sequence);
                 self.recycling += 1;
                 let spare = self.new_spare();
@@ -179,10 +228,12 @@ impl Pool {
                 self.live.remove(&sequence);
                 self.removing = true;
                 mark(Mark::SegmentRemoved);
-                io.issue(DiskOpKind::Remove { file }, Purpose::RemoveFile(file));
+                io.issue(DiskOpKind::Remove { file }, Purpose::SegmentRemove);
             }
         }
-        if self.spares.is_empty() && self.recycling == 0 && self.creating.is_none() {
+        self.remove_stale_spares(io);
+        let lacks_spare = self.spares.is_empty() && self.recycling == 0 || self.renews_now(io) && !self.has_blank();
+        if lacks_spare && self.creating.is_none() {
             let spare = self.new_spare();
             self.creating = Some(spare);
             let file = FileId::Spare(spare);
@@ -234,7 +285,7 @@ mod tests {
         /// It grows to so many segments, and then all but the open one are freed.
         fn cycle(&mut self, segments: usize) {
             while self.pool.live.len() < segments {
-                self.pool.take_spare().expect("one is kept ahead");
+                self.pool.take_spare(self.open + 1).expect("one is kept ahead");
                 self.open += 1;
                 self.pool.opened(self.open);
                 self.settle();

@@ -2,9 +2,9 @@
 //! checkpoints.
 //!
 //! Where a sound frame should follow and none does, the log ends (a torn tail, cut) or is damaged (refused). It is
-//! damaged if anything durable says that more was durable: a later segment's header, or a frame found further on in the
-//! last segment whose durable mark lies beyond. A frame in which only the insides of record batches are damaged is taken
-//! all the same: that is a matter of their replicas.
+//! damaged if anything durable says that more was durable: a later segment's header, the witness, or a frame found further
+//! on in the last segment whose durable mark lies beyond. A frame in which only the insides of record batches are damaged is
+//! taken all the same: that is a matter of their replicas.
 //!
 //! After a cut, what is left of the tail must never validate again once new frames stand before it: frame heads found
 //! there are overwritten with zeros. And what was read may not be on the disk yet (if only the process died, the
@@ -28,12 +28,14 @@ use crate::limits::WAL_RECOVERY_READ_BYTES;
 use crate::scan::{FrameScan, Scanned, TailScan};
 use crate::segment::{FORMAT_MIN, Header};
 use crate::table::Table;
+use crate::witness::{self, LogEnd};
 use crate::writer::End;
 
 /// What recovery asked the disk for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskRequest {
     List,
+    Witness,
     Header(u64),
     Frames,
     Tail,
@@ -57,6 +59,7 @@ pub(crate) struct Recovered {
     pub oldest: u64,
     /// Files of the archive, with their sizes.
     pub archive: Vec<(FileId, u64)>,
+    pub has_witness: bool,
 }
 
 /// A checkpoint file being verified.
@@ -81,7 +84,7 @@ pub(crate) struct Recovery {
     headers: BTreeMap<u64, Header>,
     /// Files to remove at the end.
     remove: Vec<FileId>,
-    /// Headers that are still being read.
+    /// Reads of headers and of the witness that are under way.
     left: usize,
     first: u64,
     at: u64,
@@ -101,6 +104,8 @@ pub(crate) struct Recovery {
     zero: Vec<u64>,
     checks: VecDeque<Check>,
     archive: Vec<(FileId, u64)>,
+    has_witness: bool,
+    witnessed: LogEnd,
 }
 
 fn corrupt(file: FileId, offset: u64, reason: impl Into<String>) -> JournalError {
@@ -136,6 +141,8 @@ impl Recovery {
             zero: Vec::new(),
             checks: VecDeque::new(),
             archive: Vec::new(),
+            has_witness: false,
+            witnessed: LogEnd::default(),
         }
     }
 
@@ -152,6 +159,10 @@ impl Recovery {
         match (asked, done) {
             (DiskRequest::List, DiskDone::Listed(files)) => self.listed(files, io)?,
             (DiskRequest::Header(sequence), DiskDone::Data(data)) => self.header(sequence, &data, io)?,
+            (DiskRequest::Witness, DiskDone::Data(data)) => {
+                self.witnessed = LogEnd::from_witness(&data);
+                self.head_was_read(io)?;
+            }
             (DiskRequest::Frames, DiskDone::Data(data)) => {
                 self.expect_data(FileId::Wal(self.at), self.scan.wanted(), &data)?;
                 self.scan.feed(&data);
@@ -181,6 +192,16 @@ impl Recovery {
         for (file, bytes) in files {
             match file {
                 FileId::Wal(sequence) => drop(self.segments.insert(sequence, bytes)),
+                FileId::WITNESS => {
+                    self.has_witness = bytes == witness::FILE_BYTES;
+                    self.left += 1;
+                    ask(
+                        io,
+                        DiskOpKind::Read { file, offset: 0, len: witness::FILE_BYTES as usize },
+                        DiskRequest::Witness,
+                    );
+                }
+                FileId::Witness(_) => {}
                 // Of another size: from an unfinished creation, or made under another configuration.
                 FileId::Spare(_) if bytes != self.segment_bytes => {
                     mark(Mark::UnfinishedSpareFound);
@@ -197,7 +218,7 @@ impl Recovery {
                 }
             }
         }
-        self.left = self.segments.len();
+        self.left += self.segments.len();
         for sequence in self.segments.keys() {
             let file = FileId::Wal(*sequence);
             ask(io, DiskOpKind::Read { file, offset: 0, len: BLOCK_BYTES as usize }, DiskRequest::Header(*sequence));
@@ -217,6 +238,10 @@ impl Recovery {
             }
             self.headers.insert(sequence, header);
         }
+        self.head_was_read(io)
+    }
+
+    fn head_was_read(&mut self, io: &mut Io) -> Result<(), JournalError> {
         self.left -= 1;
         if self.left == 0 { self.find_chain(io) } else { Ok(()) }
     }
@@ -414,6 +439,9 @@ impl Recovery {
             }
             self.tails.pop_front();
         }
+        if self.last_lsn < self.witnessed.lsn && !planted(Plant::LogEndNotChecked) {
+            return Err(JournalError::Shortened { file: FileId::Wal(self.witnessed.segment).name() });
+        }
         self.check_table()?;
         self.find_checks()?;
         self.next_check(io);
@@ -529,6 +557,7 @@ impl Recovery {
             spares: self.spares.into_keys().collect(),
             oldest: self.first,
             archive: self.archive,
+            has_witness: self.has_witness,
         }
     }
 }

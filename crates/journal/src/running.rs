@@ -18,6 +18,7 @@ use crate::recovery::Recovered;
 use crate::relocation::Relocation;
 use crate::table::Table;
 use crate::view::{View, Views};
+use crate::witness::Witness;
 use crate::writer::{Effect, Writer};
 
 /// More than one spare is only kept while the log is written to: until it was idle for this long.
@@ -30,6 +31,7 @@ pub(crate) struct Running {
     views: Views,
     queue: Queue,
     writer: Writer,
+    witness: Witness,
     pool: Pool,
     files: CheckpointFiles,
     reader: Reader,
@@ -45,7 +47,7 @@ pub(crate) struct Running {
 impl Running {
     /// Goes on from what recovery found; the first segment or a spare is asked for at once.
     pub(crate) fn begin(config: &JournalConfig, found: Recovered, io: &mut Io) -> Self {
-        let Recovered { table, end, segments, spares, next_spare, oldest, archive } = found;
+        let Recovered { table, end, segments, spares, next_spare, oldest, archive, has_witness } = found;
         let mut pool = Pool::new(config.segment_bytes, &segments, spares, next_spare);
         pool.forget_below(oldest);
         let mut running = Running {
@@ -54,6 +56,7 @@ impl Running {
             queue: Queue::default(),
             writer: Writer::new(config.segment_bytes, end, oldest),
             relocation: Relocation::new(config.segment_bytes, pool.bytes()),
+            witness: Witness::begin(has_witness, io),
             pool,
             files: CheckpointFiles::default(),
             reader: Reader::default(),
@@ -171,6 +174,15 @@ impl Running {
         }
     }
 
+    pub(crate) fn renew_files(&mut self, io: &mut Io) {
+        self.pool.renew(self.writer.sequence());
+        self.advance(io);
+    }
+
+    pub(crate) fn is_renewing(&self) -> bool {
+        self.pool.is_renewing()
+    }
+
     pub(crate) fn set_free_bytes(&mut self, bytes: u64) {
         self.pool.free_bytes = bytes;
     }
@@ -244,6 +256,7 @@ impl Running {
                 self.pool.opened(self.writer.segment_opened(io.now));
                 self.relocation.segment_opened(self.pool.segment_bytes(), self.pool.bytes());
             }
+            Purpose::Witness => self.witness.done(),
             Purpose::SpareCreate(spare) => self.pool.created(spare),
             Purpose::SpareRecycle(spare) => self.pool.recycled(spare, io),
             Purpose::CheckpointFile => {
@@ -257,7 +270,7 @@ impl Running {
                     }
                 }
             }
-            Purpose::RemoveFile(FileId::Wal(_)) => self.pool.removed(),
+            Purpose::SegmentRemove => self.pool.removed(),
             Purpose::RemoveFile(file) => self.files.removed(file),
             Purpose::Entries(stretch) => {
                 self.pool.release(stretch.segment());
@@ -284,9 +297,15 @@ impl Running {
         for order in self.files.give_up_removed(io) {
             self.queue.take(order);
         }
-        while self.writer.write_next(&mut self.queue, &self.table, io) {}
+        if self.witness.allows(self.writer.sequence(), io) {
+            while self.writer.write_next(&mut self.queue, &self.table, io) {}
+        }
+        self.witness.follow(self.writer.durable_end(), io);
+        if self.pool.can_replace(self.writer.sequence(), io) {
+            self.writer.close_segment();
+        }
         if self.writer.wants_segment()
-            && let Some(spare) = self.pool.take_spare()
+            && let Some(spare) = self.pool.take_spare(self.writer.sequence() + 1)
         {
             self.writer.begin_segment(spare, io);
         }

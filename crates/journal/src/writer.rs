@@ -20,6 +20,7 @@ use crate::queue::{CheckpointDraft, Draft, Item, Queue};
 use crate::relocation::{self, MovingLog};
 use crate::segment::Header;
 use crate::table::Table;
+use crate::witness::LogEnd;
 
 /// What a record brings about when its frame is durable.
 #[derive(Debug)]
@@ -182,9 +183,22 @@ impl Writer {
 
     /// Nothing more is written into the open segment, if the next one has a newer format.
     pub(crate) fn close_outdated_segment(&mut self) {
-        if self.format < self.next_format && matches!(self.segment, Segment::Open(_)) {
+        if self.format < self.next_format {
+            self.close_segment();
+        }
+    }
+
+    /// Nothing more is written into the open segment.
+    pub(crate) fn close_segment(&mut self) {
+        if matches!(self.segment, Segment::Open(_)) {
             self.segment = Segment::Closed;
         }
+    }
+
+    /// The last durable record that is more than a mark.
+    pub(crate) fn durable_end(&self) -> LogEnd {
+        let is_opening = matches!(self.segment, Segment::Renaming | Segment::Opening { .. });
+        LogEnd { segment: self.sequence - u64::from(is_opening), lsn: self.data_lsn }
     }
 
     /// Whether the log has at least its first segment, durable.

@@ -94,7 +94,7 @@ fn what_format_1_wrote_is_read() {
 #[test]
 fn this_version_still_writes_format_1() {
     let host = write();
-    let kept = |file: &FileId| !matches!(file, FileId::Spare(_));
+    let kept = |file: &FileId| !matches!(file, FileId::Spare(_) | FileId::Witness(_));
     let files: Vec<_> = host.disk.names().into_iter().filter(kept).collect();
     let content = |file: &FileId| host.disk.content(*file).expect("it is listed");
     let checkpoint = FileId::Checkpoint { group: GroupId(1), index: 4 };

@@ -4,5 +4,6 @@ mod behaviour;
 mod crash;
 mod damage;
 mod format;
+mod lost_files;
 mod support;
 mod verdicts;

@@ -135,6 +135,8 @@ use Verdict::{Refused, UpTo};
 
 use crate::support::{FakeDisk, Host, entries, entry};
 
+const SHORTENED: Verdict = Refused(4, "lacks writes that this node has confirmed");
+
 type Row = (&'static str, fn(&mut FakeDisk), Verdict);
 
 fn check(of: &FakeDisk, rows: &[Row]) {
@@ -215,9 +217,8 @@ fn damage_to_the_end_of_the_log() {
             ("the last round once more", |disk| edit(disk, 4, |it| it.copy_within(block(4), 5 * BLOCK)), UpTo(21)),
             ("the round before in its place", |disk| edit(disk, 4, |it| it.copy_within(block(3), 4 * BLOCK)), UpTo(20)),
             ("a file that is longer", |disk| edit(disk, 4, |it| it.resize(it.len() + BLOCK, 0xff)), UpTo(21)),
-            // Whoever lost that much is told by its leader: a heartbeat goes beyond what it has.
-            ("the last segment is missing", |disk| disk.delete(FileId::Wal(4)), UpTo(18)),
-            ("the last segment is empty", |disk| edit(disk, 4, Vec::clear), UpTo(18)),
+            ("the last segment is missing", |disk| disk.delete(FileId::Wal(4)), SHORTENED),
+            ("the last segment is empty", |disk| edit(disk, 4, Vec::clear), SHORTENED),
         ],
     );
 }
@@ -236,8 +237,8 @@ fn damage_to_the_end_of_the_log_that_says_what_was_durable() {
             ("another byte in the mark", |disk| edit(disk, 4, |it| it[5 * BLOCK + 9] ^= 4), UpTo(21)),
             ("another byte in the last round", |disk| edit(disk, 4, |it| it[4 * BLOCK + 999] ^= 4), DURABLE),
             ("the last round is zeros", |disk| edit(disk, 4, |it| it[block(4)].fill(0)), DURABLE),
-            // As if neither had ever been written: nothing that is left says otherwise.
-            ("the last round and the mark", |disk| edit(disk, 4, |it| it[4 * BLOCK..6 * BLOCK].fill(0)), UpTo(20)),
+            // Only the witness says that they were written.
+            ("the last round and the mark", |disk| edit(disk, 4, |it| it[4 * BLOCK..6 * BLOCK].fill(0)), SHORTENED),
         ],
     );
 }

@@ -66,6 +66,9 @@ pub(crate) struct ClusterRecord {
     /// An index of `__meta` at which logins were required.
     #[n(9)]
     pub enforced_at: Option<u64>,
+    /// For each engine, the segment and the LSN that its log had reached; see [`crate::log_ends`].
+    #[n(10)]
+    pub log_ends: Option<Vec<(u64, u64)>>,
 }
 
 /// The cluster was recovered from a lost majority, with this node as the survivor.
@@ -127,6 +130,20 @@ impl Keeper {
             formed,
             version,
         }
+    }
+
+    /// Returns a function that notes where the logs end, for when the node stops.
+    pub fn log_end_noter(
+        &self,
+        journals: crate::journals::Journals,
+    ) -> Box<dyn Fn() -> Result<(), NodeError> + Send + Sync> {
+        let data = self.data.clone();
+        let record = self.record.clone();
+        Box::new(move || {
+            let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
+            crate::log_ends::align(&journals, &mut record)?;
+            data.save(&record)
+        })
     }
 
     /// Carries out [`engine::Effect::Formed`]; durable on return.
@@ -227,10 +244,10 @@ fn save(
 pub fn lock_dir(dir: &Path, name: &str) -> Result<File, NodeError> {
     let path = dir.join(name);
     let open = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(&path);
-    let mut lock = open.map_err(NodeError::file("open", &path))?;
+    let lock = open.map_err(NodeError::file("open", &path))?;
     if let Err(error) = flock(&lock, FlockOperation::NonBlockingLockExclusive) {
         let mut pid = String::new();
-        let _ = lock.read_to_string(&mut pid);
+        let _ = (&lock).take(32).read_to_string(&mut pid);
         return Err(not_locked(dir, &path, error, pid.trim()));
     }
     let write = |mut lock: &File| {
@@ -270,11 +287,29 @@ impl DataDir {
         let lock = lock_dir(&path, "lock")?;
         let mut data = DataDir { journal: path.join("journal"), path, lock };
         data.fill_reserve();
+        // Some file systems have no owners to change, and then none stands in the way either.
+        let _ = data.hand_to_owner(&data.path.join("lock")).and(data.hand_to_owner(&data.reserve_path()));
         // A record that is damaged is told of by whoever needs it.
         if let Ok(Some(record)) = data.load() {
             data.journal = data.journal_after(record.recoveries());
         }
         Ok(data)
+    }
+
+    /// Gives a file or a tree in it to the directory's owner, if root has made it: the service could not open it otherwise.
+    pub fn hand_to_owner(&self, path: &Path) -> Result<(), NodeError> {
+        let owner = self.path.metadata().map_err(NodeError::file("look at", &self.path))?;
+        let Ok(found) = path.symlink_metadata() else { return Ok(()) };
+        if found.uid() != 0 || owner.uid() == 0 || !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        if found.is_dir() {
+            for entry in path.read_dir().map_err(NodeError::file("read", path))? {
+                self.hand_to_owner(&entry.map_err(NodeError::file("read", path))?.path())?;
+            }
+        }
+        std::os::unix::fs::lchown(path, Some(owner.uid()), Some(owner.gid()))
+            .map_err(NodeError::file("change the owner of", path))
     }
 
     /// Keeps a little space for the record, so that a node can start on a full disk.
@@ -327,10 +362,10 @@ impl DataDir {
     /// The same of another directory of a journal.
     pub fn store_in(&self, dir: &Path) -> Result<u64, NodeError> {
         let path = dir.join("STORE");
-        match std::fs::read_to_string(&path) {
-            Ok(text) => {
+        match doors::files::read_small(&path) {
+            Ok(bytes) => {
                 let damaged = || NodeError::State { path, dir: self.path.clone(), reason: "not a number".into() };
-                return u64::from_str_radix(text.trim(), 16).map_err(|_| damaged());
+                return u64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).map_err(|_| damaged());
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(NodeError::file("read", &path)(error)),
@@ -363,14 +398,14 @@ impl DataDir {
         [self.identity(), self.journal.join("STORE")].into_iter().find(|path| path.exists())
     }
 
-    fn record_path(&self) -> PathBuf {
+    pub fn record_path(&self) -> PathBuf {
         self.path.join("cluster")
     }
 
     /// The record, if the node has one.
     pub fn load(&self) -> Result<Option<ClusterRecord>, NodeError> {
         let path = self.record_path();
-        let bytes = match std::fs::read(&path) {
+        let bytes = match doors::files::read_small(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(NodeError::file("read", &path)(error)),
@@ -487,6 +522,7 @@ mod tests {
             recovery: None,
             outdone: None,
             enforced_at: None,
+            log_ends: None,
         }
     }
 

@@ -204,7 +204,7 @@ impl Files {
 
     /// Does it, and comes back when it is done.
     pub fn carry_out(&self, kind: &DiskOpKind) -> Result<DiskDone, DiskError> {
-        self.attempt(kind).map_err(|error| describe(kind, &error))
+        self.attempt(kind).map_err(|error| describe(&self.dir, kind, &error))
     }
 
     /// Carries out what changes nothing, and says of everything else that it is done.
@@ -361,7 +361,7 @@ impl Files {
     }
 }
 
-fn describe(kind: &DiskOpKind, error: &io::Error) -> DiskError {
+fn describe(dir: &Path, kind: &DiskOpKind, error: &io::Error) -> DiskError {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => DiskError::Full,
         _ => {
@@ -373,7 +373,9 @@ fn describe(kind: &DiskOpKind, error: &io::Error) -> DiskError {
                 DiskOpKind::Rename { from, .. } => format!("rename {}", from.name()),
                 DiskOpKind::Remove { file } => format!("remove {}", file.name()),
             };
-            DiskError::Io(format!("{what}: {error}"))
+            let denied = error.kind() == io::ErrorKind::PermissionDenied;
+            let remedy = if denied { "; give the data directory to the node's user with `chown -R`" } else { "" };
+            DiskError::Io(format!("{what} in {}: {error}{remedy}", dir.display()))
         }
     }
 }

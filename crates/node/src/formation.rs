@@ -49,6 +49,7 @@ pub(crate) fn found_cluster(data: &DataDir, config: &Config) -> Result<(), NodeE
         recovery: None,
         outdone: None,
         enforced_at: None,
+        log_ends: None,
     })
 }
 
@@ -79,7 +80,7 @@ pub(crate) async fn find_place(
     transport: &Transport,
     me: &Member,
 ) -> Result<ClusterRecord, NodeError> {
-    let record = match (data.load()?, token) {
+    let mut record = match (data.load()?, token) {
         (Some(known), token) => {
             if let Some(reason) = token.and_then(|token| misfit(data.path(), &known, token)) {
                 return Err(NodeError::Config(reason));
@@ -103,6 +104,7 @@ pub(crate) async fn find_place(
         // It was there when the process began (`found_cluster()`).
         (None, None) => return Err(lost(data.path(), &data.identity(), &me.name)),
     };
+    crate::log_ends::align(&crate::journals::Journals::find(data.journal(), engine::Engines::ONE)?, &mut record)?;
     data.save(&record)?;
     Ok(record)
 }
@@ -149,6 +151,7 @@ async fn join(token: &JoinToken, transport: &Transport, me: &Member) -> Result<C
         recovery: None,
         outdone: None,
         enforced_at: None,
+        log_ends: None,
     })
 }
 
@@ -199,6 +202,7 @@ mod tests {
             recovery: (here.0 > 0).then_some(recovery),
             outdone: None,
             enforced_at: None,
+            log_ends: None,
         };
         let recovery = there.map(|(incarnation, n)| TokenRecovery { incarnation: Incarnation(incarnation), id: id(n) });
         let token = JoinToken { cluster: CLUSTER, id: 1, secret: [0; 32], seeds: Vec::new(), recovery };

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use engine::offline::Hands;
 use engine::{EngineId, Engines};
+use journal::{DiskDone, DiskOpKind, FileId};
 
 use crate::disk::Files;
 use crate::error::NodeError;
@@ -82,6 +83,17 @@ impl Journals {
     /// Hands that change nothing, for each journal.
     pub fn readers(&self) -> Vec<Hands<'static>> {
         self.files().map(|files| Box::new(move |kind| files.only_read(&kind)) as Hands<'_>).collect()
+    }
+
+    /// The same, but they take a log as it is even if it lacks confirmed writes.
+    pub fn readers_without_witness(&self) -> Vec<Hands<'static>> {
+        let read = |files: Files| {
+            Box::new(move |kind| match kind {
+                DiskOpKind::Read { file: FileId::WITNESS, .. } => Ok(DiskDone::Data(bytes::Bytes::new())),
+                kind => files.only_read(&kind),
+            }) as Hands<'_>
+        };
+        self.files().map(read).collect()
     }
 
     pub fn writers(&self) -> Vec<Hands<'static>> {

@@ -106,7 +106,8 @@ impl Roster {
             return refused(ErrorCode::UnsupportedVersion, reason);
         }
         let Some(local) = self.local else {
-            let reason = "this node is not a member of a cluster yet; try again, or use another node".to_owned();
+            let reason =
+                "this node is starting, or is not a member of a cluster yet; try again, or use another node".to_owned();
             return refused(ErrorCode::FailedPrecondition, reason);
         };
         let misfit = hello.versions.objection(self.cluster_version);
@@ -189,6 +190,10 @@ impl Roster {
                     format!("node {node} was removed from the cluster; to return, it must join with a new token");
                 Some((ErrorCode::Expelled, reason))
             }
+            None if self.members.is_empty() => Some((
+                ErrorCode::FailedPrecondition,
+                "it is starting, and has not read its list of members yet".to_owned(),
+            )),
             None => Some((ErrorCode::PermissionDenied, self.why_unknown(endpoint, node))),
         }
     }
@@ -258,6 +263,13 @@ mod tests {
             }
             other => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn a_node_that_is_starting_calls_no_member_a_stranger() {
+        let mut roster = roster();
+        roster.set_members(Arc::default(), Arc::default());
+        check_refused(&roster, FRIEND, member(CLUSTER, 4, 2), ErrorCode::FailedPrecondition, "is starting");
     }
 
     #[test]

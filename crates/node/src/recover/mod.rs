@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use base::limits::WAL_SEGMENT_BYTES;
 use base::{RecoveryId, VersionRange};
 use engine::Engines;
-use engine::offline::Survivor;
+use engine::offline::{OfflineError, Survivor};
+use journal::JournalError;
 use runtime::Clock;
 
 pub use report::{Comparison, LogReport, MemberReport, PartitionReport, Report, compare};
@@ -27,6 +28,7 @@ pub struct Inspection {
     record: ClusterRecord,
     journals: Journals,
     survivor: Survivor,
+    shortened: Option<String>,
 }
 
 /// What was done.
@@ -54,16 +56,26 @@ pub fn inspect(data_dir: &Path) -> Result<Inspection, NodeError> {
     };
     data.check_version(&record, VersionRange::BINARY)?;
     let journals = Journals::find(data.journal(), Engines::ONE)?;
-    let survivor = engine::offline::inspect(record.node, WAL_SEGMENT_BYTES, journals.readers())
-        .map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
-    Ok(Inspection { data, record, journals, survivor })
+    let read = |hands| engine::offline::inspect(record.node, WAL_SEGMENT_BYTES, hands);
+    let (survivor, shortened) = match read(journals.readers()) {
+        Err(OfflineError::Journal(error @ JournalError::Shortened { .. })) => {
+            (read(journals.readers_without_witness()), Some(error.to_string()))
+        }
+        survivor => (survivor, None),
+    };
+    let survivor = survivor.map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
+    Ok(Inspection { data, record, journals, survivor, shortened })
 }
 
 impl Inspection {
     /// What was found, and what a recovery would lose.
     #[must_use]
     pub fn report(&self) -> Report {
-        Report { recovered: self.is_recovered(), ..Report::of(&self.survivor, self.data.path()) }
+        Report {
+            recovered: self.is_recovered(),
+            shortened: self.shortened.clone(),
+            ..Report::of(&self.survivor, self.data.path())
+        }
     }
 
     /// Whether this was done already, and no other node has joined since: then nobody is lost. (One that joined is in the
@@ -71,7 +83,7 @@ impl Inspection {
     fn is_recovered(&self) -> bool {
         let state = &self.survivor.metadata;
         let here = self.record.recovery.is_some_and(|recovery| recovery.incarnation == state.cluster_incarnation);
-        here && state.nodes.len() == 1
+        here && state.nodes.len() == 1 && self.shortened.is_none()
     }
 
     /// Makes this data directory the whole cluster; durable on return.
@@ -95,11 +107,12 @@ impl Inspection {
         let state = engine::offline::recover(
             &self.survivor,
             WAL_SEGMENT_BYTES,
-            (self.journals.readers(), journals.writers()),
+            (self.journals.readers_without_witness(), journals.writers()),
             (store, recovery, Clock.now().wall),
         );
         let state = state.map_err(|source| NodeError::Recover { path: new.clone(), source })?;
         let incarnation = state.cluster_incarnation;
+        self.data.hand_to_owner(&new)?;
         self.data.save(&ClusterRecord {
             recovery: Some(Recovery { incarnation, count: recoveries, id: Some(recovery) }),
             // Whoever admitted this node is gone.
@@ -107,8 +120,10 @@ impl Inspection {
             formed: true,
             outdone: None,
             enforced_at: None,
+            log_ends: None,
             ..self.record
         })?;
+        self.data.hand_to_owner(&self.data.record_path())?;
         Ok(Recovered { incarnation: incarnation.0, recovery: recovery.to_string(), old_journal: old })
     }
 }
@@ -187,6 +202,7 @@ mod tests {
             recovery: None,
             outdone: None,
             enforced_at: None,
+            log_ends: None,
         })
         .expect("writes");
         live(&data, Formation::Bootstrap)

@@ -19,6 +19,8 @@ pub struct Report {
     /// That recovery was here, and no other node has joined since: nobody is lost, and there is nothing to recover from.
     #[serde(default)]
     pub recovered: bool,
+    /// Says which file is lost, if the log lacks writes that this node has confirmed.
+    pub shortened: Option<String>,
     pub node: u64,
     pub name: String,
     pub data_dir: String,
@@ -119,6 +121,7 @@ impl Report {
             incarnation: state.cluster_incarnation.0,
             recovery: state.recovery.map(|recovery| recovery.to_string()),
             recovered: false,
+            shortened: None,
             node: survivor.node.0,
             name: name(survivor.node),
             data_dir: data_dir.display().to_string(),
@@ -217,6 +220,7 @@ mod tests {
             incarnation: 0,
             recovery: None,
             recovered: false,
+            shortened: None,
             node,
             name: format!("node{node}"),
             data_dir: "/data".into(),

@@ -77,7 +77,9 @@ pub(super) fn start_cores(
     let ended = Arc::new(Mutex::new(Some(ended)));
     for engine in engines {
         let (ended, others) = (ended.clone(), stop.clone());
+        let supervisor = engine.sinks.supervisor.clone();
         let report = move |end| {
+            supervisor.expect_failures();
             // The node may be stopping already.
             let _ = ended.lock().unwrap_or_else(PoisonError::into_inner).take().map(|ended| ended.send(end));
             others.cancel();

@@ -68,7 +68,8 @@ pub struct Node {
     departed: oneshot::Receiver<Departed>,
     supervisor: Supervisor,
     vmm: Arc<Vmm>,
-    _data: Arc<DataDir>,
+    /// It also keeps the data directory locked.
+    note_log_ends: Box<dyn Fn() -> Result<(), NodeError> + Send + Sync>,
 }
 
 /// Returns when the core says that the node is ready.
@@ -193,6 +194,23 @@ impl Node {
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         self.handle.cluster()
+    }
+
+    /// Calls `apply` whenever the cluster's `log.level` changes. `None` means that it is no longer set.
+    ///
+    /// # Errors
+    /// If the node is stopping.
+    pub fn follow_log_level(&self, apply: impl Fn(Option<&str>) + Send + 'static) -> Result<(), NodeError> {
+        let level_of = |state: &Metadata| state.cluster_setting::<String>(metadata::cluster_settings::LOG_LEVEL);
+        let mut states = self.handle.metadata.clone();
+        tasks::start(&self.supervisor, "log-level", async move {
+            let mut level = None;
+            while states.wait_for(|state| level_of(state) != level).await.is_ok() {
+                level = level_of(&states.borrow());
+                apply(level.as_deref());
+            }
+            std::future::pending().await
+        })
     }
 }
 
@@ -319,6 +337,7 @@ impl Parts {
             recovered: Some(recovered),
             departed: Some(departed_told),
         };
+        let note_log_ends = sinks.record.log_end_noter(ground.journals.clone());
         let (journals, registry) = (&ground.journals, &ground.registry);
         let wiring = Wiring { journals, transport: &transport, handle, supervisor: &tree, registry };
         let engines = wiring.connect(&core_config, inboxes.into_iter().zip(ground.requests), (sinks, vms))?;
@@ -351,7 +370,7 @@ impl Parts {
             departed,
             supervisor: ground.supervisor,
             vmm,
-            _data: ground.data,
+            note_log_ends,
         })
     }
 }
@@ -367,6 +386,7 @@ fn start_services(
     crate::access::report::serve(handle, services, config);
     crate::alerts::serve(handle, services, tree, config)?;
     tasks::start(tree, "audit", handle.audit().run())?;
+    tasks::start(tree, "consumer-offsets", crate::groups::offsets_topic::run(handle.clone()))?;
     tasks::start(tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
     tasks::start(tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))?;
     tasks::start(tree, "webhooks", ended_by_node(webhooks::run(handle.clone(), vault.clone())))?;

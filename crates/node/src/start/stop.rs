@@ -163,6 +163,9 @@ impl Node {
         // The core goes last: its end closes the queues that the tasks read.
         self.supervisor.shutdown(TASKS_END).await;
         self.stop_core.cancel();
+        if let Err(error) = (self.note_log_ends)() {
+            tracing::warn!(%error, "cannot note in the data directory where the log ends");
+        }
     }
 
     /// After the core is gone: nothing can be handed over, guests keep running for the next start to adopt.

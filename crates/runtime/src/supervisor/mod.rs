@@ -49,6 +49,7 @@ struct Tree {
     next: u64,
     node: NodeName,
     stopping: bool,
+    expects_failures: bool,
 }
 
 impl Supervisor {
@@ -113,8 +114,15 @@ impl Supervisor {
         Ok((id, task))
     }
 
+    /// The node ends for a reason of its own. Tasks that fail from now on do so because of that, and are not logged.
+    pub fn expect_failures(&self) {
+        self.tree().expects_failures = true;
+    }
+
     fn given_up(&self, spec: &TaskSpec, reason: String) {
-        tracing::error!(task = spec.name, critical = spec.critical, reason, "task given up");
+        if !self.tree().expects_failures {
+            tracing::error!(task = spec.name, critical = spec.critical, reason, "task given up");
+        }
         if spec.critical {
             let end = NodeEnd { task: spec.name.clone(), reason };
             // The first one counts: what follows is most often its consequence.
