@@ -19,5 +19,5 @@ pub use ids::{
     VmEpoch, VmId, VmIncarnation,
 };
 pub use random::{SplitMix64, hash64};
-pub use time::{Millis, Mono, Now, Wall};
+pub use time::{ClockOffset, Millis, Mono, Now, Wall};
 pub use version::{ClusterVersion, VersionRange};

@@ -8,6 +8,8 @@ use crate::Millis;
 
 // ---- Consensus ----
 
+/// A clock that differs from those of a majority by more than this is wrong, and its node follows theirs.
+pub const CLOCK_TOLERANCE: Millis = Millis(10_000);
 /// One Raft tick.
 pub const TICK: Millis = Millis(50);
 /// Between heartbeats of a leader.

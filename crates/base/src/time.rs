@@ -53,6 +53,29 @@ pub struct Now {
     pub wall: Wall,
 }
 
+/// A calendar clock, as the milliseconds by which it is ahead of this machine's monotonic clock.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ClockOffset(pub i64);
+
+impl Now {
+    /// The calendar clock that was read.
+    #[must_use]
+    pub fn offset(self) -> ClockOffset {
+        ClockOffset(self.wall.0.saturating_sub_unsigned(self.mono.since(Mono(0)).0))
+    }
+
+    /// The same moment on the `agreed` clock, if the one that was read differs from it by more than the tolerance.
+    #[must_use]
+    pub fn corrected(self, agreed: Option<ClockOffset>) -> Now {
+        match agreed {
+            Some(agreed) if agreed.0.abs_diff(self.offset().0) > crate::limits::CLOCK_TOLERANCE.0 => {
+                Now { wall: Wall(agreed.0).plus(self.mono.since(Mono(0))), ..self }
+            }
+            _ => self,
+        }
+    }
+}
+
 impl Mono {
     /// This point moved later by `span`, saturating.
     #[must_use]

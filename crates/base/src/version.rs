@@ -41,9 +41,11 @@ impl ClusterVersion {
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// Partitions have checkpoints and archives.
     pub const V3: ClusterVersion = ClusterVersion(3);
+    /// The cluster has Kafka's broker settings, and partitions date records that have no timestamp.
+    pub const V4: ClusterVersion = ClusterVersion(4);
 
     /// The highest that this binary can.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V3;
+    pub const NEWEST: ClusterVersion = ClusterVersion::V4;
     /// The lowest that this binary still works at.
     pub const OLDEST: ClusterVersion = ClusterVersion::V1;
     /// The highest that a release supports. The fixtures of it and of everything below never change.

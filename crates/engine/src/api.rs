@@ -551,6 +551,9 @@ pub struct GroupView {
     /// Partitions: offset after the last committed record.
     #[n(8)]
     pub high_watermark: Option<i64>,
+    /// Partitions: offset of the first record that is kept. Release 0.2.0 does not send it.
+    #[n(10)]
+    pub log_start_offset: Option<i64>,
     /// Records that are damaged here while there is no other replica.
     #[n(9)]
     pub lost: Option<Vec<LostRecords>>,

@@ -115,7 +115,7 @@ impl NodeCore {
     /// Takes in what happened. Several events may come before one flush, about
     /// [`base::limits::EVENTS_PER_FLUSH_MAX`] at most.
     pub fn handle(&mut self, now: Now, event: Event) {
-        self.now = now;
+        self.now = self.replicas.clocks.read(now);
         if self.stage == Stage::Stopped {
             return self.refuse_when_stopped(event);
         }
@@ -142,7 +142,7 @@ impl NodeCore {
 
     /// Gives out what follows from all events since the last flush.
     pub fn flush(&mut self, now: Now) -> Vec<Effect> {
-        self.now = now;
+        self.now = self.replicas.clocks.read(now);
         if self.stage == Stage::New {
             self.stage = Stage::Recovering;
             self.replicas.journal.start();
@@ -208,8 +208,15 @@ impl NodeCore {
         &self.replicas.metadata
     }
 
+    /// The clock on which a majority of the members agrees. Events still come with this machine's own.
+    #[must_use]
+    pub fn agreed_clock(&self) -> Option<base::ClockOffset> {
+        self.replicas.clocks.agreed()
+    }
+
     fn tick(&mut self) {
         self.replicas.journal.tick(self.now.mono);
+        self.compare_clocks();
         self.watch_disk();
         self.replicas.raft.tick(self.now);
         self.gossip();
@@ -234,6 +241,7 @@ impl NodeCore {
         self.control(|controllers, view| controllers.lag.drive(view));
         self.control(|controllers, view| controllers.planner.drive(view));
         self.control(|controllers, view| controllers.leases.drive(view));
+        self.control(|controllers, view| controllers.key_erasure.drive(view));
         self.control(|controllers, view| controllers.vm_leases.drive(view));
         if self.is_first() {
             self.attend(|own, view| own.vms.drive(view));
@@ -244,6 +252,7 @@ impl NodeCore {
         self.replicas.drive_checkpoints(&self.peers, self.now.mono);
         self.replicas.drive_retention(self.config.retention_check, self.now);
         self.replicas.drive_cleaner(&self.peers, self.config.retention_check, self.now);
+        self.replicas.drive_erasure(self.config.retention_check, self.now.mono);
         self.replicas.drive_archiver(self.now.mono);
         self.take_news();
         for (origin, outcome) in self.replicas.take_delayed(self.now) {

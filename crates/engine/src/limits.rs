@@ -96,3 +96,11 @@ pub const RECOVERY_TERMS_SKIPPED: u32 = 100_000;
 /// Events published and not yet trimmed: as many as a partition remembers of one producer, so that a new leader that
 /// publishes them again is recognised.
 pub const OUTBOX_WINDOW: usize = 5;
+/// Checks of retention (10 s each) from a deletion to the sweep that takes its bytes out of the log's files.
+pub const ERASURE_DELAY_CHECKS: u64 = 6;
+/// Such checks between the beginnings of two sweeps, at least. A sweep replaces all files of the log.
+pub const ERASURE_PAUSE_CHECKS: u64 = 30;
+/// How long watchers can still read the values of a deleted key, at least. They are erased within twice this time.
+pub const DELETED_VALUES_KEPT: Millis = Millis(60_000);
+/// How often the history of keys is searched for them.
+pub const DELETED_VALUES_CHECK: Millis = Millis(10_000);

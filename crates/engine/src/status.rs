@@ -235,8 +235,8 @@ impl NodeCore {
             (_, Role::Follower) if learner => "learner",
             (_, Role::Follower) => "follower",
         };
-        let high_watermark = match &group.machine {
-            Machine::Partition(partition) => Some(partition.next_offset()),
+        let partition = match &group.machine {
+            Machine::Partition(partition) => Some(partition),
             Machine::Meta => None,
         };
         GroupView {
@@ -248,7 +248,8 @@ impl NodeCore {
             commit: raft.as_ref().map_or(0, |s| s.commit),
             applied: group.applied,
             last_index: raft.as_ref().map_or(group.applied, |s| s.last_index),
-            high_watermark,
+            high_watermark: partition.map(|it| it.next_offset()),
+            log_start_offset: partition.map(|it| it.log_start_offset()),
             lost: (!group.lost.is_empty()).then(|| group.lost.values().copied().collect()),
         }
     }

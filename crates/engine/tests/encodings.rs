@@ -81,6 +81,7 @@ fn requests() {
 
 fn status() -> NodeStatus {
     let group = GroupView {
+        log_start_offset: None,
         group: GroupId(0),
         replica: ReplicaId(1),
         role: "leader".into(),

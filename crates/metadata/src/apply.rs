@@ -81,6 +81,8 @@ impl Metadata {
                 self.grow_assigned_topic(context, name, *partitions, assignments)
             }
             Command::Reassign { group, wanted } => self.reassign(context, *group, wanted),
+            Command::ConfigureCluster { changes } => self.configure_cluster(context, changes),
+            Command::CreateOffsetsTopic => self.create_offsets_topic(context),
             Command::ConfigureBroker { node, changes } => self.configure_broker(*node, changes),
             Command::ChangeAuthority { change } => self.change_authority(change),
             Command::AddReplica { group, node } => self.add_replica(*group, *node),
@@ -127,6 +129,7 @@ impl Metadata {
             Command::GrantLease { ttl_ms } => self.grant_lease(context, *ttl_ms, None),
             Command::GrantOwnedLease { ttl_ms, owner } => self.grant_lease(context, *ttl_ms, Some(owner.clone())),
             Command::EndLease { lease, expired } => self.end_lease(context, *lease, *expired),
+            Command::EraseDeletedValues { through } => self.kv.erase_deleted_values(*through),
             Command::SetClusterVersion { version } => self.set_cluster_version(context, *version),
             Command::HoldVersion { at } => self.hold_version(context, *at),
         }

@@ -356,6 +356,12 @@ pub enum Command {
         #[n(1)]
         command: Box<Command>,
     },
+    /// The history loses the values of the keys that were deleted up to this revision.
+    #[n(145)]
+    EraseDeletedValues {
+        #[n(0)]
+        through: u64,
+    },
     /// A lease ends, and the keys bound to it go.
     #[n(27)]
     EndLease {
@@ -415,6 +421,15 @@ pub enum Command {
         #[n(1)]
         changes: Vec<(String, Option<u64>)>,
     },
+    /// Changes settings of the cluster; `None` is the default.
+    #[n(141)]
+    ConfigureCluster {
+        #[n(0)]
+        changes: Vec<(String, Option<String>)>,
+    },
+    /// Creates `__consumer_offsets`, unless a topic has that name.
+    #[n(142)]
+    CreateOffsetsTopic,
     /// Changes settings of a topic; `None` is the default.
     #[n(43)]
     ConfigureTopic {
@@ -585,6 +600,7 @@ impl Command {
                 | Command::GrantLease { .. }
                 | Command::GrantOwnedLease { .. }
                 | Command::EndLease { .. }
+                | Command::EraseDeletedValues { .. }
         )
     }
 }

@@ -7,6 +7,8 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("backup.created", "a backup is complete"),
     ("backup.failed", "a backup could not be completed"),
     ("backup.restored", "what `muster backup restore` brought back is available"),
+    ("beam.application_started", "an Erlang application that had stopped runs again"),
+    ("beam.application_stopped", "an application has ended on an Erlang node that still answers"),
     ("beam.attached", "an Erlang cluster was attached"),
     ("beam.detached", "an Erlang cluster was detached"),
     ("beam.healed", "a partition of an Erlang cluster is over"),
@@ -15,9 +17,11 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("beam.node_lost", "an Erlang node no longer answers"),
     ("beam.node_restarted", "an Erlang node was restarted since it last answered"),
     ("beam.partition", "running Erlang nodes are not connected to each other"),
+    ("beam.process_lost", "a registered or supervised Erlang process has ended and was not restarted"),
     ("beam.process_restarted", "a registered or supervised Erlang process has a new pid"),
     ("beam.queue_growing", "the message queue of an Erlang process keeps growing"),
     ("beam.split_brain", "groups of Erlang nodes run without any connection between them"),
+    ("cluster.configured", "settings of the cluster were changed"),
     ("cluster.recovered", "`muster recover` made this node's data the whole cluster"),
     ("cluster.version", "every member supports a newer cluster version, which is active from here on"),
     ("cluster.version_hold", "`muster cluster hold` or `release`"),
@@ -61,6 +65,7 @@ pub const EVENTS: &[(&str, &str)] = &[
 /// Every field that an event can have.
 pub const FIELDS: &[(&str, &str)] = &[
     ("alert", "kind of the alert, such as `disk_filling`"),
+    ("application", "name of the Erlang application"),
     ("at", "cluster version at which the cluster is held, or null"),
     ("backup", "name of the backup"),
     ("cluster", "name of the attached Erlang cluster"),

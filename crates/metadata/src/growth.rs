@@ -79,6 +79,7 @@ impl Command {
                 | Command::ChangeBackups {
                     change: BackupChange::Stage(_, RestorePart::Topic { .. }) | BackupChange::Publish { .. }
                 }
+                | Command::CreateOffsetsTopic
                 | Command::StartAudit
                 | Command::ChangeAccess { change: crate::AccessChange::SetMode { .. } }
                 | Command::CreateCoordinators { .. }
@@ -134,6 +135,7 @@ impl Command {
             | Command::DeleteKeys { .. }
             | Command::DeleteAcls { .. }
             | Command::EndLease { .. }
+            | Command::EraseDeletedValues { .. }
             | Command::RevokeToken { .. }
             | Command::ChangeAlert { .. }
             // Replacing a key that has leaked cannot wait.
@@ -150,6 +152,7 @@ impl Command {
             | Command::ReplaceReplica { .. }
             // Shorter retention frees space.
             | Command::ConfigureTopic { .. }
+            | Command::ConfigureCluster { .. }
             | Command::RemoveReplica { .. }
             // So does moving replicas away, which a throttle may hold up.
             | Command::Reassign { .. }
@@ -177,6 +180,7 @@ impl Command {
             | Command::CreateAssignedTopic { .. }
             | Command::GrowAssignedTopic { .. }
             | Command::CreateCoordinators { .. }
+            | Command::CreateOffsetsTopic
             | Command::AddReplica { .. }
             | Command::CreateVm { .. }
             | Command::StartVm { .. }

@@ -6,6 +6,7 @@
 //! command (`engine`'s `leases.rs`). The history is part of the state, and of its checkpoints: a watcher that goes on at
 //! another node, or behind an installed checkpoint, misses nothing or is told that it does ([`ErrorCode::Compacted`]).
 
+mod erasure;
 mod snapshot;
 
 use std::ops::Bound;
@@ -72,6 +73,9 @@ pub enum KeyChanged {
     /// Its lease's time was over.
     #[n(2)]
     Expired,
+    /// A put whose value is gone, because the key was deleted later.
+    #[n(3)]
+    Erased,
 }
 
 /// One change in the history.
@@ -258,7 +262,7 @@ impl KeyChange {
     pub fn bytes(&self) -> u64 {
         match &self.what {
             KeyChanged::Put(record) => size(&self.key, &record.value),
-            KeyChanged::Deleted | KeyChanged::Expired => size(&self.key, &[]),
+            KeyChanged::Deleted | KeyChanged::Expired | KeyChanged::Erased => size(&self.key, &[]),
         }
     }
 }

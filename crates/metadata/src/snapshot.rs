@@ -65,6 +65,10 @@ struct Snapshot {
     alerts: Option<BTreeMap<crate::AlertKey, crate::AlertRecord>>,
     #[n(33)]
     broker_settings: Option<BTreeMap<Option<NodeId>, BrokerSettings>>,
+    #[n(66)]
+    cluster_settings: Option<BTreeMap<String, String>>,
+    #[n(34)]
+    offsets_topic_id: Option<base::TopicId>,
     #[n(53)]
     authorities: Option<Vec<crate::AuthorityRecord>>,
     #[n(5)]
@@ -156,6 +160,8 @@ impl Metadata {
             nodes,
             alerts,
             broker_settings,
+            cluster_settings,
+            offsets_topic_id,
             authorities,
             attachments,
             topics,
@@ -200,6 +206,8 @@ impl Metadata {
             nodes: table(nodes),
             alerts: (!alerts.is_empty()).then(|| table(alerts)),
             broker_settings: (!broker_settings.is_empty()).then(|| table(broker_settings)),
+            cluster_settings: (!cluster_settings.is_empty()).then(|| table(cluster_settings)),
+            offsets_topic_id: *offsets_topic_id,
             authorities: (!authorities.is_empty()).then(|| authorities.clone()),
             attachments: (!attachments.is_empty()).then(|| table(attachments)),
             topics: table(topics),
@@ -269,6 +277,8 @@ impl From<Snapshot> for Metadata {
             nodes: snapshot.nodes.into_iter().collect(),
             alerts: snapshot.alerts.into_iter().flatten().collect(),
             broker_settings: snapshot.broker_settings.into_iter().flatten().collect(),
+            cluster_settings: snapshot.cluster_settings.into_iter().flatten().collect(),
+            offsets_topic_id: snapshot.offsets_topic_id,
             authorities: snapshot.authorities.unwrap_or_default(),
             attachments: snapshot.attachments.into_iter().flatten().collect(),
             topics: snapshot.topics.into_iter().collect(),

@@ -27,6 +27,10 @@ pub struct Metadata {
     pub alerts: OrdMap<crate::AlertKey, crate::AlertRecord>,
     /// By node; under `None` the defaults of all.
     pub broker_settings: OrdMap<Option<NodeId>, BrokerSettings>,
+    /// The [settings](crate::cluster_settings) that an operator has changed.
+    pub cluster_settings: OrdMap<String, String>,
+    /// The id of the last `__consumer_offsets` that muster created.
+    pub offsets_topic_id: Option<TopicId>,
     pub topics: OrdMap<String, TopicRecord>,
     pub partitions: OrdMap<GroupId, PartitionRecord>,
     /// The groups of replicas that coordinate, by what they coordinate.

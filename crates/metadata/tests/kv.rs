@@ -58,6 +58,7 @@ impl Store {
             KeyChanged::Put(_) => "put",
             KeyChanged::Deleted => "deleted",
             KeyChanged::Expired => "expired",
+            KeyChanged::Erased => "erased",
         };
         changes.map(|change| (change.key.clone(), what(&change.what))).collect()
     }
@@ -223,4 +224,22 @@ fn a_checkpoint_holds_keys_leases_and_the_history() {
     assert_eq!(read.lease(), store.lease(), "ids are not given out again");
     read.apply(Command::EndLease { lease, expired: false });
     assert_eq!(read.keys(""), ["b"], "it knows what belongs to the lease");
+}
+
+#[test]
+fn the_values_of_deleted_keys_leave_the_state_and_no_others() {
+    let mut store = Store::new();
+    let before = store.set("lasting", "old");
+    store.set("lasting", "new");
+    store.set("gone", "personal");
+    store.delete("gone", false);
+    let through = store.set("gone", "again");
+    store.delete("gone", false);
+    assert!(store.0.kv.has_deleted_values(through));
+    store.apply(Command::EraseDeletedValues { through });
+    assert!(!store.0.kv.has_deleted_values(through));
+    let changes: Vec<_> = store.changes(before - 1).into_iter().map(|(_, what)| what).collect();
+    assert_eq!(changes, ["put", "put", "erased", "deleted", "put", "deleted"]);
+    assert!(!String::from_utf8_lossy(&store.0.encode()).contains("personal"));
+    assert_eq!(Metadata::decode(&store.0.encode()).as_ref(), Ok(&store.0));
 }

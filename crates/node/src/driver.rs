@@ -149,12 +149,12 @@ impl Driver {
                 () = &mut stopped => return End::Stopped,
                 () = ticker.due() => due = true,
                 // Before the peers, who may always have something to say: a disk that is not heard seems to be stuck.
-                Some(event) = self.sources.disk.recv() => self.core.handle(Clock.now(), event),
-                Some(event) = self.sources.mail.recv() => self.core.handle(Clock.now(), event),
+                Some(event) = self.sources.disk.recv() => self.core.handle(Clock.system(), event),
+                Some(event) = self.sources.mail.recv() => self.core.handle(Clock.system(), event),
                 Some(incoming) = self.sources.control.recv() => self.on_incoming(incoming),
-                Some(event) = self.sources.vms.recv() => self.core.handle(Clock.now(), event),
+                Some(event) = self.sources.vms.recv() => self.core.handle(Clock.system(), event),
                 Some(asked) = self.sources.requests.recv() => self.on_request(asked),
-                Some(event) = self.offload.next() => self.core.handle(Clock.now(), event),
+                Some(event) = self.offload.next() => self.core.handle(Clock.system(), event),
                 Some(incoming) = self.sources.bulk.recv() => self.on_incoming(incoming),
                 () = std::future::ready(()), if self.core.has_more() => {}
                 () = self.sinks.views.looked_at(), if self.sinks.node.is_some() => {}
@@ -182,7 +182,7 @@ impl Driver {
             }
             flushed = began.elapsed() - taking;
             if let Some(event) = self.answers.pop() {
-                self.core.handle(Clock.now(), event);
+                self.core.handle(Clock.system(), event);
                 if let Err(end) = self.turn() {
                     return end;
                 }
@@ -200,7 +200,10 @@ impl Driver {
     fn tick(&mut self) -> usize {
         self.count_waiting();
         let taken = self.take_waiting_control();
-        self.core.handle(Clock.now(), Event::Tick);
+        self.core.handle(Clock.system(), Event::Tick);
+        if self.sinks.node.is_some() {
+            Clock.follow(self.core.agreed_clock());
+        }
         taken
     }
 
@@ -220,19 +223,19 @@ impl Driver {
             depths.disk.set(arrivals.disk as f64);
             depths.vms.set(arrivals.vms as f64);
         }
-        self.core.handle(Clock.now(), Event::Waiting(arrivals));
+        self.core.handle(Clock.system(), Event::Waiting(arrivals));
     }
 
     fn turn(&mut self) -> Result<(), End> {
-        self.core.flush(Clock.now()).into_iter().try_for_each(|effect| self.carry_out(effect))
+        self.core.flush(Clock.system()).into_iter().try_for_each(|effect| self.carry_out(effect))
     }
 
     /// Takes one more event of those that wait, in the order of their urgency.
     fn take_one(&mut self, taken: usize, requests_left: &mut usize) -> bool {
         if let Some(event) = self.answers.pop() {
-            self.core.handle(Clock.now(), event);
+            self.core.handle(Clock.system(), event);
         } else if let Some(event) = take_ready(&mut self.sources.disk).or_else(|| take_ready(&mut self.sources.mail)) {
-            self.core.handle(Clock.now(), event);
+            self.core.handle(Clock.system(), event);
         } else if taken.is_multiple_of(BULK_EVERY)
             && let Some(incoming) = self.sources.bulk.try_recv()
         {
@@ -240,7 +243,7 @@ impl Driver {
         } else if let Some(incoming) = self.sources.control.try_recv() {
             self.on_incoming(incoming);
         } else if let Some(event) = take_ready(&mut self.sources.vms) {
-            self.core.handle(Clock.now(), event);
+            self.core.handle(Clock.system(), event);
         } else if *requests_left > 0
             && let Some(asked) = take_ready(&mut self.sources.requests)
         {
@@ -286,7 +289,7 @@ impl Driver {
                 return;
             }
         };
-        self.core.handle(Clock.now(), event);
+        self.core.handle(Clock.system(), event);
     }
 
     fn on_request(&mut self, asked: CoreRequest) {
@@ -294,7 +297,7 @@ impl Driver {
         let id = RequestId(self.next_request);
         self.replies.insert(id, asked.reply);
         let event = Event::Request { id, deadline: asked.deadline, target: asked.target, request: asked.request };
-        self.core.handle(Clock.now(), event);
+        self.core.handle(Clock.system(), event);
     }
 
     fn carry_out(&mut self, effect: Effect) -> Result<(), End> {

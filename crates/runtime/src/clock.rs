@@ -1,17 +1,35 @@
 //! The two clocks of a node, read together.
 
-use base::{Mono, Now, Wall};
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use base::{ClockOffset, Mono, Now, Wall};
 use rustix::time::{ClockId, Timespec, clock_gettime};
+
+/// The [`ClockOffset`] on which the cluster of this process agrees.
+static AGREED: AtomicI64 = AtomicI64::new(NO_AGREEMENT);
+const NO_AGREEMENT: i64 = i64::MIN;
 
 /// The clocks of this machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock;
 
 impl Clock {
+    /// Like [`Clock::system`], but with the cluster's time if a majority of its members shows that this machine's is wrong.
+    #[must_use]
+    pub fn now(self) -> Now {
+        let agreed = AGREED.load(Ordering::Relaxed);
+        self.system().corrected((agreed != NO_AGREEMENT).then_some(ClockOffset(agreed)))
+    }
+
+    /// Sets the cluster's clock for the whole process.
+    pub fn follow(self, agreed: Option<ClockOffset>) {
+        AGREED.store(agreed.map_or(NO_AGREEMENT, |offset| offset.0), Ordering::Relaxed);
+    }
+
     /// Both clocks at this moment: `mono` is CLOCK_BOOTTIME, which goes on while the machine sleeps (a lease must not
     /// outlive a suspend); `wall` is CLOCK_REALTIME, which may jump.
     #[must_use]
-    pub fn now(self) -> Now {
+    pub fn system(self) -> Now {
         Now { mono: Mono(nanos(clock_gettime(ClockId::Boottime))), wall: wall(clock_gettime(ClockId::Realtime)) }
     }
 }

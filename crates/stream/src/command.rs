@@ -19,6 +19,9 @@ pub enum PartitionCommand {
     /// A change of the transactions that are coordinated here.
     #[n(3)]
     Transactions(#[n(0)] TransactionsCommand),
+    /// The records before this entry were written by this time, in milliseconds since 1970. From cluster version 4 on.
+    #[n(4)]
+    Date(#[n(0)] i64),
 }
 
 impl PartitionCommand {

@@ -64,6 +64,12 @@ impl Partition {
         self.state.log_start_offset.max(self.first_offset)
     }
 
+    /// By offset: a time by which the records below it were written. Records without a timestamp expire by these.
+    #[must_use]
+    pub fn dates(&self) -> &std::collections::BTreeMap<i64, i64> {
+        &self.state.dates
+    }
+
     /// The consumer groups that are coordinated here.
     #[must_use]
     pub fn groups(&self) -> Option<&Groups> {

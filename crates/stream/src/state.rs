@@ -14,6 +14,9 @@ use crate::producer::{ActiveProducer, ProducerState, ProducerTable};
 use crate::transactions::{TransactionTable, TransactionTableSnapshot};
 use crate::{CommittedBatch, PartitionCommand};
 
+/// Dates that a partition keeps. The records of an older one count as written at the next.
+const DATES_MAX: usize = 64;
+
 /// What the entries of a partition add up to. Nothing that depends on the node or its role is in here.
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionState {
@@ -28,6 +31,8 @@ pub(crate) struct PartitionState {
     pub(crate) coordinated_transactions: Option<Box<Transactions>>,
     /// Of a partition that had some.
     pub(crate) transactions: Option<Box<TransactionTable>>,
+    /// See [`crate::Partition::dates`].
+    pub(crate) dates: BTreeMap<i64, i64>,
 }
 
 /// A [`PartitionState`] as checkpoints keep it.
@@ -49,6 +54,8 @@ pub struct PartitionSnapshot {
     transactions: Option<TransactionTableSnapshot>,
     #[n(7)]
     coordinated_transactions: Option<TransactionsSnapshot>,
+    #[n(8)]
+    dates: Option<BTreeMap<i64, i64>>,
 }
 
 /// Why an entry cannot be applied. Fatal for the group: it is never skipped.
@@ -85,6 +92,7 @@ impl PartitionState {
             groups: None,
             coordinated_transactions: None,
             transactions: None,
+            dates: BTreeMap::new(),
         }
     }
 
@@ -99,6 +107,7 @@ impl PartitionState {
             groups: self.groups.as_ref().map(|groups| groups.snapshot()),
             transactions: self.transactions.as_ref().map(|transactions| transactions.snapshot()),
             coordinated_transactions: self.coordinated_transactions.as_ref().map(|it| it.snapshot()),
+            dates: Some(self.dates.clone()).filter(|dates| !dates.is_empty()),
         }
     }
 
@@ -117,6 +126,7 @@ impl PartitionState {
             groups,
             coordinated_transactions: snapshot.coordinated_transactions.map(|it| Box::new(Transactions::restore(it))),
             transactions,
+            dates: snapshot.dates.unwrap_or_default(),
         }
     }
 
@@ -196,6 +206,13 @@ impl PartitionState {
                 self.log_start_offset = self.log_start_offset.max(offset.min(self.next_offset));
                 let start = self.log_start_offset;
                 self.change_transactions(|it| it.delete_below(start));
+                self.dates.retain(|offset, _| *offset > start);
+            }
+            PartitionCommand::Date(time) => {
+                self.dates.entry(self.next_offset).or_insert(time);
+                if self.dates.len() > DATES_MAX {
+                    self.dates.pop_first();
+                }
             }
             PartitionCommand::Groups(command) => self.groups.get_or_insert_default().apply(command),
             PartitionCommand::Transactions(command) => {

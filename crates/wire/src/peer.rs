@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use base::{ClusterVersion, GroupId, Incarnation, Millis, NodeId, ReplicaId};
+use base::{ClusterVersion, GroupId, Incarnation, Millis, NodeId, ReplicaId, Wall};
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
@@ -109,6 +109,9 @@ pub struct Gossip {
     /// The voters that are out of sync in the groups that it leads. Said now and then, from cluster version 3 on.
     #[n(5)]
     pub lagging: Option<Vec<(GroupId, NodeId)>>,
+    /// The time on its system clock. An older one does not say.
+    #[n(6)]
+    pub wall: Option<Wall>,
 }
 
 /// How fast a node's groups beat and elect. It is to be the same on all members: where one beats slower than another one
@@ -271,7 +274,10 @@ mod tests {
         assert_eq!(read, new);
         let timing = RaftTiming { heartbeat_interval: Millis(150), election_timeout: Millis(1_000) };
         let full = Gossip { disk_full: Some(true), ..new.clone() };
-        for more in [full.clone(), Gossip { timing: Some(timing), ..full }, Gossip { timing: Some(timing), ..new }] {
+        let timed = Gossip { wall: Some(Wall(1)), ..full.clone() };
+        for more in
+            [timed, full.clone(), Gossip { timing: Some(timing), ..full }, Gossip { timing: Some(timing), ..new }]
+        {
             assert_eq!(crate::decode(&crate::encode(&more)), Ok(more.clone()));
             assert_eq!(crate::decode(&crate::encode(&more)), Ok(old.clone()));
         }

@@ -105,7 +105,7 @@ fn raft_message(kind: RaftMessageKind) -> RaftMessage {
 fn messages() -> Vec<PeerMessage> {
     let claim = LeaderClaim { group: GroupId(7), term: 3, replica: ReplicaId(9), rests: None };
     let (incarnation, disk_full) = (Incarnation(4), Some(true));
-    let gossip = Gossip { incarnation, leaders: vec![claim], meta_applied: 12, disk_full, timing: None, lagging: None };
+    let gossip = Gossip { incarnation, leaders: vec![claim], meta_applied: 12, disk_full, ..Gossip::default() };
     let data = Bytes::from_static(b"part");
     let chunk = CheckpointChunk { group: GroupId(0), index: 5, offset: 6, total: 7, crc: 8, data };
     let members = Members { meta_applied: 12, members: vec![member()], meta_replicas: vec![ReplicaId(2)] };

@@ -55,6 +55,8 @@ super::table! {
         // ---- journal ----
         FramesNotSynced "frames-not-synced"
             "A round counts as durable when it is written, before it is synced.",
+        LogEndNotChecked "log-end-not-checked"
+            "A node starts although its log ends before what it had confirmed.",
         CheckpointNotSynced "checkpoint-not-synced"
             "A checkpoint file gets its final name before it is synced.",
         OldCheckpointRemovedEarly "old-checkpoint-removed-early"
@@ -89,6 +91,8 @@ super::table! {
             "What an old leader left is taken for the retry of what the new one refused before it applied that.",
         DeletesOneMore "deletes-one-more"
             "Retention deletes one record more than it should.",
+        OwnClockTrusted "own-clock-trusted"
+            "A node deletes by its own clock, whatever the others show.",
         ArchiveForgetsTerms "archive-forgets-terms"
             "A restarted replica takes all archived entries for those of the first term.",
         ArchiveForgetsMembers "archive-forgets-members"

@@ -1,11 +1,12 @@
 //! What this node does because it leads: each controller looks at a [`crate::view::View`] and says what is to be done.
 //!
-//! - of `__meta`: [`planner`] (nodes, replicas and VMs), [`leases`], [`vm_leases`], [`outbox`]
+//! - of `__meta`: [`planner`] (nodes, replicas and VMs), [`leases`], [`key_erasure`], [`vm_leases`], [`outbox`]
 //! - of any group: [`membership`], [`balance`] (leaderships go home), [`handover`]
 //! - of partitions: [`throttle`], [`lag`]
 
 pub(crate) mod balance;
 pub(crate) mod handover;
+pub(crate) mod key_erasure;
 pub(crate) mod lag;
 pub(crate) mod leases;
 pub(crate) mod membership;
@@ -22,6 +23,7 @@ use metadata::Metadata;
 #[derive(Default)]
 pub(crate) struct Controllers {
     pub planner: planner::Planner,
+    pub key_erasure: key_erasure::KeyErasure,
     pub leases: leases::Leases,
     pub vm_leases: vm_leases::VmLeases,
     pub outbox: outbox::Outbox,

@@ -90,6 +90,7 @@ impl NodeCore {
             disk_full: Some(unfit),
             timing: Some(self.raft_timing()),
             lagging: self.controllers.lag.take_report(),
+            wall: Some(self.replicas.clocks.system_time()),
         }
     }
 
@@ -147,6 +148,9 @@ impl NodeCore {
         if self.is_first() {
             self.compare_with(from, &mut gossip);
         }
+        if self.replicas.clocks.hear(from, gossip.wall) {
+            self.compare_clocks();
+        }
         self.peers.disk_told(from, gossip.incarnation, gossip.disk_full, self.now.mono);
         for claim in gossip.leaders.iter().take(GOSSIP_LEADERS_MAX) {
             self.on_claim(from, claim);
@@ -155,6 +159,14 @@ impl NodeCore {
             for (group, replica) in self.followers.on_node(&self.replicas, from) {
                 self.replicas.raft.hear_follower(*group, *replica);
             }
+        }
+    }
+
+    /// A node that is still reading the cluster's state does not know whether it is alone.
+    pub(crate) fn compare_clocks(&mut self) {
+        let me = self.me();
+        if self.stage == Stage::Running && self.replicas.metadata.nodes.contains_key(&me) {
+            self.replicas.clocks.compare(self.replicas.metadata.nodes.keys().copied().filter(|node| *node != me));
         }
     }
 

@@ -1,5 +1,6 @@
 //! This node among the others: who they are, what they are told, and what becomes of this one.
 
+pub(crate) mod clocks;
 mod cut_off;
 pub(crate) mod damage;
 pub(crate) mod directory;

@@ -35,7 +35,10 @@ impl Replicas {
                         self.cache.add(group, batch.data.len());
                         replica.committed(batch);
                     }
-                    Ok(None) if entry.kind == EntryKind::Command => self.archiver.deleted(group),
+                    Ok(None) if entry.kind == EntryKind::Command => {
+                        self.archiver.deleted(group);
+                        self.erasure.wanted |= replica.start_offset() > replica.swept_below;
+                    }
                     Ok(None) => {}
                     Err(error) => return self.fatal(format!("group {group}: {error}")),
                 }
@@ -68,6 +71,7 @@ impl Replicas {
                 let members_before = self.metadata.nodes.clone();
                 let result = self.metadata.apply(entry.index, &envelope);
                 self.budget.applied(entry.index, Some((&envelope.command, entry.data.len())));
+                self.erasure.wanted |= envelope.command.erases(&result);
                 let keys_only = envelope.command.changes_keys_only();
                 match self.outdated(self.metadata.cluster_version) {
                     Some(reason) => Err(reason),

@@ -89,6 +89,11 @@ impl Archiver {
         self.job.is_some()
     }
 
+    /// Whether it is at work to take deleted entries out of a log.
+    pub fn only_deletes(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.only_deletes)
+    }
+
     /// Records of a partition were deleted.
     pub fn deleted(&mut self, group: GroupId) {
         self.deleted.insert(group);
@@ -125,8 +130,10 @@ impl Replicas {
             return;
         }
         self.journal.use_format(SEGMENT_FORMAT);
-        let long = self.journal.log_bytes() >= ARCHIVE_AFTER_SEGMENTS * self.settings.segment_bytes;
-        if (long || !self.archiver.wanted.is_empty()) && self.journal.format() < SEGMENT_FORMAT {
+        let long = self.journal.log_bytes() >= ARCHIVE_AFTER_SEGMENTS * self.settings.segment_bytes
+            || self.journal.is_renewing();
+        let is_wanted = long || !self.archiver.wanted.is_empty() || !self.erasure.partitions.is_empty();
+        if is_wanted && self.journal.format() < SEGMENT_FORMAT {
             self.journal.close_outdated_segment();
         }
         // Until a segment of that format is open, an older release could be started again, and would overlook the archive.
@@ -135,6 +142,8 @@ impl Replicas {
             return;
         }
         if let Some(group) = self.next_deleted() {
+            self.archive_partition(group, true);
+        } else if let Some(group) = self.next_swept() {
             self.archive_partition(group, true);
         } else if let Some(group) = self.archiver.wanted.pop_first() {
             self.archive_partition(group, self.archive.has_replaced(group));
@@ -161,6 +170,14 @@ impl Replicas {
             }
         }
         None
+    }
+
+    /// A partition whose deleted entries a sweep waits for, however few they are.
+    fn next_swept(&mut self) -> Option<GroupId> {
+        let is_ready =
+            |id: &GroupId| !self.cleaner.reads(*id) && self.groups.get(id).is_none_or(|it| it.running() || it.damaged);
+        let group = self.erasure.partitions.extract_if(.., is_ready).next();
+        group.filter(|id| self.groups.get(id).is_some_and(|it| it.has_deleted_entries()))
     }
 
     fn archive_partition(&mut self, group: GroupId, only_deletes: bool) {
@@ -199,7 +216,9 @@ impl Replicas {
             only_deletes,
             keep_from: kept.map_or(archived.meta.index + 1, |segment| segment.first),
             archived,
-            segment_bytes: topic.and_then(|topic| Retention::of(&topic.config).segment_bytes).unwrap_or(u64::MAX),
+            segment_bytes: topic
+                .and_then(|topic| Retention::of(&self.metadata.topic_config(topic)).segment_bytes)
+                .unwrap_or(u64::MAX),
             reading: None,
             entries: Vec::new(),
             stores: false,
@@ -250,6 +269,7 @@ impl Replicas {
                 mark(Mark::ArchivingWithoutRoom);
                 let group = self.archiver.job.take().map(|job| job.group);
                 self.archiver.deleted.extend(group);
+                self.erasure.wanted = true;
                 self.archiver.retry_at = Some(now.plus(RETRY));
                 self.archiver.without_room = self.archiver.without_room.saturating_add(1).min(HALVED_MAX);
             }
@@ -517,6 +537,7 @@ impl Replicas {
             Err(reason) => return self.fatal(format!("the checkpoint of group {group} cannot be read: {reason}")),
         };
         mark(Mark::PartitionInstalled);
+        self.erasure.wanted = true;
         self.archive.remove_before(group, u64::MAX);
         self.archive.adopt_draft(group, meta.index);
         self.archive.remove_replaced(group);

@@ -127,12 +127,17 @@ impl Replicas {
 
     /// The first entry to be kept behind a checkpoint that is taken so that the log can give back space: of those that are
     /// usually kept, only what a reachable follower lacks. `None` if that frees nothing, or less than the checkpoint takes.
+    /// A sweep of deleted data needs the checkpoint whatever it takes.
     fn keep_from_to_free_space(&self, peers: &Peers, now: Mono) -> Option<u64> {
-        let needed = self.journal.wants_checkpoint(GroupId::META)?;
+        let swept = self.erasure.meta_through().filter(|last| self.journal.first_index(GroupId::META) <= Some(*last));
+        let needed = swept.map(|last| last + 1).or_else(|| self.journal.wants_checkpoint(GroupId::META))?;
+        let is_worth =
+            swept.is_some() || self.journal.is_renewing() || self.journal.log_bytes() >= self.checkpoints.size;
         let applied = self.metadata.applied;
         let (usual, next) = (self.checkpoints.keep_from(applied), applied + 1);
         let keep_from = self.lowest_missing(peers, now).map_or(next, |missing| missing.clamp(usual, next));
-        (keep_from >= needed && self.journal.log_bytes() >= self.checkpoints.size).then_some(keep_from)
+        (keep_from >= needed && is_worth && self.checkpoints.size <= self.settings.checkpoint_bytes_max)
+            .then_some(keep_from)
     }
 
     /// Somebody pulls it, or is there and has still to continue behind it.
@@ -240,6 +245,8 @@ impl Replicas {
             }
         }
         mark(Mark::CheckpointInstalled);
+        // The deletions that this replica has missed are not known. One that joins has nothing to erase.
+        self.erasure.wanted |= self.groups.get(&group).is_some_and(|entry| entry.applied > 0);
         self.checkpoints.size = bytes;
         self.budget.replaced(bytes);
         self.checkpoints.entries = 0;

@@ -6,6 +6,7 @@
 //!
 //! This file only moves pieces between the disk and [`Work::Clean`], one at a time.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{Cuts, Segment};
@@ -107,25 +108,26 @@ fn compacted_of(entry: &Group) -> Compacted {
 impl Replicas {
     /// Takes the next step, if one can be taken. Partitions are looked at `every` so often.
     pub fn drive_cleaner(&mut self, peers: &Peers, every: Millis, now: Now) {
+        // A round is planned with the time that a majority confirms: it removes tombstones by their age.
+        let confirmed = self.clocks.confirms(now);
         if self.cleaner.round.is_some() {
             self.continue_round(now);
-        } else if let Some((group, through)) = self.cleaner.rolling {
+        } else if let Some((group, through)) = self.cleaner.rolling.filter(|_| confirmed) {
             self.roll(group, through, peers, now);
         }
-        if self.cleaner.round.is_none() && self.cleaner.rolling.is_none() {
+        if confirmed && self.cleaner.round.is_none() && self.cleaner.rolling.is_none() {
             self.choose_partition(every, now);
         }
         self.save_rounds(now.mono);
     }
 
-    fn config_of(&self, group: GroupId) -> &[(String, String)] {
-        let topic = self.metadata.partitions.get(&group).and_then(|record| self.metadata.topics.get(&record.topic));
-        topic.map_or(&[], |topic| &topic.config)
+    fn config_of(&self, group: GroupId) -> Cow<'_, [(String, String)]> {
+        self.metadata.partition_config(group).unwrap_or_default()
     }
 
     /// Where the compacted segments of a partition end, so that retention can delete them one by one.
     pub(super) fn cuts_of(&self, group: GroupId) -> Cuts {
-        let (retention, most) = (Retention::of(self.config_of(group)), self.settings.segment_bytes);
+        let (retention, most) = (Retention::of(&self.config_of(group)), self.settings.segment_bytes);
         let bytes = retention.segment_bytes.filter(|_| retention.bytes.is_some()).unwrap_or(most);
         Cuts { bytes: bytes.clamp(most / 64, most), time: retention.ms.map(|ms| ms / 8) }
     }
@@ -133,7 +135,11 @@ impl Replicas {
     fn choose_partition(&mut self, every: Millis, now: Now) {
         if self.cleaner.unchecked.is_empty() && self.cleaner.next_check.is_none_or(|at| at <= now.mono) {
             self.cleaner.next_check = Some(now.mono.plus(every));
-            let compacted = self.metadata.topics.values().filter(|topic| Compaction::of(&topic.config).is_some());
+            let compacted = self
+                .metadata
+                .topics
+                .values()
+                .filter(|topic| Compaction::of(&self.metadata.topic_config(topic)).is_some());
             self.cleaner.unchecked = compacted.flat_map(|topic| topic.partitions.iter().copied()).collect();
         }
         if self.cleaner.unchecked.is_empty() {
@@ -158,7 +164,7 @@ impl Replicas {
     fn cleanable(&self, group: GroupId) -> Option<(&Group, Compaction)> {
         let entry = self.groups.get(&group).filter(|it| it.running() && !it.damaged && it.lost.is_empty())?;
         let busy = self.is_being_replaced(group) || self.archive.has_other_files(group);
-        Some((entry, Compaction::of(self.config_of(group)).filter(|_| !busy)?))
+        Some((entry, Compaction::of(&self.config_of(group)).filter(|_| !busy)?))
     }
 
     fn is_dirty(&self, group: GroupId, entry: &Group, rules: &Compaction, wall: Wall) -> bool {
@@ -319,7 +325,7 @@ impl Replicas {
 
     /// The draft is durable, and is what readers and followers get from now on.
     fn end_round(&mut self, group: GroupId, wall: Wall) {
-        if Compaction::of(self.config_of(group)).is_none() {
+        if Compaction::of(&self.config_of(group)).is_none() {
             return self.stop_cleaning(group);
         }
         let (Some(round), Some(entry)) = (self.cleaner.round.take(), self.groups.get_mut(&group)) else { return };
@@ -339,6 +345,7 @@ impl Replicas {
             ))));
         }
         mark(Mark::PartitionCompacted);
+        self.erasure.wanted = true;
         self.archive.adopt_draft(group, round.through);
         self.log_begins(group, *archived);
         self.cleaner.unsaved.insert(group, None);

@@ -9,7 +9,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, Now, hash64};
-use coordinator::{GroupError, GroupsReply, InTransaction, Ticket, TransactionError, TransactionsReply};
+use coordinator::{
+    GroupError, GroupsCommand, GroupsReply, InTransaction, Ticket, TransactionError, TransactionsCommand,
+    TransactionsReply,
+};
+use stream::PartitionCommand;
 
 use super::group::Machine;
 use super::{News, Replicas};
@@ -23,13 +27,22 @@ use crate::{Reply, RequestError};
 fn must_be_current(reply: &Reply) -> bool {
     match reply {
         _ if planted(Plant::CoordinatorAnswersUnconfirmed) => false,
-        Reply::Groups(GroupsReply::Done | GroupsReply::Refused(GroupError::Busy))
+        Reply::Groups(GroupsReply::Done | GroupsReply::State(_) | GroupsReply::Refused(GroupError::Busy))
         | Reply::Transactions(TransactionsReply::Refused(
             TransactionError::Busy | TransactionError::ConcurrentTransactions,
         )) => false,
         Reply::Groups(GroupsReply::ConsumerHeartbeat(reply)) => reply.assignment.is_some(),
         _ => true,
     }
+}
+
+/// Coordinators propose these when offsets, groups and transactional ids have expired.
+fn deletes(command: &PartitionCommand) -> bool {
+    matches!(
+        command,
+        PartitionCommand::Groups(GroupsCommand::Delete { .. } | GroupsCommand::DeleteOffsets { .. })
+            | PartitionCommand::Transactions(TransactionsCommand::Delete { .. })
+    )
 }
 
 impl Replicas {
@@ -120,6 +133,7 @@ impl Replicas {
         let Some(mut coordinating) = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };
+        let may_delete = !matches!(told, Told::Time) || self.clocks.confirms(now);
         let mut told = VecDeque::from([told]);
         while let Some(next) = told.pop_front() {
             let Some(wanted) = self.sight(group, now).map(|sight| coordinating.leads.tell(&sight, next)) else { break };
@@ -133,6 +147,9 @@ impl Replicas {
                             }
                             reply => self.answer(origin, reply),
                         }
+                    }
+                    Wanted::Propose(token, command) if !may_delete && deletes(&command) => {
+                        told.push_back(Told::Refused(token))
                     }
                     Wanted::Propose(token, command) => match self.propose_command(group, &command, now) {
                         Ok(index) => {

@@ -93,6 +93,8 @@ pub(crate) struct Group {
     pub archived: Option<Box<Archived>>,
     /// The records in the log.
     pub spans: Spans,
+    /// The records below this offset are in no file of the log once the last sweep has ended.
+    pub swept_below: i64,
     /// Of its compaction.
     pub delays: Delays,
     /// Some of its records cannot be read, and others have them.
@@ -127,6 +129,7 @@ impl Group {
             stats: GroupStats::default(),
             archived: None,
             spans: Spans::default(),
+            swept_below: 0,
             delays: Delays::default(),
             damaged: false,
             lost: BTreeMap::new(),

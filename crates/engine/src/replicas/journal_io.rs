@@ -75,6 +75,19 @@ impl Reads {
     }
 }
 
+/// Says what an operator can do about a journal that cannot be used.
+fn with_remedy(error: &journal::JournalError) -> String {
+    let alone = match error {
+        journal::JournalError::Shortened { .. } => ", or go on without those writes with `muster recover`",
+        journal::JournalError::Corrupt { .. } => "; `muster log inspect` shows what can still be read",
+        journal::JournalError::Disk { .. } | journal::JournalError::NewerFormat { .. } => return error.to_string(),
+    };
+    format!(
+        "{error}. If you still have the file unchanged, put it back. Otherwise, if other nodes have the data, run `muster node \
+         remove` on one of them, delete this data directory and join again. If none has, restore a backup{alone}"
+    )
+}
+
 impl Replicas {
     /// Takes the next thing that the journal has to say, if there is one; its steps and news come before the next.
     pub fn next_from_journal(&mut self, now: Now) -> bool {
@@ -82,6 +95,8 @@ impl Replicas {
         match output {
             Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
             Output::Recovered(groups) => {
+                // The process before may have ended between a deletion and its sweep.
+                self.erasure.wanted |= !groups.is_empty();
                 self.recovered = groups.into_iter().map(|group| (group.group, group)).collect();
                 let files = self.journal.take_archive_files();
                 let replica = |group: GroupId| self.recovered.get(&group).map(|found| found.replica);
@@ -98,7 +113,7 @@ impl Replicas {
                 mark(if full { Mark::DiskFull } else { Mark::DiskFullOver });
                 self.disk_full = full;
             }
-            Output::Fatal(error) => self.fatal(error.to_string()),
+            Output::Fatal(error) => self.fatal(with_remedy(&error)),
         }
         true
     }

@@ -207,6 +207,7 @@ impl Replicas {
             self.raft.remove(group);
         }
         self.unpublished.remove(&group);
+        self.erasure.wanted = true;
         if self.removing.insert(group) {
             self.journal.remove(group);
         }

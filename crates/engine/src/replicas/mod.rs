@@ -12,6 +12,7 @@ mod cleaner;
 mod compacted;
 mod coordinating;
 mod damage;
+mod erasure;
 mod group;
 mod journal_io;
 mod lifecycle;
@@ -41,6 +42,7 @@ use self::cache::CacheBudget;
 use self::checkpoints::Checkpoints;
 use self::cleaner::Cleaner;
 pub(crate) use self::damage::DamagedBatch;
+use self::erasure::Erasure;
 pub(crate) use self::group::{Group, GroupStage, Machine};
 use self::journal_io::Reads;
 use self::pacing::{LogState, Pacing};
@@ -52,6 +54,7 @@ pub(crate) use self::stats::Stats;
 use crate::limits::CACHED_SEGMENTS_MAX;
 pub(crate) use crate::machines::coordinators::Asked;
 use crate::machines::{StateBudget, Tables};
+use crate::node::clocks::Clocks;
 use crate::origin::Origin;
 use crate::{CoreConfig, Effect, EngineId, Engines, Reply, RequestError};
 
@@ -156,6 +159,7 @@ pub(crate) struct Replicas {
     archive: Archive,
     archiver: Archiver,
     cleaner: Cleaner,
+    erasure: Erasure,
     pub raft: MultiRaft,
     next_round: u64,
     /// Groups with entries that are not durable yet.
@@ -175,6 +179,7 @@ pub(crate) struct Replicas {
     reads: Reads,
     checkpoints: Checkpoints,
     pulls: Pulls,
+    pub clocks: Clocks,
     retention: RetentionClock,
     /// The partitions whose coordinator this node is.
     coordinated: BTreeSet<GroupId>,
@@ -214,6 +219,7 @@ impl Replicas {
             archive: Archive::default(),
             archiver: Archiver::default(),
             cleaner: Cleaner::default(),
+            erasure: Erasure::default(),
             raft,
             next_round: 1,
             appending: BTreeSet::new(),
@@ -228,6 +234,7 @@ impl Replicas {
             reads: Reads::default(),
             checkpoints: Checkpoints::default(),
             pulls: Pulls::default(),
+            clocks: Clocks::default(),
             retention: RetentionClock::default(),
             coordinated: BTreeSet::new(),
             stats: Stats::new(now.mono),

@@ -57,11 +57,20 @@ impl Replicas {
         self.forget_producers(now);
         let led = self.groups.iter().filter(|(group, entry)| entry.active && **group != GroupId::META);
         let mut due = Vec::new();
+        let mut undated = Vec::new();
         for (group, entry) in led {
             let Some(retention) = retention_of(&self.metadata, *group) else { continue };
             let retention = self.retention.due(*group, retention, now.mono);
+            let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
             let start = first_kept(entry, &retention, now.wall, self.archive.segments(*group));
             due.extend(start.map(|start| (*group, start)));
+            undated.extend(needs_date(entry, &retention, now.wall, self.archive.segments(*group)).then_some(*group));
+        }
+        if self.metadata.cluster_version >= ClusterVersion::V4 {
+            for group in undated {
+                // Refused, they are dated the next time.
+                let _ = self.propose_command(group, &PartitionCommand::Date(now.wall.0), now);
+            }
         }
         for (group, start) in due {
             mark(Mark::RecordsExpired);
@@ -159,16 +168,25 @@ fn silent_below(entry: &mut Group, now: Mono) -> Option<i64> {
 }
 
 fn retention_of(metadata: &Metadata, group: GroupId) -> Option<Retention> {
-    let record = metadata.partitions.get(&group)?;
-    metadata.topics.get(&record.topic).map(|topic| Retention::of(&topic.config))
+    Some(Retention::of(&metadata.partition_config(group)?))
 }
 
 /// How much time a piece may cover, in milliseconds: its youngest record keeps all others.
 fn span_time(metadata: &Metadata, group: GroupId) -> Option<u64> {
-    let config = &metadata.topics.get(&metadata.partitions.get(&group)?.topic)?.config;
+    let config = &metadata.partition_config(group)?;
     let retention = Retention::of(config);
     let lag = Compaction::of(config).map(|rules| rules.lag_min_ms).filter(|ms| *ms > 0);
     retention.ms.into_iter().chain(lag).min().map(|ms| retention.segment_ms.min(ms / 8))
+}
+
+/// Whether records without a timestamp have come since the partition was last dated, an eighth of the retention ago or more.
+fn needs_date(entry: &Group, retention: &Retention, wall: Wall, segments: &[archive::Segment]) -> bool {
+    let (Machine::Partition(partition), Some(ms)) = (&entry.machine, retention.ms) else { return false };
+    let last = partition.dates().last_key_value();
+    let dated_below = last.map_or(partition.log_start_offset(), |(offset, _)| *offset);
+    let is_undated = |span: Span| span.max_timestamp < 0 && span.next_offset > span.base_offset.max(dated_below);
+    last.is_none_or(|(_, time)| time.abs_diff(wall.0) >= ms / 8)
+        && segments.iter().map(Span::of).chain(entry.spans.iter().copied()).any(is_undated)
 }
 
 /// Offset of the first record that is kept, if older ones are to go.
@@ -180,11 +198,15 @@ fn first_kept(entry: &Group, retention: &Retention, wall: Wall, segments: &[arch
     let spans = || archived.clone().chain(entry.spans.iter().copied()).filter(|span| span.next_offset > start);
     let mut bytes: u64 = spans().map(|span| span.bytes).sum();
     let mut kept = None;
+    let is_old = |time: i64| retention.ms.is_some_and(|ms| time.saturating_add_unsigned(ms) < wall.0);
+    let old_below = partition.dates().iter().rfind(|(_, time)| is_old(**time)).map_or(0, |(offset, _)| *offset);
     for span in spans() {
-        // Without a timestamp nobody knows how old they are: they go with the next ones.
+        // Records without a timestamp go by the partition's dates, or with the next ones.
         let ageless = span.max_timestamp < 0;
-        let old = |ms| span.max_timestamp.saturating_add_unsigned(ms) < wall.0;
-        let expired = !ageless && retention.ms.is_some_and(old);
+        if ageless && old_below > span.base_offset {
+            kept = Some(old_below.min(span.next_offset));
+        }
+        let expired = !ageless && is_old(span.max_timestamp);
         let over = retention.bytes.is_some_and(|max| bytes - span.bytes >= max);
         if !over && !expired && !ageless {
             break;
@@ -215,6 +237,23 @@ mod tests {
         partition.step_down();
         let index = 1 + partition.next_offset().cast_unsigned();
         partition.apply(index, 1, EntryKind::Batch, &staged.data).expect("the next one");
+    }
+
+    #[test]
+    fn records_without_a_timestamp_expire_by_the_time_at_which_the_leader_saw_them() {
+        let mut entry = Group::new(ReplicaId(1), Machine::Partition(Box::new(Partition::new(0))), GroupStage::Running);
+        let retention = Retention { ms: Some(800), ..Retention::of(&[]) };
+        for (offset, time) in [(0, 1_000), (1, 1_100)] {
+            assert!(!needs_date(&entry, &retention, Wall(time), &[]));
+            write(&mut entry, 7, offset);
+            entry.spans.add(Span::of_batch(offset.into(), offset.into(), -1, 100));
+            assert!(needs_date(&entry, &retention, Wall(time), &[]));
+            let partition = entry.partition().expect("it is one");
+            partition.apply(9, 1, EntryKind::Command, &PartitionCommand::Date(time).encode()).expect("known");
+            *partition = Partition::restore(partition.snapshot(), 0);
+        }
+        let kept = [1_800, 1_801, 1_901].map(|time| first_kept(&entry, &retention, Wall(time), &[]));
+        assert_eq!(kept, [None, Some(1), Some(2)]);
     }
 
     #[test]

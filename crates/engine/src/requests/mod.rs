@@ -363,7 +363,8 @@ impl NodeCore {
             return reply(self, refusal);
         }
         let silent = if body.creates_partitions() { self.silent_nodes() } else { Vec::new() };
-        let envelope = CommandEnvelope { silent, ..CommandEnvelope::new(command, self.now.wall, body) };
+        let wall = self.replicas.clocks.confirmed(self.now).unwrap_or(self.now.wall);
+        let envelope = CommandEnvelope { silent, ..CommandEnvelope::new(command, wall, body) };
         let data = wire::encode(&envelope);
         if data.len() > crate::limits::COMMAND_BYTES_MAX {
             let message = format!("the request has {} bytes, which is too large", data.len());

@@ -20,7 +20,7 @@ use crate::handle::NodeHandle;
 use crate::services::Services;
 
 pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transport, vmm: &Arc<Vmm>, config: &Config) {
-    services.answer(|GetTime| std::future::ready(Ok(Clock.now().wall)));
+    services.answer(|GetTime| std::future::ready(Ok(Clock.system().wall)));
     let parts = (handle.clone(), transport.clone(), vmm.clone(), Arc::new(config.clone()));
     services.answer(move |Examine| {
         let (handle, transport, vmm, config) = parts.clone();

@@ -59,7 +59,7 @@ fn started() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The name in parentheses may hold anything.
     let ticks: f64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
-    let now = Clock.now();
+    let now = Clock.system();
     Some(now.wall.0 as f64 / 1e3 - (now.mono.0 as f64 / 1e9 - ticks / 100.0))
 }
 
@@ -109,7 +109,7 @@ mod tests {
             line.and_then(|number| number.parse::<f64>().ok()).unwrap_or_else(|| panic!("no {name} in {text}"))
         };
         assert!(value("process_resident_memory_bytes") > 1e5 && value("process_open_fds") >= 3.0);
-        let age = Clock.now().wall.0 as f64 / 1e3 - value("process_start_time_seconds");
+        let age = Clock.system().wall.0 as f64 / 1e3 - value("process_start_time_seconds");
         assert!((-1.0..3_600.0).contains(&age), "started {age} s ago");
         assert!(value("muster_data_dir_free_bytes") <= value("muster_data_dir_size_bytes"));
     }

@@ -132,12 +132,14 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
     Ok(futures::stream::iter([Ok(begin)]).chain(changes).boxed())
 }
 
+const READ_AGAIN: &str = "read the keys with `muster kv list -o json`, then watch from its `revision` plus 1";
+
 fn compacted(told: u64, kept: u64) -> OpError {
     OpError::new(
         ErrorCode::Compacted,
         format!("the changes after revision {told} are no longer available, only those after {kept}"),
     )
-    .hint("read the keys with `muster kv list -o json`, then watch from its `revision` plus 1")
+    .hint(READ_AGAIN)
 }
 
 impl Watching {
@@ -147,7 +149,7 @@ impl Watching {
                 return None;
             }
             if let Some(change) = self.ready.pop_front() {
-                return Some(Ok(item(&change)));
+                return Some(item(&change).inspect_err(|_| self.over = true));
             }
             let core = &self.call.context.core;
             let metadata = core.metadata_after(self.told.saturating_sub(core.metadata().revision_base)).await;
@@ -182,13 +184,18 @@ impl Watching {
     }
 }
 
-fn item(change: &KeyChange) -> Item {
+fn item(change: &KeyChange) -> Result<Item, OpError> {
     let (what, now) = match &change.what {
         KeyChanged::Put(record) => (What::Put, Some(view(&change.key, record, true))),
         KeyChanged::Deleted => (What::Deleted, None),
         KeyChanged::Expired => (What::Expired, None),
+        KeyChanged::Erased => {
+            let message =
+                format!("key {:?} was deleted, and its value of revision {} is erased", change.key, change.revision);
+            return Err(OpError::new(ErrorCode::Compacted, message).hint(READ_AGAIN));
+        }
     };
-    Item { what, revision: change.revision, key: Some(change.key.clone()), now }
+    Ok(Item { what, revision: change.revision, key: Some(change.key.clone()), now })
 }
 
 fn shown(now: &Value) -> String {
