@@ -72,11 +72,15 @@ pub enum Fault {
     /// Joiners come with a token that is spent, has expired or was revoked, before they come with a good one, and lost
     /// machines come back wiped, with the key that they had.
     Intruder,
+    /// A file of a journal vanishes, is emptied, or is replaced by an older copy.
+    LostFile,
+    /// The wall clock of one node is days ahead or behind.
+    WrongClock,
 }
 
 impl Fault {
     /// Every fault, with its name on the command line.
-    pub const ALL: [(Fault, &'static str); 29] = [
+    pub const ALL: [(Fault, &'static str); 31] = [
         (Fault::Loss, "loss"),
         (Fault::Delay, "delay"),
         (Fault::Duplicate, "duplicate"),
@@ -106,6 +110,8 @@ impl Fault {
         (Fault::Drain, "drain"),
         (Fault::Upgrade, "upgrade"),
         (Fault::Intruder, "intruder"),
+        (Fault::LostFile, "lost-file"),
+        (Fault::WrongClock, "wrong-clock"),
     ];
 
     /// How a process ends: with all others, because it is killed, or with its machine.

@@ -15,6 +15,7 @@ use base::SplitMix64;
 use bytes::Bytes;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId, OpId};
 
+use crate::lost_files::Loss;
 use crate::time::{Nanos, ms, us};
 
 const SECTOR: usize = 512;
@@ -69,6 +70,13 @@ pub struct VirtualDisk {
     recovered_at: Nanos,
 }
 
+/// A file as it was at some moment.
+#[derive(Clone, Debug)]
+pub struct FileCopy {
+    pub file: FileId,
+    content: File,
+}
+
 /// A bit on a disk, and what stands around it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bit {
@@ -84,7 +92,7 @@ impl std::fmt::Display for Bit {
     }
 }
 
-#[derive(Default, Clone)]
+#[derive(Default, Clone, Debug)]
 struct File {
     /// What a crash cannot take.
     durable: Durable,
@@ -93,7 +101,7 @@ struct File {
 }
 
 /// The bytes of a file; what lies behind the last one that was written is zero and takes no space here.
-#[derive(Default, Clone)]
+#[derive(Default, Clone, Debug)]
 struct Durable {
     len: usize,
     written: Vec<u8>,
@@ -307,10 +315,12 @@ impl VirtualDisk {
         true
     }
 
-    /// Whether a bit has flipped that is still there, in whatever its file is now. In a spare it is nobody's.
+    /// Whether a bit has flipped that is still there, in whatever its file is now. In a spare or a witness it does no harm.
     #[must_use]
     pub fn is_rotten(&self) -> bool {
-        self.files.iter().any(|(id, file)| !matches!(id, FileId::Spare(_)) && file.durable.flipped.is_some())
+        self.files
+            .iter()
+            .any(|(id, file)| !matches!(id, FileId::Spare(_) | FileId::Witness(_)) && file.durable.flipped.is_some())
     }
 
     /// What flipped is again as it was.
@@ -320,6 +330,38 @@ impl VirtualDisk {
                 let byte = file.durable.read(offset, offset + 1)[0];
                 file.durable.put(offset, &[byte ^ mask]);
             }
+        }
+    }
+
+    /// The files that are not the archive's.
+    #[must_use]
+    pub fn journal_files(&self) -> Vec<FileId> {
+        let is_one = |file: &FileId| {
+            matches!(file, FileId::Wal(_) | FileId::Spare(_) | FileId::Witness(_) | FileId::Checkpoint { .. })
+        };
+        self.files.keys().copied().filter(is_one).collect()
+    }
+
+    /// Copies a file. One that is missing gives an empty copy.
+    #[must_use]
+    pub fn copy(&self, file: FileId) -> FileCopy {
+        FileCopy { file, content: self.files.get(&file).cloned().unwrap_or_default() }
+    }
+
+    /// Replaces a file by its copy.
+    pub fn put_back(&mut self, copy: FileCopy) {
+        self.files.insert(copy.file, copy.content);
+    }
+
+    /// Loses the file of which `older` is a copy, after all that was written has reached the disk.
+    pub(crate) fn lose(&mut self, older: FileCopy, loss: Loss) {
+        for file in self.files.values_mut() {
+            std::mem::take(&mut file.unsynced).iter().for_each(|(offset, data)| file.durable.put(*offset, data));
+        }
+        match loss {
+            Loss::Vanishes => drop(self.files.remove(&older.file)),
+            Loss::IsEmptied => self.put_back(FileCopy { content: File::default(), ..older }),
+            Loss::GoesBack => self.put_back(older),
         }
     }
 

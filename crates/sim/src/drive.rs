@@ -36,7 +36,7 @@ impl World {
             return;
         }
         it.awake = false;
-        let clocks = it.now(now);
+        let clocks = it.system_now(now);
         let count = it.inbox.len().min(EVENTS_MAX);
         if !it.runs() {
             return;
@@ -190,7 +190,9 @@ impl World {
     /// A node ends itself, which it must not do but for what leaves it no choice.
     fn stopped(&mut self, node: NodeIx, why: &str) {
         // The only thing that it may do with what it wrote and does not read back.
-        if self.nodes[node].disk.is_rotten() && why.contains("damaged") {
+        if let Some(whole) = self.nodes[node].lost_file.take_if(|_| why.contains("put it back")) {
+            self.return_file(node, whole);
+        } else if self.nodes[node].disk.is_rotten() && why.contains("damaged") {
             self.found_rotten(node, why);
         } else if self.is_outdated(node) && why.contains("upgrade muster on this node") {
             self.stopped_as_outdated(node, why);

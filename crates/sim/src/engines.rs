@@ -36,7 +36,7 @@ fn untagged(number: u64) -> (u64, EngineId) {
 
 /// A file of an engine as the disk calls it. Those of groups have one engine anyway.
 fn on_disk(file: &mut FileId, engine: EngineId) {
-    if let FileId::Wal(number) | FileId::Spare(number) = file {
+    if let FileId::Wal(number) | FileId::Spare(number) | FileId::Witness(number) = file {
         *number = tagged(*number, engine);
     }
 }
@@ -58,7 +58,7 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
 pub fn for_engine(done: DiskDone, engines: Engines, engine: EngineId) -> DiskDone {
     let DiskDone::Listed(mut files) = done else { return done };
     files.retain_mut(|(file, _)| match file {
-        FileId::Wal(number) | FileId::Spare(number) => {
+        FileId::Wal(number) | FileId::Spare(number) | FileId::Witness(number) => {
             let (own, owner) = untagged(*number);
             *number = own;
             owner == engine

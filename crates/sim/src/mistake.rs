@@ -295,16 +295,13 @@ fn faults_that_show(mistake: Mistake) -> FaultSet {
         Mistake::Code(Plant::RefusedMarkerCounts) => some(&[Fault::Transfer]),
         // A coordinator must be replaced without knowing it.
         Mistake::Code(Plant::CoordinatorAnswersUnconfirmed) => some(&[Fault::Transfer]),
+        Mistake::Code(Plant::LogEndNotChecked) => some(&[Fault::LostFile]),
+        Mistake::Code(Plant::OwnClockTrusted) => some(&[Fault::WrongClock]),
         // A cluster whose nodes are upgraded one after the other refuses for a while what others are found by; where
         // checkpoints do not come through, nobody takes one; a busy machine takes much in at once, with few moments
         // in between; a node whose disk is broken is not there; one machine more is one more that has what others
         // lose; and what intruders ask for moves all else.
-        _ => {
-            let apart =
-                [Fault::Upgrade, Fault::Damage, Fault::Busy, Fault::BrokenDisk, Fault::Replace, Fault::Intruder];
-            let harms = |fault: &Fault| apart.contains(fault);
-            FaultSet(FaultSet::all().0.into_iter().filter(|fault| !harms(fault)).collect())
-        }
+        _ => FaultSet(FaultSet::all().0.into_iter().filter(|fault| !crate::schedule::APART.contains(fault)).collect()),
     }
 }
 

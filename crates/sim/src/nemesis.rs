@@ -139,9 +139,11 @@ impl World {
                 self.checks.partitions.clock_said(self.nodes[node].now(self.queue.now).wall);
                 self.nodes[node].clock.wall_ahead += by_ms;
             }
-            Shot::Drift { node, ppm } => {
-                let now = self.queue.now;
-                self.nodes[node].clock.drift(now, ppm);
+            Shot::Drift { node, ppm } => self.nodes[node].clock.drift(self.queue.now, ppm),
+            Shot::WrongClock { node, days, lasts } => return self.misdate(node, days, lasts),
+            Shot::LostFile { node, loss } => {
+                self.choose_file(node, loss, injection.salt);
+                return false;
             }
             Shot::Transfer { node, to } => return self.depose(node, to) || self.transfer(node, to, injection.salt),
             Shot::StepDown { node } => {
@@ -158,15 +160,28 @@ impl World {
             shot @ (Shot::Upgrade { .. } | Shot::GoBack { .. } | Shot::Hold { .. }) => {
                 return self.shoot_upgrade(&shot);
             }
-            Shot::Drain { node, lasts } => {
-                let drained = self.order(node, Order::Drain);
-                if drained {
-                    self.queue.after(lasts, Ev::Mend(Mend::Drain { node }));
-                }
-                return drained;
-            }
+            Shot::Drain { node, lasts } => return self.drain_for(node, lasts),
         }
         true
+    }
+
+    fn drain_for(&mut self, node: NodeIx, lasts: Nanos) -> bool {
+        let drained = self.order(node, Order::Drain);
+        if drained {
+            self.queue.after(lasts, Ev::Mend(Mend::Drain { node }));
+        }
+        drained
+    }
+
+    /// A wrong clock can be outvoted only where three members tell their time.
+    fn misdate(&mut self, node: NodeIx, days: i64, lasts: Nanos) -> bool {
+        let staying = self.nodes.iter().filter(|it| it.shown.nodes.len() >= 3 && it.order.is_none());
+        let is_outvoted = staying.count() == self.nodes.len();
+        if is_outvoted {
+            self.nodes[node].clock.wrong_days = days;
+            self.queue.after(lasts, Ev::Mend(Mend::Clock { node }));
+        }
+        is_outvoted
     }
 
     /// A node hands over the coordinators that it leads, if any, and hears nothing for a moment. Elections alone hardly ever leave a
@@ -369,7 +384,7 @@ impl World {
     /// refuse to go on. What lies above the last durable mark may not flip (see the crate's documentation).
     fn may_rot(&self, node: NodeIx) -> bool {
         let now = self.queue.now;
-        self.may_lose(node) && self.nodes.iter().all(|it| it.disk.quiet(now))
+        self.may_lose(node) && self.nodes[node].lost_file.is_none() && self.nodes.iter().all(|it| it.disk.quiet(now))
     }
 
     /// Whether the others are enough without that node, for every group.
@@ -482,6 +497,7 @@ impl World {
                 self.nemesis.busy.remove(&(node, id));
                 self.set_busy(node);
             }
+            Mend::Clock { node } => self.nodes[node].clock.wrong_days = 0,
             Mend::Drain { node } => self.end_drain(node),
             Mend::Partition { id } => {
                 for (from, to) in self.nemesis.partitions.remove(&id).unwrap_or_default() {

@@ -70,6 +70,8 @@ pub struct SimNode {
     /// It is to be shown with the next tick.
     pub unshown: bool,
     pub disk: VirtualDisk,
+    /// A file as it was before it was lost. The node gets it back if it refuses its log.
+    pub lost_file: Option<crate::disk::FileCopy>,
     pub host: VmHost,
     pub clock: Clock,
     /// Its last install of a checkpoint ended with a crash.
@@ -125,6 +127,8 @@ pub struct Clock {
     ppm: i64,
     /// The wall clock is ahead of the monotonic one by this many milliseconds.
     pub wall_ahead: i64,
+    /// Its process sees the wall clock off by so many days. Clients and checkers do not.
+    pub wrong_days: i64,
 }
 
 impl Clock {
@@ -174,11 +178,12 @@ impl SimNode {
             shown: Metadata::default(),
             unshown: false,
             disk: VirtualDisk::new(salt(1)),
+            lost_file: None,
             host: VmHost::new(salt(2)),
             clock: {
                 let mono = salt(3) % 1_000_000_000_000;
                 let off = (salt(4) % 4_000) as i64 - 2_000;
-                Clock { mono, since: 0, ppm: 0, wall_ahead: off - (mono / 1_000_000) as i64 }
+                Clock { mono, since: 0, ppm: 0, wrong_days: 0, wall_ahead: off - (mono / 1_000_000) as i64 }
             },
             last_install_failed: false,
             late: false,
@@ -229,6 +234,13 @@ impl SimNode {
         let mono = self.clock.mono(world);
         let wall = WALL_START + (mono / 1_000_000) as i64 + self.clock.wall_ahead;
         Now { mono: Mono(mono), wall: Wall(wall) }
+    }
+
+    /// Both clocks as its process reads them.
+    #[must_use]
+    pub fn system_now(&self, world: Nanos) -> Now {
+        let now = self.now(world);
+        Now { wall: Wall(now.wall.0 + self.clock.wrong_days * 86_400_000), ..now }
     }
 
     /// The process runs and is not frozen.

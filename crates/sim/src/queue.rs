@@ -56,6 +56,8 @@ pub enum Ev {
     Flap { one: NodeIx, other: NodeIx, period: Nanos, until: Nanos },
     /// A bit that was chosen some time ago flips, if it was at rest since; `all`: at that moment all nodes lose power.
     Rot { node: NodeIx, boot: u64, bit: Box<Bit>, all: bool },
+    /// A file is lost, of which a copy was made some time ago.
+    LoseFile { node: NodeIx, boot: u64, loss: crate::lost_files::Loss, copy: Box<crate::disk::FileCopy> },
     /// A stranger asks to become a member.
     Join { node: NodeIx },
     /// A machine that was lost asks for it, with its old key and without its data.
@@ -95,6 +97,8 @@ pub enum Ev {
 /// A fault that ends by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mend {
+    /// A wrong clock is set.
+    Clock { node: NodeIx },
     /// A drained node works again.
     Drain { node: NodeIx },
     /// Links around a node, or one direction of one link.

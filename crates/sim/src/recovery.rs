@@ -84,13 +84,13 @@ pub fn recover_in_the_middle(cfg: &SimConfig) -> Result<Lives, Violation> {
 }
 
 /// Whether an operator would take this machine. Of one that was removed, whose table does not have itself yet, or on whose
-/// disk a bit flipped, he would be told to take another one.
+/// disk a bit flipped or a file was lost, they would be told to take another one.
 fn may_survive(world: &World, ix: NodeIx) -> bool {
     let it = &world.nodes[ix];
     let recovered = it.core.as_ref().filter(|_| it.recovered);
     let in_table = recovered.is_none_or(|core| core.metadata().nodes.contains_key(&it.id()));
     let member = it.stage == Stage::Formed && !it.retired && !world.was_member(it.id());
-    member && in_table && !it.disk.is_rotten()
+    member && in_table && !it.disk.is_rotten() && it.lost_file.is_none()
 }
 
 /// What is known of the first half.

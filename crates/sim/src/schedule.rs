@@ -12,6 +12,7 @@ use base::simulation::Mark;
 use base::{SplitMix64, hash64};
 
 use crate::config::{Fault, SimConfig};
+use crate::lost_files::Loss;
 use crate::queue::NodeIx;
 use crate::time::{Nanos, ms};
 
@@ -60,6 +61,10 @@ pub enum Shot {
     BrokenDisk { node: NodeIx, lasts: Nanos },
     /// A bit that has been at rest on a disk is flipped.
     BitRot { node: NodeIx },
+    /// A file of a journal is lost.
+    LostFile { node: NodeIx, loss: Loss },
+    /// A wall clock is off by days.
+    WrongClock { node: NodeIx, days: i64, lasts: Nanos },
     /// A wall clock jumps.
     WallJump { node: NodeIx, by_ms: i64 },
     /// A node's clocks run fast or slow from now on, by parts per million.
@@ -142,6 +147,18 @@ pub struct Schedule {
     pub machines: usize,
 }
 
+/// The faults that are drawn apart from the others.
+pub const APART: [Fault; 8] = [
+    Fault::Upgrade,
+    Fault::Damage,
+    Fault::Busy,
+    Fault::BrokenDisk,
+    Fault::Replace,
+    Fault::Intruder,
+    Fault::LostFile,
+    Fault::WrongClock,
+];
+
 /// Drift of quartz clocks is below 200 ppm; virtual machines and broken time daemons have been seen at several thousand.
 const DRIFT_PPM_MAX: i64 = 20_000;
 
@@ -151,8 +168,7 @@ impl Schedule {
     #[must_use]
     pub fn new(cfg: &SimConfig) -> Self {
         let mut random = SplitMix64::new(hash64(&[cfg.seed, 50]));
-        let apart = [Fault::Upgrade, Fault::Damage, Fault::Busy, Fault::BrokenDisk, Fault::Replace, Fault::Intruder];
-        let allowed: Vec<Fault> = cfg.faults.0.iter().copied().filter(|fault| !apart.contains(fault)).collect();
+        let allowed: Vec<Fault> = cfg.faults.0.iter().copied().filter(|fault| !APART.contains(fault)).collect();
         let mut faults: Vec<Fault> = allowed.iter().copied().filter(|_| random.chance(550_000)).collect();
         if faults.is_empty() || allowed.len() <= 3 {
             faults = allowed;
@@ -168,6 +184,8 @@ impl Schedule {
         injections.extend(Draw::busy(cfg));
         injections.extend(Draw::broken_disks(cfg));
         injections.extend(replacements);
+        injections.extend(Draw::lost_files(cfg));
+        injections.extend(Draw::wrong_clock(cfg));
         let (apart, mut at): (Vec<Fault>, _) = (injections.iter().map(|it| it.shot.fault()).collect(), 0);
         while !faults.is_empty() && at < ms(cfg.seconds * 1_000) {
             at += draw.random.between(pace / 4, pace * 2);
@@ -287,6 +305,23 @@ impl Draw {
         out
     }
 
+    fn lost_files(cfg: &SimConfig) -> Vec<Injection> {
+        let Some(mut draw) = Draw::apart(cfg, Fault::LostFile, 58, 800_000) else { return Vec::new() };
+        let inject = |loss| {
+            let shot = Shot::LostFile { node: draw.node(), loss };
+            Injection { at: ms(draw.random.between(0, 5_000)), shot, salt: draw.random.next_u64() }
+        };
+        [Loss::Vanishes, Loss::IsEmptied, Loss::GoesBack].map(inject).into()
+    }
+
+    /// Only one clock is wrong in a run.
+    fn wrong_clock(cfg: &SimConfig) -> Option<Injection> {
+        let mut draw = Draw::apart(cfg, Fault::WrongClock, 59, 700_000)?;
+        let days = [-30, 8, 30, 365][draw.random.below(4) as usize];
+        let shot = Shot::WrongClock { node: draw.node(), days, lasts: ms(draw.random.between(2_000, 8_000)) };
+        Some(Injection { at: ms(draw.random.between(1_000, 4_000)), shot, salt: draw.random.next_u64() })
+    }
+
     /// Nodes whose place another one takes: a machine beyond those of the cluster, which joins for that, or another member. In
     /// few runs, since one machine more costs time; what else goes wrong there is drawn for that machine, too.
     fn replacements(cfg: &SimConfig) -> Vec<Injection> {
@@ -369,6 +404,8 @@ impl Draw {
             | Fault::Busy
             | Fault::BrokenDisk
             | Fault::Replace
+            | Fault::LostFile
+            | Fault::WrongClock
             | Fault::Intruder => return None,
             Fault::Transfer if self.random.chance(200_000) => Shot::StepDown { node },
             Fault::Transfer => Shot::Transfer { node, to: self.node() },
@@ -438,6 +475,8 @@ impl Shot {
             Shot::FullDisk { .. } => Fault::FullDisk,
             Shot::BrokenDisk { .. } => Fault::BrokenDisk,
             Shot::BitRot { .. } => Fault::BitRot,
+            Shot::LostFile { .. } => Fault::LostFile,
+            Shot::WrongClock { .. } => Fault::WrongClock,
             Shot::WallJump { .. } => Fault::WallJump,
             Shot::Drift { .. } => Fault::Drift,
             Shot::Transfer { .. } | Shot::StepDown { .. } => Fault::Transfer,
@@ -459,6 +498,15 @@ fn long(nanos: Nanos) -> String {
 /// So much of something happens, for so long.
 fn share(f: &mut fmt::Formatter<'_>, per_million: u64, what: &str, lasts: Nanos) -> fmt::Result {
     write!(f, "{:.1}% {what} for {}", per_million as f64 / 10_000.0, long(lasts))
+}
+
+fn when(moment: Moment, node: NodeIx) -> String {
+    match moment {
+        Moment::Now => String::new(),
+        Moment::Write => format!(" during the next write of n{node}"),
+        Moment::Election => format!(" at the next election that n{node} stands in"),
+        Moment::Reply => format!(" after the next answer of n{node}"),
+    }
 }
 
 fn returns(back_in: Option<Nanos>) -> String {
@@ -507,12 +555,7 @@ impl fmt::Display for Shot {
                     (false, true) => format!("the process of n{node} is killed"),
                     (false, false) => format!("n{node} loses power"),
                 };
-                let when = match moment {
-                    Moment::Now => String::new(),
-                    Moment::Write => format!(" during the next write of n{node}"),
-                    Moment::Election => format!(" at the next election that n{node} stands in"),
-                    Moment::Reply => format!(" after the next answer of n{node}"),
-                };
+                let when = when(*moment, *node);
                 write!(f, "{what}{when}, back about {} later", long(end.back_in))?;
                 match end.again {
                     0 => Ok(()),
@@ -534,6 +577,8 @@ impl fmt::Display for Shot {
             Shot::FullDisk { node, lasts } => write!(f, "the disk of n{node} is full for {}", long(*lasts)),
             Shot::BrokenDisk { node, lasts } => write!(f, "the disk of n{node} is broken for {}", long(*lasts)),
             Shot::BitRot { node } => write!(f, "a bit at rest on the disk of n{node} flips"),
+            Shot::LostFile { node, loss } => write!(f, "a file of n{node} is lost: {loss:?}"),
+            Shot::WrongClock { node, days, lasts } => write!(f, "n{node} is {days} days ahead for {}", long(*lasts)),
             Shot::WallJump { node, by_ms } => write!(f, "the wall clock of n{node} jumps by {by_ms} ms"),
             Shot::Drift { node, ppm } => write!(f, "the clocks of n{node} drift by {ppm} ppm"),
             Shot::Transfer { node, to } => write!(f, "n{node} asks for a leadership to move to n{to}"),

@@ -232,6 +232,7 @@ impl World {
             Ev::Inject { place } => self.inject(place),
             Ev::Flap { one, other, period, until } => self.flap(one, other, period, until),
             Ev::Rot { node, boot, bit, all } => self.rot(node, boot, &bit, all),
+            Ev::LoseFile { node, boot, loss, copy } => self.lose_file(node, boot, loss, *copy),
             Ev::Join { node } => self.join(node),
             Ev::Intrude { node } => self.intrude(node),
             Ev::Operate { node } => self.operate(node),

@@ -16,5 +16,6 @@ mod rest;
 mod seeds;
 mod sharpness;
 mod shrinking;
+mod silent_loss;
 mod transactions;
 mod upgrades;

@@ -113,6 +113,7 @@ impl Watcher {
             self.read += 1;
             match change.what {
                 KeyChanged::Put(record) => self.keys.insert(change.key, record.modified),
+                KeyChanged::Erased => self.keys.insert(change.key, change.revision),
                 KeyChanged::Deleted | KeyChanged::Expired => self.keys.remove(&change.key),
             };
         }
