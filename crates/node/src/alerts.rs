@@ -38,6 +38,7 @@ pub(crate) fn serve(
 /// Fails if the core does not answer: such a node is of no more use than one that is down.
 async fn report(handle: NodeHandle, services: Services, data_dir: Arc<Path>) -> Result<HealthReport, RequestError> {
     let internal = |message: String| RequestError { code: ErrorCode::Internal, message, leader: None };
+    let system_time = Some(Clock.system().wall);
     let deadline = Clock.now().mono.plus(CORE_WITHIN);
     let Reply::Status(status) = handle.request(Target::Here, deadline, Request::Status).await? else {
         return Err(internal("the node's core sent an unexpected answer".into()));
@@ -48,7 +49,15 @@ async fn report(handle: NodeHandle, services: Services, data_dir: Arc<Path>) -> 
     let (disk_used_bytes, disk_free_bytes) = space.map_or((0, 0), |space| {
         (space.f_blocks.saturating_sub(space.f_bfree) * space.f_frsize, space.f_bavail * space.f_frsize)
     });
-    Ok(HealthReport { disk_used_bytes, disk_free_bytes, disk_full: status.disk_full, certificate })
+    Ok(HealthReport {
+        disk_used_bytes,
+        disk_free_bytes,
+        disk_full: status.disk_full,
+        certificate,
+        system_time,
+        damaged: status.groups.iter().filter(|view| view.lost.is_some()).map(|view| view.group).collect(),
+        beam_problems: handle.views.beam.problems(),
+    })
 }
 
 /// The term in which this node leads `__meta`, if it does and the cluster has alerts.

@@ -20,6 +20,8 @@ pub const VM_SAMPLES_MAX: usize = 720;
 pub const PROCESSES_MAX: u32 = 5_000;
 /// How long `top` measures at most.
 pub const PROCESS_WINDOW_MAX: Millis = Millis(10_000);
+/// Alerts of one kind that hold at a time. Each is an event, and stays in the cluster's state.
+pub const ALERTS_OF_A_KIND_MAX: usize = 256;
 /// Difference between the clocks of two hosts from which the doctor warns.
 pub const CLOCK_SKEW_WARNING: Millis = Millis(1_000);
 /// Difference between the clocks of two hosts from which the doctor reports an error.

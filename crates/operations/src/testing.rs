@@ -380,6 +380,7 @@ impl State {
 
     fn view(&self, node: NodeId, group: GroupId) -> GroupView {
         GroupView {
+            log_start_offset: Some(0),
             group,
             replica: ReplicaId(node.0),
             role: if self.leader == Some(node) { "leader" } else { "follower" }.into(),

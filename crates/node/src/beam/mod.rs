@@ -33,6 +33,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct Holdings(Mutex<BTreeMap<u64, Arc<Held>>>);
 
+impl Holdings {
+    /// The most serious problems in the last sample of each attachment that has one.
+    pub fn problems(&self) -> BTreeMap<String, Vec<String>> {
+        const REPORTED_MAX: usize = 3;
+        let of = |held: &Arc<Held>| {
+            let (_, sample) = lock(&held.latest).clone()?;
+            let problems = beam::Status::of(&sample).problems.into_iter().take(REPORTED_MAX);
+            Some((held.name.clone(), problems.map(|problem| problem.reason).collect()))
+        };
+        lock(&self.0).values().filter_map(of).collect()
+    }
+}
+
 /// An attachment during one epoch.
 struct Held {
     name: String,

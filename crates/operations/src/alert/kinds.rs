@@ -9,7 +9,7 @@ use metadata::{Alert, AlertKey, AlertSeverity, NodeLifecycle};
 use ops::human;
 use tls::Description;
 
-use super::{Facts, HealthReport};
+use super::{Facts, HealthReport, workloads};
 use crate::ServedCertificate;
 use crate::common::node_name;
 use crate::limits::{DISK_ALERT_CLEARED_PERCENT, DISK_ALERT_PERCENT};
@@ -18,11 +18,23 @@ use crate::tls::{authority_remedy, expiry};
 /// Summaries can quote paths and errors of any length, and are stored in the cluster's state.
 const SUMMARY_COLUMNS_MAX: usize = 512;
 
-pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] =
-    &[unreachable_nodes, filling_disks, expiring_certificates, expiring_authority, failed_backup, overdue_backup];
+pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
+    unreachable_nodes,
+    filling_disks,
+    expiring_certificates,
+    expiring_authority,
+    wrong_clocks,
+    failed_backup,
+    incomplete_backup,
+    overdue_backup,
+    workloads::vms_down,
+    workloads::beam_problems,
+    workloads::damaged_records,
+    workloads::failing_webhooks,
+];
 
 /// There is at most one alert of a `kind` about a `subject`.
-fn alert(kind: &str, subject: &str, severity: AlertSeverity, summary: &str, remedy: &str) -> Alert {
+pub(super) fn alert(kind: &str, subject: &str, severity: AlertSeverity, summary: &str, remedy: &str) -> Alert {
     Alert {
         key: AlertKey { kind: kind.to_owned(), subject: subject.to_owned() },
         severity,
@@ -91,6 +103,26 @@ fn expiring_authority(facts: &Facts<'_>) -> Vec<Alert> {
     found.into_iter().collect()
 }
 
+fn wrong_clocks(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |(node, report): (&base::NodeId, &HealthReport)| {
+        let time = report.system_time.filter(|time| time.0.abs_diff(facts.now.0) > base::limits::CLOCK_TOLERANCE.0)?;
+        let name = node_name(facts.metadata, *node);
+        let direction = if time > facts.now { "ahead" } else { "behind" };
+        let summary = format!("the clock of {name} is {} {direction}", human::duration(time.0.abs_diff(facts.now.0)));
+        let remedy = "synchronize the clocks of all hosts, for example with `timedatectl set-ntp true`";
+        Some(Alert { reported_by: Some(*node), ..alert("clock_skew", &name, Warning, &summary, remedy) })
+    };
+    facts.reports.iter().filter_map(one).collect()
+}
+
+fn incomplete_backup(facts: &Facts<'_>) -> Vec<Alert> {
+    let remedy = "delete what is damaged, then run `muster backup create`";
+    let one = |flaws| {
+        alert("backup_incomplete", "cluster", Warning, &format!("the last backup was made, but {flaws}"), remedy)
+    };
+    facts.metadata.backups.flaws.iter().map(one).collect()
+}
+
 fn failed_backup(facts: &Facts<'_>) -> Vec<Alert> {
     let remedy = "remove the cause, then run `muster backup create`";
     let one = |(reason, _): &(String, _)| {
@@ -101,7 +133,8 @@ fn failed_backup(facts: &Facts<'_>) -> Vec<Alert> {
 
 fn overdue_backup(facts: &Facts<'_>) -> Vec<Alert> {
     let backups = &facts.metadata.backups;
-    if backups.overdue_at().is_none_or(|at| facts.now < at) {
+    let is_misdated = backups.schedule.as_ref().is_some_and(|schedule| schedule.is_misdated(facts.now));
+    if !is_misdated && backups.overdue_at().is_none_or(|at| facts.now < at) {
         return Vec::new();
     }
     let summary = match &backups.succeeded {

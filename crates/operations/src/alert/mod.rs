@@ -10,11 +10,12 @@ mod kinds;
 #[cfg(test)]
 mod tests;
 mod watch;
+mod workloads;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use base::{ClusterVersion, Mono, NodeId, Wall};
+use base::{ClusterVersion, GroupId, Mono, NodeId, Wall};
 use futures::future::join_all;
 use metadata::{Alert, Metadata};
 use minicbor::{Decode, Encode};
@@ -25,6 +26,7 @@ use serde_json::Value;
 
 pub use self::watch::AlertWatch;
 use crate::common::{NodeAnswer, fan_out_deadline};
+use crate::limits::ALERTS_OF_A_KIND_MAX;
 use crate::{HostCall, Hosts, Ports, ServedCertificate};
 
 /// Asks a node for what alerts need to know of it.
@@ -49,6 +51,17 @@ pub struct HealthReport {
     pub disk_full: bool,
     #[n(3)]
     pub certificate: Option<ServedCertificate>,
+    /// The time on its own clock, which it may have found wrong.
+    #[n(4)]
+    pub system_time: Option<Wall>,
+    /// The partitions with damaged records that no other node has.
+    #[n(5)]
+    #[cbor(default)]
+    pub damaged: Vec<GroupId>,
+    /// Of the Erlang clusters that it samples.
+    #[n(6)]
+    #[cbor(default)]
+    pub beam_problems: BTreeMap<String, Vec<String>>,
 }
 
 /// What the checks judge.
@@ -67,7 +80,7 @@ impl Facts<'_> {
         let unknown = |node| self.metadata.nodes.contains_key(&node) && !self.reports.contains_key(&node);
         let raised = self.metadata.alerts.values().map(|record| &record.alert);
         let mut alerts: Vec<_> = raised.filter(|alert| alert.reported_by.is_some_and(unknown)).cloned().collect();
-        alerts.extend(kinds::CHECKS.iter().flat_map(|check| check(self)));
+        alerts.extend(kinds::CHECKS.iter().flat_map(|check| check(self).into_iter().take(ALERTS_OF_A_KIND_MAX)));
         alerts.sort_by_key(|alert| Reverse(alert.severity));
         alerts
     }
@@ -107,8 +120,9 @@ pub(crate) async fn views(call: &Call<Ports>, metadata: &Metadata, asked: &[Node
     // Nodes of earlier releases do not answer host calls.
     let able = |node: &NodeId| metadata.cluster_version >= ClusterVersion::V3 || *node == call.context.core.me();
     let able: Vec<_> = nodes(true).filter(able).collect();
+    let now = call.clock.now().wall;
     let reports = ask(&*call.context.hosts, able.into_iter(), fan_out_deadline(call)).await;
-    let facts = Facts { metadata, now: call.clock.now().wall, silent: nodes(false).collect(), reports };
+    let facts = Facts { metadata, now, silent: nodes(false).collect(), reports };
     let view = |Alert { key, severity, summary, remedy, .. }| AlertView {
         raised_ms: metadata.alerts.get(&key).map(|record| record.raised.0),
         alert: key.kind,
@@ -117,7 +131,17 @@ pub(crate) async fn views(call: &Call<Ports>, metadata: &Metadata, asked: &[Node
         summary,
         remedy,
     };
-    facts.alerts().into_iter().map(view).collect()
+    facts.alerts().into_iter().filter(|alert| is_visible(call, &alert.key)).map(view).collect()
+}
+
+/// A role that is limited to some names learns no others from alerts.
+fn is_visible(call: &Call<Ports>, key: &metadata::AlertKey) -> bool {
+    match key.kind.as_str() {
+        "vm_down" | "beam_problem" => call.principal.sees(&key.subject),
+        "records_damaged" => crate::rights::sees_topic(call, key.subject.split('/').next().unwrap_or_default()),
+        "backup_incomplete" | "webhook_failing" => call.principal.may_everywhere(auth::Role::Viewer),
+        _ => true,
+    }
 }
 
 /// An [`AlertView`] as a line of `status`.

@@ -160,3 +160,69 @@ fn failed_and_overdue_backups_alert_until_one_succeeds() {
     let cleared = ["alert.cleared backup_failed warning", "alert.cleared backup_overdue critical"];
     assert_eq!(leader.watch_for(40, Some(&disk(1))), cleared);
 }
+
+#[test]
+fn a_wrong_clock_alerts_until_it_is_set() {
+    let mut leader = Leader::new();
+    let showing = |time| HealthReport { system_time: Some(Wall(time)), ..disk(1) };
+    for wrong in [DAY_MS, -DAY_MS] {
+        assert_eq!(leader.watch_for(40, Some(&showing(wrong))), ["alert.raised clock_skew warning"]);
+        assert_eq!(leader.watch_for(40, Some(&showing(4_000))), ["alert.cleared clock_skew warning"]);
+    }
+}
+
+#[test]
+fn a_vm_alerts_while_it_should_run_and_does_not() {
+    use compute::VmPhase::{Booting, Failed, Pending, Restarting, Running, Stopped};
+    let mut leader = Leader::new();
+    let spec = compute::VmSpec { image: "builtin".into(), cpus: 1, memory_mib: 128, node: None, options: None };
+    leader.metadata.apply(1, &CommandEnvelope::new(None, Wall(0), Command::CreateVm { name: "web".into(), spec }));
+    let id = leader.metadata.vm_names["web"];
+    for (phase, restarts, minutes, alerts) in [
+        (Pending, 0, 0, 0),
+        (Pending, 0, 1, 1),
+        (Failed, 0, 0, 1),
+        (Booting, 0, 9, 0),
+        (Booting, 0, 10, 1),
+        (Restarting, 2, 0, 0),
+        (Restarting, 3, 0, 1),
+        (Running, 3, 0, 1),
+        (Running, 3, 1, 0),
+        (Stopped, 3, 99, 0),
+    ] {
+        leader.metadata.vms[&id].phase = phase;
+        leader.metadata.vms[&id].restarts = restarts;
+        let facts = Facts {
+            metadata: &leader.metadata,
+            now: Wall(minutes * 60_000),
+            silent: Vec::new(),
+            reports: BTreeMap::new(),
+        };
+        assert_eq!(facts.alerts().len(), alerts, "{phase:?} for {minutes} minutes, after {restarts} restarts");
+    }
+}
+
+#[test]
+fn the_problems_of_an_erlang_cluster_alert_until_a_sample_has_none() {
+    let mut leader = Leader::new();
+    let settings = metadata::BeamSettings {
+        seeds: Vec::new(),
+        cookie: Default::default(),
+        epmd_port: 1,
+        port: None,
+        tls: None,
+        own_name: None,
+        interval_ms: 1,
+    };
+    let nodes = |answers| [("a@host".to_owned(), answers)].into();
+    let shop =
+        metadata::Attachment { settings, attached: Wall(0), holder: NODE, epoch: 1, nodes: nodes(true), reported: 0 };
+    leader.metadata.attachments.insert("shop".into(), shop);
+    let sampled =
+        |count| HealthReport { beam_problems: [("shop".into(), vec!["slow".into(); count])].into(), ..disk(1) };
+    assert_eq!(leader.watch_for(40, Some(&sampled(1))), ["alert.raised beam_problem warning"]);
+    assert_eq!(leader.watch_for(40, Some(&disk(1))), NOTHING);
+    assert_eq!(leader.watch_for(40, Some(&sampled(0))), ["alert.cleared beam_problem warning"]);
+    leader.metadata.attachments["shop"].nodes = nodes(false);
+    assert_eq!(leader.watch_for(40, Some(&sampled(1))), ["alert.raised beam_problem critical"]);
+}

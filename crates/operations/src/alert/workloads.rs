@@ -1,0 +1,97 @@
+//! Alerts about what the cluster runs and watches: VMs, Erlang clusters, topics and webhooks.
+
+use base::{Millis, Wall};
+use compute::{VmPhase, VmRecord};
+use metadata::Alert;
+use metadata::AlertSeverity::{Critical, Warning};
+
+use super::Facts;
+use super::kinds::alert;
+use crate::common::node_name;
+
+/// A VM may be without a node for this long. One that has run for as long is no longer in a loop of crashes.
+const VM_SETTLES_WITHIN: Millis = Millis(60_000);
+/// A VM may take this long to start or to stop.
+const VM_CHANGES_WITHIN: Millis = Millis(600_000);
+/// So many short runs in a row are a loop of crashes.
+const CRASH_LOOP_RESTARTS: u32 = 3;
+
+/// The end of a sentence that says why a VM is down.
+fn vm_trouble(vm: &VmRecord, now: Wall) -> Option<&'static str> {
+    let has_lasted = |time| vm.changed.plus(time) <= now;
+    match vm.phase {
+        VmPhase::Stopped => None,
+        VmPhase::Failed => Some("has failed"),
+        VmPhase::Pending => has_lasted(VM_SETTLES_WITHIN).then_some("has no node"),
+        VmPhase::Stopping | VmPhase::Deleting => has_lasted(VM_CHANGES_WITHIN).then_some("does not stop"),
+        VmPhase::Running if vm.service.as_ref().is_some_and(|it| it.healthy == Some(false)) => {
+            Some("fails its health check")
+        }
+        VmPhase::Running if has_lasted(VM_SETTLES_WITHIN) => None,
+        _ if vm.restarts >= CRASH_LOOP_RESTARTS => Some("ends again and again"),
+        _ => has_lasted(VM_CHANGES_WITHIN).then_some("does not start"),
+    }
+}
+
+/// The VMs of `muster run` are left out: their client is told.
+pub(super) fn vms_down(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |vm: &VmRecord| {
+        let name = &vm.name;
+        let reason = if vm.reason.is_empty() { String::new() } else { format!(" ({})", vm.reason) };
+        let summary = format!("VM {name} {}{reason}", vm_trouble(vm, facts.now)?);
+        let remedy = format!("see `muster vm history {name}` and `muster vm logs {name}`");
+        Some(alert("vm_down", name, Warning, &summary, &remedy))
+    };
+    facts.metadata.vms.values().filter(|vm| vm.spec.owner().is_none()).filter_map(one).collect()
+}
+
+pub(super) fn beam_problems(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |(name, attachment): (&String, &metadata::Attachment)| {
+        let remedy = format!("see `muster beam status {name}`");
+        if !attachment.nodes.values().any(|answers| *answers) {
+            return Some(alert(
+                "beam_problem",
+                name,
+                Critical,
+                &format!("no node of Erlang cluster {name} answers"),
+                &remedy,
+            ));
+        }
+        let report = facts.reports.get(&attachment.holder);
+        let Some(problems) = report.and_then(|report| report.beam_problems.get(name)) else {
+            // A holder that has no sample yet has not seen a recovery either.
+            let mut raised = facts.metadata.alerts.values().map(|record| &record.alert);
+            return raised.find(|it| it.key.kind == "beam_problem" && it.key.subject == *name).cloned();
+        };
+        let summary = format!("Erlang cluster {name}: {}", problems.join("; "));
+        (!problems.is_empty()).then(|| alert("beam_problem", name, Warning, &summary, &remedy))
+    };
+    facts.metadata.attachments.iter().filter_map(one).collect()
+}
+
+pub(super) fn damaged_records(facts: &Facts<'_>) -> Vec<Alert> {
+    let mut alerts = Vec::new();
+    for (node, report) in &facts.reports {
+        for partition in report.damaged.iter().filter_map(|group| facts.metadata.partitions.get(group)) {
+            let subject = format!("{}/{}", partition.topic, partition.partition);
+            let summary = format!(
+                "the only copy of some records of {subject} is damaged on {}",
+                node_name(facts.metadata, *node)
+            );
+            let remedy = "`muster status` names their offsets; check the disk, and restore them from a backup";
+            alerts.push(Alert {
+                reported_by: Some(*node),
+                ..alert("records_damaged", &subject, Critical, &summary, remedy)
+            });
+        }
+    }
+    alerts
+}
+
+pub(super) fn failing_webhooks(facts: &Facts<'_>) -> Vec<Alert> {
+    let failing = facts.metadata.webhooks.iter().filter(|(_, webhook)| webhook.failure.is_some());
+    let remedy = "`muster webhook list` says why";
+    failing
+        .map(|(name, _)| alert("webhook_failing", name, Warning, &format!("webhook {name} takes no events"), remedy))
+        .collect()
+}
