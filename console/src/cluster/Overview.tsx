@@ -11,7 +11,7 @@ import { Throughput } from "./Throughput";
 function Figures({ status: { nodes, meta, topics, vms, answered_by } }: { status: Status }) {
   const leaders = topics.flatMap((topic) => topic.leaders);
   const leaderless = leaders.filter((leader) => !leader).length;
-  const running = vms.filter((vm) => vm.phase === "Running");
+  const running = vms.filter((vm) => vm.state === "Running");
   return (
     <div class="stats">
       <Stat label="Nodes ready" value={`${nodes.filter((node) => node.state === "ready").length} of ${nodes.length}`}>

@@ -38,7 +38,7 @@ function Summary({ vm }: { vm: Inspected }) {
   return (
     <>
       <div class="stats">
-        <Stat label={`${vm.phase} for`} value={duration(vm.phase_ms)}>
+        <Stat label={`${vm.state} for`} value={duration(vm.unreachable_ms ?? vm.phase_ms)}>
           created {duration(vm.age_ms)} ago
         </Stat>
         <Stat label="Node" value={<Text value={vm.node ?? "–"} />}>
@@ -113,7 +113,7 @@ export function Vm({ name }: { name: string }) {
       title={name}
       status={
         <>
-          <State value={vm?.phase} />
+          <State value={vm?.state} />
           <State value={vm?.health} />
         </>
       }

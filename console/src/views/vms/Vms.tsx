@@ -19,7 +19,7 @@ export function PowerButton({ name, phase, desired }: Listed) {
   );
 }
 
-const state = (vm: Listed) => (vm.health === "unhealthy" ? vm.health : vm.phase);
+const state = (vm: Listed) => (vm.health === "unhealthy" ? vm.health : vm.state);
 
 const COLUMNS: Column<Listed>[] = [
   textColumn("Name", (it) => it.name, { cell: (it) => <Link to={["vms", it.name]} />, width: 150, grow: 2 }),
@@ -28,7 +28,7 @@ const COLUMNS: Column<Listed>[] = [
   textColumn("Image", (it) => it.image, { width: 100 }),
   numberColumn("CPUs", (it) => it.cpus, count, 64),
   numberColumn("Memory", (it) => it.memory_mib, mebibytes),
-  numberColumn("In state for", (it) => it.phase_ms, duration),
+  numberColumn("In state for", (it) => it.unreachable_ms ?? it.phase_ms, duration),
   textColumn("Reason", (it) => it.reason, { grow: 3 }),
 ];
 
@@ -58,7 +58,7 @@ export function Vms() {
         <Filter label="Filter by name, state or node" />
         {vms.length > 0 && (
           <span class="muted">
-            {plural(vms.length, "VM")} · {count(vms.filter((it) => it.phase === "Running").length)} running
+            {plural(vms.length, "VM")} · {count(vms.filter((it) => it.state === "Running").length)} running
           </span>
         )}
       </div>
