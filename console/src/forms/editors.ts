@@ -1,6 +1,6 @@
 // Forms that change something begin with what is there now, so that adding to it loses nothing.
 
-import { ApiError, call, type Operation, type Output } from "../api";
+import { ApiError, call, type Output } from "../api";
 import type { Values } from "../api/catalog";
 
 /** Stands for a value that the node does not show, as it does in a manifest. */
@@ -20,7 +20,7 @@ const same = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b)
 
 async function vmSettings(name: string): Promise<Values> {
   const { vms } = await call("manifest.export", { only: ["vms"], prefix: name });
-  const entry = vms?.find((it) => Object(it).name === name);
+  const entry = list(vms).find((it) => Object(it).name === name);
   if (entry) return Object(entry);
   // A manifest leaves out VMs that end with a lease.
   const { image, cpus, memory_mib, pinned_to, settings } = await call("vm.inspect", { name });
@@ -75,7 +75,7 @@ function ownConfig(source: string, { settings }: Pick<Output<"topic.describe">, 
 }
 
 const topicSettings = async (name: string) => ownConfig("topic", await call("topic.describe", { name }));
-const clusterSettings = async () => ownConfig("cluster", Object(await call("cluster.settings" as Operation, {})));
+const clusterSettings = async () => ownConfig("cluster", Object(await call("cluster.settings", {})));
 
 async function signOn(): Promise<Values> {
   const { provider } = await call("sso.show", {});
