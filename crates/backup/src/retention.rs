@@ -35,7 +35,9 @@ impl Retention {
                 age_ms = age_ms.saturating_add(step_ms.min(self.step_ms_max.unwrap_or(u64::MAX)));
                 later = other;
             }
-            if !newest.incomplete && newer >= self.count && (self.age_ms == 0 || age_ms > self.age_ms) {
+            // Nor do they inherit the age of one that is dated too early.
+            let is_old = age_ms.min(newest.created_ms.abs_diff(other.created_ms)) > self.age_ms;
+            if !newest.incomplete && newer >= self.count && (self.age_ms == 0 || is_old) {
                 expired.push(other.name.clone());
             }
         }

@@ -157,6 +157,13 @@ fn neither_a_wrong_clock_nor_an_incomplete_backup_expires_the_others() {
 }
 
 #[test]
+fn a_backup_that_is_dated_too_early_takes_no_others_with_it() {
+    let listed = made(&[("a", 80), ("a", 81), ("a", 10), ("a", 83)]);
+    let retention = Retention { count: 1, age_ms: 5, step_ms_max: None };
+    assert_eq!(retention.expired(&listed, listed[3].summary.as_ref().unwrap()), ["10"]);
+}
+
+#[test]
 fn retention_keeps_by_count_or_age_within_a_cluster_and_kind() {
     let mut all: Vec<_> = (1..=6).map(summary).collect();
     (all[0].cluster, all[1].scheduled) = ("b".into(), true);

@@ -314,5 +314,8 @@ async fn the_defaults_of_all_brokers_are_the_clusters_settings() {
     let nothing = alter_configs_request::AlterConfigsResource::default().with_resource_type(BROKER);
     let request = AlterConfigsRequest::default().with_resources(vec![nothing]);
     let _: AlterConfigsResponse = client.ask(ApiKey::AlterConfigs, 2, &request).await;
-    assert_eq!(describe(&mut client, 4, asked(BROKER, "", None)).await.configs, []);
+    // That clears the throttles, and must not shorten the retention.
+    let left = describe(&mut client, 4, asked(BROKER, "", None)).await;
+    assert_eq!(named(&left, "log.retention.ms").value.as_deref(), Some("-1"));
+    assert!(left.configs.iter().all(|config| !config.name.contains("throttled")));
 }

@@ -289,7 +289,8 @@ mod tests {
             let hello = Hello { protocol, ..member(CLUSTER, 4, 2) };
             check_refused(&roster, FRIEND, hello, ErrorCode::UnsupportedVersion, "peer protocol");
         }
-        roster.set_members(Arc::default(), Arc::new(BTreeSet::from([(FRIEND, NodeId(2))])));
+        let other = (STRANGER, (NodeId(5), NodeAddress::default()));
+        roster.set_members(Arc::new([other].into()), Arc::new(BTreeSet::from([(FRIEND, NodeId(2))])));
         check_refused(&roster, FRIEND, member(CLUSTER, 4, 2), ErrorCode::Expelled, "was removed");
         check_refused(&roster, FRIEND, member(CLUSTER, 4, 3), ErrorCode::PermissionDenied, "not a member");
     }

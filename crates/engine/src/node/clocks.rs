@@ -73,7 +73,7 @@ impl Clocks {
     /// Compares this node's clock with those of the `others` among the members.
     pub fn compare(&mut self, others: impl Iterator<Item = NodeId>) {
         let own = self.system.offset();
-        let mut members = 1;
+        let mut members: usize = 1;
         let heard = others.inspect(|_| members += 1).filter_map(|node| self.peers.get(&node));
         let mut clocks: Vec<_> = heard.map(|reading| reading.offset.unwrap_or(own)).chain([own]).collect();
         if members == 1 || planted(Plant::OwnClockTrusted) {
@@ -82,7 +82,8 @@ impl Clocks {
             return;
         }
         clocks.sort_unstable();
-        let majority = (members / 2 + 1).min(CLOCKS_NEEDED_MAX).max(clocks.len() / 2 + 1);
+        // Four members have three voters, so two of them keep the cluster working.
+        let majority = members.div_ceil(2).clamp(2, CLOCKS_NEEDED_MAX).max(clocks.len() / 2 + 1);
         let agree = |clocks: &&[ClockOffset]| clocks[0].0.abs_diff(clocks[majority - 1].0) <= CLOCK_TOLERANCE.0;
         if let Some(agreeing) = clocks.windows(majority).find(agree) {
             self.agreed = Some(agreeing[majority / 2]);
@@ -122,6 +123,7 @@ mod tests {
             (3, &[1, 10, 10], (10, Some(10))),
             (3, &[10, 40, 10], (10, Some(10))),
             (3, &[40, 10, 1], (40, Some(10))),
+            (4, &[10, 10], (10, Some(10))),
             (5, &[40, 40], (40, None)),
             (5, &[40, 40, 10, 10, 10], (10, Some(10))),
             (9, &[10, 10, 10], (10, Some(10))),

@@ -199,7 +199,8 @@ fn first_kept(entry: &Group, retention: &Retention, wall: Wall, segments: &[arch
     let mut bytes: u64 = spans().map(|span| span.bytes).sum();
     let mut kept = None;
     let is_old = |time: i64| retention.ms.is_some_and(|ms| time.saturating_add_unsigned(ms) < wall.0);
-    let old_below = partition.dates().iter().rfind(|(_, time)| is_old(**time)).map_or(0, |(offset, _)| *offset);
+    let old_below =
+        partition.dates().iter().take_while(|(_, time)| is_old(**time)).last().map_or(0, |(offset, _)| *offset);
     for span in spans() {
         // Records without a timestamp go by the partition's dates, or with the next ones.
         let ageless = span.max_timestamp < 0;
@@ -243,7 +244,8 @@ mod tests {
     fn records_without_a_timestamp_expire_by_the_time_at_which_the_leader_saw_them() {
         let mut entry = Group::new(ReplicaId(1), Machine::Partition(Box::new(Partition::new(0))), GroupStage::Running);
         let retention = Retention { ms: Some(800), ..Retention::of(&[]) };
-        for (offset, time) in [(0, 1_000), (1, 1_100)] {
+        // The last date is of a clock that was behind.
+        for (offset, time) in [(0, 1_000), (1, 1_100), (2, 0)] {
             assert!(!needs_date(&entry, &retention, Wall(time), &[]));
             write(&mut entry, 7, offset);
             entry.spans.add(Span::of_batch(offset.into(), offset.into(), -1, 100));
@@ -253,7 +255,7 @@ mod tests {
             *partition = Partition::restore(partition.snapshot(), 0);
         }
         let kept = [1_800, 1_801, 1_901].map(|time| first_kept(&entry, &retention, Wall(time), &[]));
-        assert_eq!(kept, [None, Some(1), Some(2)]);
+        assert_eq!(kept, [None, Some(1), Some(3)]);
     }
 
     #[test]

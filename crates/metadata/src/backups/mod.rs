@@ -213,6 +213,7 @@ impl Metadata {
                 let backups = Arc::make_mut(&mut self.backups);
                 backups.schedule = schedule.as_deref().cloned();
                 backups.failed.take_if(|_| schedule.is_none());
+                backups.flaws.take_if(|_| schedule.is_none());
                 CommandResult::Done
             }
             BackupChange::Begin(kind, node) => self.begin_job(context, *kind, *node),

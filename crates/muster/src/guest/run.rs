@@ -33,8 +33,9 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let api = Api::new(registry, &private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
     let mut create = api.input("vm.create", args)?;
     if create["keep_root"] == true {
-        let problem = "--keep-root would keep nothing: the root disk is deleted with the VM when the command ends";
-        bail!(ops::OpError::new(ErrorCode::InvalidArgument, problem).hint("use --volume, or `muster vm create`"));
+        crate::terminal::complain(
+            "warning: --keep-root keeps nothing, because the VM is deleted at the end; use --volume",
+        );
     }
     if create["name"].is_null() {
         create["name"] = json!(format!("{}run-{}", own_prefix(&api), super::random_id()?));

@@ -85,3 +85,10 @@ pub(super) async fn doubtful(repository: &Repository, topic: &SavedTopic) -> Res
     }
     Ok(sentences)
 }
+
+/// Release 0.2.0 ended a partition at an open transaction, and its backups do not show whether it did.
+pub(super) fn cut_short(summary: &backup::Summary) -> Option<String> {
+    let note =
+        "an older release made this backup: if a transaction was open then, it lacks what was committed behind that";
+    (summary.number == 0 && summary.topics > 0).then(|| note.to_owned())
+}

@@ -49,6 +49,9 @@ impl Backups {
             progress.unless_cancelled(self.fill(repository, (job, &plan, state), options, progress)).await?;
             let objects = (plan.vms.len() + saved.attachments.len()) as u32;
             self.change(BackupChange::Publish { job, backup: summary.name.clone(), objects }).await?;
+            if let Some(note) = gaps::cut_short(&summary).filter(|_| !plan.topics.is_empty()) {
+                progress.note(note);
+            }
             let done = conclude(&plan, &saved, options, summary.created_ms, progress);
             let done = progress.done(format!("{done} restored from backup {}", summary.name));
             Ok(BackupStep { backup: Some(view(summary.clone(), repository.is_encrypted())), ..done })

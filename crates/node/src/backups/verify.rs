@@ -47,13 +47,14 @@ impl Backups {
             notes.extend(gaps::lost(topic));
             notes.extend(gaps::doubtful(repository, topic).await?);
         }
-        let mut view = view(backup.summary.clone(), repository.is_encrypted());
-        view.complete = view.complete.or(notes.is_empty().then_some(true));
+        let view = view(backup.summary.clone(), repository.is_encrypted());
         let verdict = match view.complete {
             Some(true) => "is intact",
             Some(false) => "is unaltered, but incomplete",
+            None if notes.is_empty() => "is intact",
             None => "is unaltered, but may lack records",
         };
+        notes.extend(gaps::cut_short(&backup.summary));
         notes.into_iter().for_each(|note| progress.note(note));
         Ok(BackupStep { backup: Some(view), ..progress.done(format!("backup {name} {verdict}")) })
     }

@@ -116,7 +116,7 @@ fn wrong_clocks(facts: &Facts<'_>) -> Vec<Alert> {
 }
 
 fn incomplete_backup(facts: &Facts<'_>) -> Vec<Alert> {
-    let remedy = "delete what is damaged, then run `muster backup create`";
+    let remedy = "restore damaged records from an older backup first, and delete damaged backups; then run `muster backup create`";
     let one = |flaws| {
         alert("backup_incomplete", "cluster", Warning, &format!("the last backup was made, but {flaws}"), remedy)
     };

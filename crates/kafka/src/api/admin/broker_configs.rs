@@ -53,7 +53,8 @@ pub(crate) fn commands(
     let (throttles, mut settings): (Vec<_>, Vec<_>) = asked.into_iter().partition(|(key, _)| KEYS.contains(&&**key));
     // Resetting a setting that cannot be set does nothing.
     settings.retain(|(key, value)| value.is_some() || node.is_none() && cluster_settings::find(key).is_ok());
-    if replace && node.is_none() {
+    // A request that only sets or clears throttles must not shorten the cluster's retention.
+    if replace && node.is_none() && !settings.is_empty() {
         settings.extend(metadata.cluster_settings.keys().map(|key| (key.clone(), None)));
     }
     let changes = cluster_settings::checked(settings).map_err(|error| match error {
