@@ -58,8 +58,11 @@ impl World {
         self.trace.node(self.queue.now, node, || format!("{:?}: {loss:?}", older.file));
         self.crash(node, End { killed: loss == Loss::GoesBack, back_in: ms(20), again: 0 });
         let it = &mut self.nodes[node];
-        it.lost_file = Some(it.disk.copy(older.file));
-        it.disk.lose(older, loss);
+        // An operation that was under way may have renamed or removed it.
+        if it.disk.journal_files().contains(&older.file) {
+            it.lost_file = Some(it.disk.copy(older.file));
+            it.disk.lose(older, loss);
+        }
     }
 
     /// The node has refused its log, and an operator finds the file.
