@@ -71,7 +71,7 @@ pub struct Callback {
     pub state: String,
 }
 
-/// What an issuer's error code means for the user (RFC 6749, sections 4.1.2.1 and 5.2; RFC 8628, section 3.5).
+/// Explains an issuer's error code to the user (RFC 6749, sections 4.1.2.1 and 5.2; RFC 8628, section 3.5).
 #[must_use]
 pub fn remedy(error: &str) -> &'static str {
     match error {

@@ -9,7 +9,7 @@ use crate::{NodeSample, Sample};
 const STARTED_ON_DEMAND: [&str; 9] =
     ["ex_unit", "iex", "inets", "mix", "os_mon", "runtime_tools", "sasl", "ssh", "ssl"];
 
-/// What has been seen running, by node.
+/// Everything that has been seen running, by node.
 #[derive(Debug, Default)]
 pub(crate) struct Expectations(BTreeMap<String, Expected>);
 

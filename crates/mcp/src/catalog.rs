@@ -13,7 +13,7 @@ const READ: &str = "tool_read";
 const CHANGE: &str = "tool_change";
 pub(crate) const COUNT: usize = 3;
 
-/// What a call by a tool's name stands for.
+/// The meaning of a call by a tool's name.
 pub(crate) enum Target {
     Operation(Box<Tool>, Value),
     Answer(Value),

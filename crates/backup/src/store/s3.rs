@@ -98,7 +98,7 @@ pub(super) fn refuses_checksums(reason: &str) -> bool {
     ["unsupported", "not supported", "notimplemented", "invalidargument"].iter().any(|word| reason.contains(word))
 }
 
-/// What to do about an error of S3, as the end of a sentence.
+/// The remedy for an error of S3, as the end of a sentence.
 pub(super) fn remedy(reason: &str) -> &'static str {
     let mentions = |words: &[&str]| words.iter().any(|word| reason.to_ascii_lowercase().contains(word));
     if mentions(&["expiredtoken", "invalidtoken"]) {

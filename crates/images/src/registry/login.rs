@@ -14,7 +14,7 @@ use super::session::{Attempt, Session};
 /// With this user name, the password is an OAuth 2 refresh token. Docker's credential helpers have the same convention.
 pub const IDENTITY_TOKEN_USER: &str = "<token>";
 
-/// What requests to the registry carry.
+/// The credentials that requests to the registry carry.
 pub(super) enum Authorization {
     Anonymous,
     Basic,
