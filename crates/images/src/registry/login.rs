@@ -39,9 +39,13 @@ impl Session<'_> {
 
     /// Answers the challenge in a response of the registry, if there is one.
     pub fn log_in(&self, response: &Response) -> Attempt<()> {
+        // A host to which the registry redirects must not ask for the registry's password.
+        if !self.is_own(response) {
+            return Ok(());
+        }
         let challenges = response.headers().get_all(WWW_AUTHENTICATE);
         let authorization = match challenges.iter().find_map(|header| bearer_parameters(header.to_str().ok()?)) {
-            Some(challenge) => Authorization::Bearer(self.token(&challenge)?),
+            Some(challenge) => Authorization::Bearer(self.token(response.url(), &challenge)?),
             None if response.status() == StatusCode::UNAUTHORIZED => Authorization::Basic,
             None => return Ok(()),
         };
@@ -49,10 +53,15 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn token(&self, challenge: &BTreeMap<String, String>) -> Attempt<String> {
+    fn token(&self, registry: &Url, challenge: &BTreeMap<String, String>) -> Attempt<String> {
         let unusable = |what| self.failed(ErrorCode::FailedPrecondition, what);
         let realm = challenge.get("realm").and_then(|realm| Url::parse(realm).ok());
         let mut realm = realm.ok_or_else(|| unusable("wants a token, but names no token service"))?;
+        if self.login.is_some() && !may_get_login(registry, &realm, self.insecure) {
+            let what = "names a token service without TLS, so the login was not sent: give that service an https \
+                        address, or use `muster image pull --insecure`";
+            return Err(unusable(what).into());
+        }
         let scope = format!("repository:{}:pull", self.reference.repository());
         let mut fields = vec![("scope", scope.as_str())];
         fields.extend(challenge.get("service").map(|service| ("service", service.as_str())));
@@ -76,6 +85,11 @@ impl Session<'_> {
         let token = field("token").or(field("access_token"));
         Ok(token.ok_or_else(|| unusable("has a token service that sends no token"))?.to_owned())
     }
+}
+
+/// Whether a token service may get the login. A login for a registry with TLS is sent only with TLS.
+fn may_get_login(registry: &Url, realm: &Url, insecure: bool) -> bool {
+    insecure || realm.scheme() == "https" || registry.scheme() == "http"
 }
 
 /// The parameters of the Bearer challenge in a `WWW-Authenticate` header (RFC 9110, section 11.6.1).
@@ -115,6 +129,20 @@ fn unquoted_items(list: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_login_leaves_tls_only_if_the_user_allows_it() {
+        for (registry, realm, insecure, expected) in [
+            ("https://a", "https://b", false, true),
+            ("https://a", "http://a", false, false),
+            ("https://localhost", "HTTP://localhost", false, false),
+            ("https://a", "http://b", true, true),
+            ("http://localhost", "http://localhost:1", false, true),
+        ] {
+            let allowed = may_get_login(&registry.parse().unwrap(), &realm.parse().unwrap(), insecure);
+            assert_eq!(allowed, expected, "{registry} {realm}");
+        }
+    }
 
     #[test]
     fn the_bearer_challenge_is_found_among_others() {

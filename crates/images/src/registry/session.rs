@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use base::ErrorCode;
 use oci_client::Reference;
-use reqwest::{Client, RequestBuilder, Response, StatusCode};
+use reqwest::header::{AUTHORIZATION, LOCATION};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Request, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -20,6 +22,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// Between looks at whether the job was cancelled.
 const CANCEL_CHECK: Duration = Duration::from_millis(500);
+/// Redirects that one request follows.
+const REDIRECTS_MAX: usize = 10;
 
 /// A failed attempt.
 pub(super) struct Failure {
@@ -49,6 +53,8 @@ pub(super) struct Session<'a> {
     root: String,
     pub reference: Reference,
     pub login: Option<(String, String)>,
+    /// Whether the user has allowed plain HTTP.
+    pub insecure: bool,
     pub authorization: RefCell<Authorization>,
     pub job: &'a Job,
 }
@@ -59,14 +65,17 @@ impl<'a> Session<'a> {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let host = reference.registry().split(':').next().unwrap_or_default();
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback());
-        let builder =
-            Client::builder().connect_timeout(CONNECT_WITHIN).user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")));
+        let builder = Client::builder()
+            .redirect(Policy::none())
+            .connect_timeout(CONNECT_WITHIN)
+            .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")));
         let client = if is_loopback { builder.no_proxy() } else { builder }.build().map_err(|error| {
             std::io::Error::other(format!("cannot set up TLS ({}); install ca-certificates on the node", cause(&error)))
         })?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let authorization = RefCell::new(Authorization::Anonymous);
-        let mut session = Session { client, runtime, root: String::new(), reference, login, authorization, job };
+        let mut session =
+            Session { client, runtime, root: String::new(), reference, login, insecure, authorization, job };
         let (root, greeting) = session.retry(REGISTRY_CONTACT_MAX, || match session.greet("https") {
             Err(_) if insecure || is_loopback => session.greet("http"),
             greeted => greeted,
@@ -115,13 +124,16 @@ impl<'a> Session<'a> {
             self.send(self.authorized(request), "")
         };
         let mut response = send()?;
-        // A host to which the registry redirects must not ask for the registry's password.
-        let is_own = url::Url::parse(&url).is_ok_and(|url| url.origin() == response.url().origin());
-        if response.status() == StatusCode::UNAUTHORIZED && is_own {
+        if response.status() == StatusCode::UNAUTHORIZED && self.is_own(&response) {
             self.log_in(&response)?;
             response = send()?;
         }
         if response.status().is_success() { Ok(response) } else { Err(self.refusal(response).into()) }
+    }
+
+    /// Whether the response is the registry's, and not that of a host to which it has redirected.
+    pub fn is_own(&self, response: &Response) -> bool {
+        url::Url::parse(&self.root).is_ok_and(|root| root.origin() == response.url().origin())
     }
 
     /// Fails if the server does not answer or is in trouble. `subject` continues "the registry NAME" in errors.
@@ -129,11 +141,23 @@ impl<'a> Session<'a> {
         self.unless_in_trouble(self.exchange(request, subject)?, subject)
     }
 
+    /// Follows redirects itself: the library would send a form with an identity token on to any host.
     fn exchange(&self, request: RequestBuilder, subject: &str) -> Result<Response> {
-        self.wait(async { request.send().await })?.map_err(|error| {
+        let unreachable = |error: reqwest::Error| {
             let what = format!("{subject}cannot be reached from the node: {}", cause(&error.without_url()));
             self.failed(ErrorCode::Unreachable, &what)
-        })
+        };
+        let mut request = request.build().map_err(unreachable)?;
+        for _ in 0..=REDIRECTS_MAX {
+            let copy = request.try_clone().expect("no body is a stream");
+            let response = self.wait(async { self.client.execute(copy).await })?.map_err(unreachable)?;
+            let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
+            match location.and_then(|location| redirected(request, &String::from_utf8_lossy(location.as_bytes()))) {
+                Some(next) => request = next,
+                None => return Ok(response),
+            }
+        }
+        Err(self.failed(ErrorCode::FailedPrecondition, &format!("{subject}redirects more than {REDIRECTS_MAX} times")))
     }
 
     fn unless_in_trouble(&self, response: Response, subject: &str) -> Attempt<Response> {
@@ -209,6 +233,17 @@ impl<'a> Session<'a> {
     pub fn failed(&self, code: ErrorCode, what: &str) -> Error {
         Error::Registry { code, message: format!("the registry {} {what}", self.reference.registry()) }
     }
+}
+
+/// The request that follows a redirect. Another scheme, host or port gets no credentials.
+fn redirected(mut request: Request, location: &str) -> Option<Request> {
+    let target = request.url().join(location).ok()?;
+    if target.origin() != request.url().origin() {
+        request.headers_mut().remove(AUTHORIZATION);
+        *request.body_mut() = None;
+    }
+    *request.url_mut() = target;
+    Some(request)
 }
 
 /// The innermost error; those around it only say that a request failed.

@@ -154,3 +154,36 @@ fn what_does_not_match_its_digest_is_refused() {
     assert_eq!(crate::oci::digest_of(b"{}", None).unwrap(), digest);
     assert!(crate::oci::digest_of(b"[]", Some(&digest)).is_err());
 }
+
+#[test]
+fn a_redirect_takes_no_login_to_another_host() {
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = other.local_addr().unwrap();
+    // The other host redirects once more, and then asks for a login.
+    let heard = std::thread::spawn(move || {
+        let challenge = format!("401 No\r\nwww-authenticate: Bearer realm=\"http://{address}/token\"");
+        let mut heard = Vec::new();
+        for mut stream in other.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(io::Result::ok);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            let Some(first) = head.first() else { break };
+            let status = if first.contains("/first") { "307 On\r\nlocation: /second" } else { &challenge };
+            write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n").unwrap();
+            heard.extend(head.into_iter().filter(|line| line != "content-length: 0"));
+        }
+        heard.join("\n")
+    });
+    let redirect: &str = format!("307 On\r\nlocation: http://{address}/first").leak();
+    for user in ["a", crate::IDENTITY_TOKEN_USER] {
+        for place in ["/v2/", "/token", "/v2/app/manifests/latest", "/layer"] {
+            let pulled = pull_as(user, |path| (path == place).then_some(redirect), whole);
+            assert_eq!(pulled.is_ok(), place == "/v2/", "{place}: {pulled:?}");
+        }
+    }
+    drop(TcpStream::connect(address));
+    let heard = heard.join().unwrap();
+    assert_eq!(heard.matches("/second HTTP").count(), 8, "{heard}");
+    assert!(!heard.contains("authorization") && !heard.contains("content-length"), "{heard}");
+    let endless = pull_as("a", |_| Some("307 On\r\nlocation: /v2/"), whole).unwrap_err();
+    assert!(endless.to_string().contains("redirects more than 10 times"), "{endless}");
+}
