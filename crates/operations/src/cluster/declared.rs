@@ -49,6 +49,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     ops::require(&planner.call.principal, Role::Admin, "")?;
     let config: Value = changes.iter().map(|(key, value)| (key, value.as_deref().unwrap_or(DEFAULT))).collect();
     planner.rehearse(Command::ConfigureCluster { changes: changes.into_iter().collect() })?;
+    crate::topic::declared::hold_defaults(planner, change, &before)?;
     change.step("cluster.configure", json!({ "config": config }));
     change.compare(&entry_of(&before), &entry_of(&planner.state));
     change.data_loss = data_loss(&before, &planner.state).map(|(loss, _)| loss);

@@ -70,7 +70,14 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let (file, manifest) = read(&input.file)?;
     let state = Metadata::clone(&*latest(&call).await?);
     let volume_node = crate::volume::declared::default_node(&call, &state, &manifest).await;
-    let planner = Planner { call: &call, manifest: &manifest, state, volume_node, acls: Default::default() };
+    let planner = Planner {
+        call: &call,
+        manifest: &manifest,
+        state,
+        volume_node,
+        acls: Default::default(),
+        held_defaults: Default::default(),
+    };
     let (unchanged, mut changes): (Vec<_>, Vec<_>) =
         planner.plan(&file)?.into_iter().partition(|it| it.steps.is_empty());
     if !input.steps {

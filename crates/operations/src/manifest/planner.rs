@@ -21,6 +21,8 @@ pub(crate) struct Planner<'a> {
     pub volume_node: Option<NodeId>,
     /// The ACLs that the file declares as present.
     pub acls: BTreeSet<Acl>,
+    /// The old defaults that each topic has as its own settings until its entry is applied.
+    pub held_defaults: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Planner<'_> {
@@ -42,7 +44,7 @@ impl Planner<'_> {
         let manifest = self.manifest;
         let of_kind = |kind: &'static Kind| kind.entries(manifest).enumerate().map(move |entry| (kind, entry));
         let mut entries: Vec<_> = KINDS.into_iter().flat_map(of_kind).collect();
-        entries.sort_by_key(|(kind, (_, entry))| (!self.precedes_defaults(kind, entry), self.phase(kind, entry)));
+        entries.sort_by_key(|(kind, (_, entry))| self.phase(kind, entry));
         let (mut changes, mut seen) = (Vec::new(), BTreeMap::new());
         for (kind, (index, entry)) in entries {
             let (path, name) = if kind.is_single() {
@@ -79,15 +81,6 @@ impl Planner<'_> {
             OpError::new(ErrorCode::FailedPrecondition, "you would lose your own role before the file is applied")
                 .hint("let another administrator apply it, or use `muster user revoke`")
         })
-    }
-
-    /// Whether the entry is an existing topic that resets none of its settings. Such a topic is changed before the cluster's
-    /// defaults, so that a default which the file overrides for it never applies to it.
-    fn precedes_defaults(&self, kind: &Kind, entry: &Value) -> bool {
-        let topic =
-            self.state.topics.get(name_of(entry)).filter(|_| kind.noun == "topic" && entry["state"] != "absent");
-        self.manifest["cluster"].is_object()
-            && topic.is_some_and(|topic| topic.config.iter().all(|(key, _)| entry["config"].get(key).is_some()))
     }
 
     /// What others need comes first. Records and volumes are deleted only after all else has worked.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use stream::topic::{Compaction, Retention, check_config, check_name, is_throttle};
 
 use super::configure::DEFAULT;
-use crate::manifest::{Change, Kind, Planner, concise, typed};
+use crate::manifest::{Change, Kind, Planner, concise, items, typed};
 use crate::{Ports, rights};
 
 pub(crate) const KIND: Kind =
@@ -79,8 +79,37 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     })
 }
 
+/// Adds the steps that go before a change of the cluster's defaults, from those of `before` to the planner's.
+///
+/// Old settings with new defaults, or the reverse, can delete records that both the old and the new state keep. So a topic
+/// whose settings change too gets the old defaults as its own, and [`update`] replaces all its settings in one step.
+pub(crate) fn hold_defaults(planner: &mut Planner<'_>, change: &mut Change, before: &Metadata) -> Result<(), OpError> {
+    let manifest = planner.manifest;
+    let entries = items(&manifest[KIND.list]).filter(|entry| entry["state"] != "absent");
+    // A wrong entry is reported when its turn comes, with its own line.
+    for Entry { name, config, .. } in entries.filter_map(|entry| typed(entry).ok()) {
+        let Some(topic) = before.topics.get(&name) else { continue };
+        if config == Entry::of(topic).config || before.check_writable(&name).is_err() {
+            continue;
+        }
+        let with_old_defaults = planner.state.config_to_restore(before, topic, false);
+        let held: BTreeMap<_, _> = with_old_defaults.into_iter().filter(|it| !topic.config.contains(it)).collect();
+        if !held.is_empty() {
+            let changes = held.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+            planner.rehearse(Command::ConfigureTopic { name: name.clone(), changes, replace: false })?;
+            change.step("topic.configure", json!({ "name": name, "config": held }));
+            planner.held_defaults.insert(name, held);
+        }
+    }
+    Ok(())
+}
+
 fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, entry: Entry) -> Result<(), OpError> {
-    let (before, name, replication_factor) = (Entry::of(topic), &topic.name, topic.replication_factor);
+    let name = &topic.name;
+    let replication_factor = topic.replication_factor;
+    let held = planner.held_defaults.remove(name).unwrap_or_default();
+    let mut before = Entry::of(topic);
+    before.config.retain(|key, _| !held.contains_key(key));
     let voters = super::view(&planner.state, topic, 0).voters_min;
     if entry
         .replication_factor
@@ -97,7 +126,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
         change.add_notes(["new records with the same key may go to another partition".into()]);
     }
     if entry.config != before.config {
-        let keys = before.config.keys().chain(entry.config.keys());
+        let keys = before.config.keys().chain(held.keys()).chain(entry.config.keys());
         let changes: Vec<_> = keys.map(|key| (key.clone(), entry.config.get(key).cloned())).collect();
         let config: Value = changes.iter().map(|(key, value)| (key, value.as_deref().unwrap_or(DEFAULT))).collect();
         planner.rehearse(Command::ConfigureTopic { name: name.clone(), changes, replace: false })?;
