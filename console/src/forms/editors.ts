@@ -104,10 +104,13 @@ function exactTime(ms: number): string {
 }
 
 async function backupSchedule(): Promise<Values> {
-  const { schedule } = await call("backup.status", {});
+  const { schedule } = await call("backup.status", { with_access: true });
   if (!schedule) return {};
   return {
     ...schedule,
+    ...schedule.access,
+    secret_access_key: schedule.access?.access_key_id ? HIDDEN : null,
+    session_token: schedule.access?.has_session_token ? HIDDEN : null,
     passphrase: schedule.encrypted ? HIDDEN : null,
     every: exactTime(schedule.every_ms),
     keep_for: schedule.keep_for_ms && exactTime(schedule.keep_for_ms),

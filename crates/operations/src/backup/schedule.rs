@@ -40,7 +40,7 @@ pub(super) fn operation() -> Operation<Ports> {
     let route = (Method::Put, "/v1/backups/schedule");
     on_store(Operation::new("backup.schedule", "Make backups regularly", route, run))
         .docs(
-            "Checks that the store can be written, and replaces the cluster's one schedule. Passphrase and access key \
+            "Checks that the store can be written, and replaces the cluster's one schedule. Passphrase and secret key \
              are stored as secrets, and never shown; keep a copy of them outside the cluster. Backups to a directory \
              are always made by the same node, backups to S3 by any.",
         )

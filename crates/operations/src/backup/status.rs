@@ -1,13 +1,21 @@
 //! `backup.status`: the schedule, what runs, and how the last backup ended.
 
 use metadata::Metadata;
-use ops::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope, human};
+use ops::{Call, Example, Human, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, latest, node_name};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// Also show the endpoint, region and key id of the schedule's store. It needs the role admin.
+    #[serde(default)]
+    with_access: bool,
+}
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Status {
@@ -31,6 +39,19 @@ struct Schedule {
     without_volumes: bool,
     /// Until the next backup; 0 if it is due.
     next_in_ms: u64,
+    unencrypted_secrets: bool,
+    /// Null without `with_access`.
+    access: Option<Access>,
+}
+
+/// How a store in S3 is reached, without the secrets.
+#[derive(Serialize, JsonSchema)]
+struct Access {
+    endpoint: Option<String>,
+    region: Option<String>,
+    access_key_id: Option<String>,
+    virtual_host: bool,
+    has_session_token: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -64,8 +85,23 @@ pub(super) fn operation() -> Operation<Ports> {
         .human(Human::Text(text))
 }
 
-async fn run(call: Call<Ports>, _: NoInput) -> Result<Status, OpError> {
-    Ok(view(&call, &*latest(&call).await?))
+async fn run(call: Call<Ports>, input: Input) -> Result<Status, OpError> {
+    let metadata = latest(&call).await?;
+    let mut status = view(&call, &metadata);
+    if input.with_access {
+        ops::require(&call.principal, Role::Admin, "")?;
+        if let Some((shown, schedule)) = status.schedule.as_mut().zip(metadata.backups.schedule.as_ref()) {
+            let access = super::store::access_of(&call, schedule)?;
+            shown.access = Some(Access {
+                endpoint: access.endpoint,
+                region: access.region,
+                access_key_id: access.access_key_id,
+                virtual_host: access.virtual_host,
+                has_session_token: access.session_token.is_some(),
+            });
+        }
+    }
+    Ok(status)
 }
 
 pub(super) fn view(call: &Call<Ports>, metadata: &Metadata) -> Status {
@@ -79,6 +115,8 @@ pub(super) fn view(call: &Call<Ports>, metadata: &Metadata) -> Status {
             keep: schedule.keep,
             keep_for_ms: schedule.keep_for.map(|age| age.0),
             without_volumes: schedule.without_volumes,
+            unencrypted_secrets: schedule.unencrypted_secrets,
+            access: None,
             next_in_ms: u64::try_from(schedule.due.0.saturating_sub(call.clock.now().wall.0)).unwrap_or(0),
         }),
         running: backups.job.as_ref().map(|job| Running {
@@ -105,6 +143,11 @@ pub(super) fn text(status: &Value) -> String {
         let young = it["keep_for_ms"].as_u64().map(|ms| format!(", and all of the last {}", human::duration(ms)));
         let next = if it["next_in_ms"] == 0 { "now".to_owned() } else { format!("in {}", span(&it["next_in_ms"])) };
         lines.push(("store", format!("{}{node}, {encrypted}", human::text(&it["store"]))));
+        for (title, field) in [("endpoint", "endpoint"), ("region", "region"), ("key id", "access_key_id")] {
+            if let Some(value) = it["access"][field].as_str() {
+                lines.push((title, human::one_line(value)));
+            }
+        }
         lines.push(("schedule", format!("every {}, next {next}", span(&it["every_ms"]))));
         lines.push(("keeps", format!("the newest {}{}", it["keep"], young.unwrap_or_default())));
     } else {

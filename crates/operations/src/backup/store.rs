@@ -2,7 +2,7 @@
 
 use base::{ClusterVersion, ErrorCode, NodeId};
 use futures::{StreamExt, stream};
-use metadata::{BACKUP_STORE_PURPOSE, Metadata};
+use metadata::{BACKUP_STORE_PURPOSE, BackupSchedule, Metadata};
 use ops::{Call, Local, OpError, Operation, Permission, Scope, Typed};
 
 use super::calls::{BackupAction, BackupRequest, BackupStep, RunBackup, StoreAccess};
@@ -85,8 +85,13 @@ fn scheduled(
         return Err(OpError::field("store", "is missing")
             .hint("give a directory such as /var/backups/muster, or s3://BUCKET/PREFIX"));
     };
+    Ok((access_of(call, schedule)?, schedule.node))
+}
+
+/// The schedule's store with its secrets.
+pub(super) fn access_of(call: &Call<Ports>, schedule: &BackupSchedule) -> Result<StoreAccess, OpError> {
     let json = call.context.vault.open(BACKUP_STORE_PURPOSE, &schedule.access).map_err(failure)?;
-    Ok((serde_json::from_slice(&json).map_err(|_| unexpected())?, schedule.node))
+    serde_json::from_slice(&json).map_err(|_| unexpected())
 }
 
 /// Without the line ending that `echo` and editors add to a file.
