@@ -134,6 +134,7 @@ test-programs: timed-setup
 test-long: export TEST_LONG = 1
 test-long: test-programs
 	@scripts/setup --monitoring
+	@scripts/setup --s3 || echo "the test with SeaweedFS will fail; the others do not need it"
 	@$(RUN_TESTS) --suite long; long=$$?; $(RUN_TESTS) -p testkit cluster::access:: cluster::beam:: cluster::operate:: && exit $$long
 
 ## make test-vms   images, programs, networks, disks and failover with real guests; `make test` has a short form

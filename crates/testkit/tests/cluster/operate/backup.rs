@@ -5,6 +5,7 @@ mod busy;
 mod flaws;
 mod parts;
 mod s3;
+mod seaweedfs;
 mod whole;
 
 use anyhow::Context;

@@ -96,6 +96,7 @@ fn every_source_gives_the_same_image_and_it_runs() {
         shell.fails(&format!("muster image pull {at}/app:v2"), "has no such image")?;
         shell.fails(&format!("muster image pull 127.0.0.1:{}/app", free_port()?), "cannot be reached")?;
         log_in(folder, &shell)?;
+        apply_pulls(folder, &shell)?;
 
         shell.says(&format!("muster run {at}/app:v1"), "world 1000 1234:70000 4750 CapEff: 000000000000000a gone")?;
 
@@ -118,6 +119,18 @@ fn push_index(shell: &Shell, registry: SocketAddr) -> anyhow::Result<()> {
     shell
         .run(&format!("curl -fsS --noproxy '*' -X PUT -H '{kind}' -d '{index}' {registry}/v2/app/manifests/both"))
         .map(drop)
+}
+
+fn apply_pulls(folder: &Folder, shell: &Shell) -> anyhow::Result<()> {
+    let (_registry, at) = serve(folder, true)?;
+    let image = format!("{at}/app:v1");
+    let manifest = json!({ "vms": [{ "name": "declared", "image": image, "egress": ["none"], "state": "stopped" }] });
+    std::fs::write(folder.path().join("vms.json"), manifest.to_string())?;
+    let apply = "muster apply -f vms.json --yes";
+    shell.fails(apply, "denies access")?;
+    shell.run(&format!("skopeo login --authfile config.json --tls-verify=false -u me -p secret {at}; {apply}"))?;
+    ensure!(shell.image(&image)?["digest"] == shell.image("app")?["digest"]);
+    shell.says(apply, "nothing to change")
 }
 
 fn log_in(folder: &Folder, shell: &Shell) -> anyhow::Result<()> {
