@@ -53,9 +53,14 @@ fn list(tools: &Tools, format: Format) -> anyhow::Result<()> {
     ];
     let unlisted: Vec<_> = tools.unlisted().map(mcp::Tool::row).collect();
     if format != Format::Human {
-        let mut document = json!({ "tools": tools.rows() });
+        // Scripts rely on `tools` having every tool that can be called.
+        let mut rows = tools.rows();
+        let listed: Value = rows.iter().map(|row| row["name"].clone()).collect();
+        rows.extend(unlisted);
+        rows.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
+        let mut document = json!({ "tools": rows });
         if format != Format::Csv {
-            document["unlisted"] = unlisted.into();
+            document["listed"] = listed;
         }
         return terminal::print(doors::render::document(&document, format));
     }

@@ -101,10 +101,16 @@ impl Client {
     /// Asks once more if the connection breaks before the answer and the key makes that harmless.
     fn ask(&self, spec: &Spec, call: &HttpCall, key: Option<&str>) -> Result<Answer, OpError> {
         let allowed = self.deadline.unwrap_or(spec.limits.deadline).min(spec.limits.deadline_max);
-        let wait = Duration::from_millis(allowed.0) + GRACE;
-        let response = match self.send(call, key, wait) {
+        if self.deadline.is_some_and(|asked| asked > allowed) {
+            // A node refuses a longer deadline, but scripts for release 0.2.0 rely on it being shortened.
+            static WARNING: std::sync::Once = std::sync::Once::new();
+            let limit = ops::human::duration(allowed.0);
+            let warning = format!("warning: --deadline is shortened to {limit}, the limit for {}", spec.name);
+            WARNING.call_once(|| crate::terminal::complain(&warning));
+        }
+        let response = match self.send(call, key, allowed) {
             Err(error) if key.is_some() && broke_off(&error) => {
-                self.send(call, key, wait).map_err(|_| self.no_answer(&error).hint(MAYBE_DONE))?
+                self.send(call, key, allowed).map_err(|_| self.no_answer(&error).hint(MAYBE_DONE))?
             }
             sent => sent.map_err(|error| self.no_answer(&error))?,
         };
@@ -136,8 +142,9 @@ impl Client {
         &self,
         call: &HttpCall,
         key: Option<&str>,
-        wait: Duration,
+        deadline: Millis,
     ) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
+        let wait = Duration::from_millis(deadline.0) + GRACE;
         // The scheme says nothing here: the route decides about TLS.
         let host = if matches!(self.route.channel, Channel::SocketFile(_)) { "127.0.0.1" } else { &self.route.address };
         let mut request = ureq::http::Request::builder()
@@ -150,7 +157,7 @@ impl Client {
         if let Some(key) = key {
             request = request.header(IDEMPOTENCY_HEADER, key);
         }
-        if let Some(deadline) = self.deadline {
+        if self.deadline.is_some() {
             request = request.header(DEADLINE_HEADER, deadline.0.to_string());
         }
         match &call.body {

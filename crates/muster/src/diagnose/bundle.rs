@@ -205,9 +205,13 @@ fn file_name(name: &str) -> String {
 fn end_of(path: &Path) -> anyhow::Result<String> {
     let about = path.metadata()?;
     ensure!(about.is_file(), "it is not a regular file");
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    let skipped = file.seek(SeekFrom::Start(about.len().saturating_sub(RECENT_LOG_BYTES_MAX as u64)))?;
+    let mut file = File::open(path)?;
+    let mut bytes = Vec::new();
+    // Secrets in UTF-16 are found only after decoding. The first two bytes tell the encoding.
+    (&file).take(2).read_to_end(&mut bytes)?;
+    let skipped = about.len().saturating_sub(RECENT_LOG_BYTES_MAX as u64).next_multiple_of(2);
+    file.seek(SeekFrom::Start(skipped + 2))?;
     file.take(RECENT_LOG_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
+    let text = ops::decode_text(&bytes).replace("\r\n", "\n").replace('\r', "\n");
     Ok(if skipped == 0 { &text } else { text.split_once('\n').map_or("", |(_, whole)| whole) }.to_owned())
 }

@@ -1,4 +1,6 @@
 //! Every input that is read from a file or standard input, in every way that people save files.
+//!
+//! Inputs that need real processes are tested in `testkit`, by the callers of `save_in_every_way()`.
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -59,6 +59,8 @@ fn agents_get_what_is_allowed_and_permitted() {
         ensure!(tools == json!(operations), "{tools}");
         let by_default = node.cli_json(&["mcp", "--list"])?;
         ensure!(by_default["tools"].as_array().context("no tools")?.iter().all(|tool| tool["read_only"] == true));
+        let has_secrets = ["tools", "listed"].map(|list| by_default[list].to_string().contains("secret_list"));
+        ensure!(has_secrets == [true, false], "{by_default}");
         let mistyped = node.cli(&["mcp", "--allow", "vm_stp"])?;
         ensure!(mistyped.status.code() == Some(2) && mistyped.text().contains("vm_stop?"), "{}", mistyped.text());
 

@@ -1,6 +1,7 @@
 //! What people give to the command line: odd lines, large records, and variables whose value went missing.
 
-use testkit::{Cluster, Folder, Shell};
+use anyhow::ensure;
+use testkit::{Cluster, Folder, Shell, save_in_every_way};
 
 #[test]
 fn lines_arrive_and_empty_restrictions_are_refused() {
@@ -24,11 +25,62 @@ fn lines_arrive_and_empty_restrictions_are_refused() {
             ("vm create web --node ''", "node"),
             ("acl add admin --topic '' --prefixed --operation read", "error"),
             ("acl add admin --topic log --host '' --operation read", "host"),
-            ("topic delete log --deadline 11m", "can be at most 10"),
         ] {
             shell.fails(&format!("muster {command}"), says)?;
         }
+        shell.says("muster topic list --deadline 11m", "--deadline is shortened to 10")?;
         shell.says("muster topic list", "log")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn logs_and_archives_are_read_however_they_were_saved() {
+    Folder::scenario("saved-inputs", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        // A bundle takes only the end of the long log.
+        shell.run(
+            r"printf 'Grüße\npassword=hunter2\nend\n' > short; yes $(seq 99) | head -n 9000 | cat - short > long",
+        )?;
+        for (log, part) in [("short", "cat"), ("long", "tail -n 3")] {
+            let mut ways = save_in_every_way(folder.path(), log)?;
+            // Redacting a long log takes seconds.
+            ways.retain(|way| log == "short" || way.ends_with("marked-cr"));
+            shell
+                .run(&format!("muster debug bundle {log}.tgz --log {}/{log}", ways.join(&format!("/{log} --log "))))?;
+            shell.run(&format!("tar -xzf {log}.tgz; rm -r saved"))?;
+            for (number, way) in (1..).zip(ways) {
+                let found = shell.run(&format!("{part} muster-bundle/local/{number}.log"))?;
+                ensure!(found.trim_end() == "Grüße\npassword=[redacted]\nend", "{way}/{log}: {found:?}");
+            }
+        }
+        shell.run("[ $(wc -c < muster-bundle/local/1.log) -lt 2000000 ]")?;
+        shell.fails("muster debug bundle --log /dev/zero", "not a regular file")?;
+
+        let shell = shell.with(r#"pack() { tar -C root --mtime @1 "$@" -c .; }"#);
+        shell.run("mkdir -p root/bin; cp /bin/busybox root/bin; pack | muster image import app -")?;
+        for (saving, refusal) in [
+            ("pack --format ustar", None),
+            ("pack --format pax", None),
+            ("pack | gzip -1", None),
+            ("pack | zstd", None),
+            ("pack | xz -0", Some("xz -d")),
+            ("pack | head -c 9000", Some("error")),
+            // The `>` of Windows PowerShell does this to the output of `docker save`.
+            ("pack | iconv -f LATIN1 -t UTF-16", Some("error")),
+            ("true", Some("error")),
+        ] {
+            shell.run(&format!("{saving} > 'my file (cöpy 2)'"))?;
+            for import in ["muster image import app my\\ file*", "cat my\\ file* | muster image import app -"] {
+                match refusal {
+                    None => shell.says(import, "up to date"),
+                    Some(reason) => shell.fails(import, reason),
+                }
+                .map_err(|error| error.context(saving))?;
+            }
+        }
+        Ok(())
     });
 }
 

@@ -5,6 +5,7 @@ mod endings;
 mod failover;
 mod host;
 mod images;
+mod inputs;
 mod kernels;
 mod network;
 mod programs;

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use serde_json::Value;
-use testkit::{Folder, Process, rerun_in_own_network, wait_until};
+use testkit::{Folder, Process, rerun_in_own_network, save_in_every_way, wait_until};
 
 use super::lab::{links, script};
 use super::nodes::{LIMIT, Nodes, at_home, beam, finish, succeed};
@@ -72,6 +72,32 @@ fn ensure_tls_is_named_and_partitioned(home: &Path) -> anyhow::Result<()> {
         ensure_causes(&mut doctor(home, &format!("{node} {flags}"))?, cause)?;
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn cookie_and_certificates_are_read_however_saved() {
+    Folder::scenario("beam-doctor-inputs", |folder| {
+        let home = folder.path();
+        succeed(at_home("escript", home).arg(script("tls.escript")))?;
+        let client = "req -x509 -newkey ed25519 -nodes -subj /CN=client -keyout client.key -out client.pem";
+        succeed(at_home("openssl", home).args(client.split(' ')))?;
+        let flags = format!("-proto_dist inet_tls -ssl_dist_optfile {:?}", home.join("tls.conf"));
+        let nodes = Nodes::start(home, &["--size", "1", "--erl", &flags])?;
+        fs::copy(&nodes.cookie_file, home.join("cookie"))?;
+        for file in ["ca.pem", "client.pem", "client.key"] {
+            save_in_every_way(home, file)?;
+        }
+        let line = format!(
+            "--node a@127.0.0.1 --epmd-port {} --tls-server-name localhost \
+             --cookie-file cookie --tls-ca ca.pem --tls-cert client.pem --tls-key client.key",
+            nodes.epmd_port
+        );
+        for way in save_in_every_way(home, "cookie")? {
+            ensure_causes(doctor(home, &line)?.current_dir(home.join(way)), "")?;
+        }
+        Ok(())
+    });
 }
 
 /// The doctor names `cause`, and a real node starts only if there is none.
