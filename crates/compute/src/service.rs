@@ -41,6 +41,9 @@ pub struct Service {
     /// The nodes that could not start it, while others are being tried. Since cluster version 4.
     #[n(7)]
     pub failed_starts: Option<Vec<crate::relocation::FailedStart>>,
+    /// Whether the last run with the current settings worked; none until such a run has ended. Since cluster version 4.
+    #[n(8)]
+    pub worked: Option<bool>,
 }
 
 /// The end of a start.
@@ -194,15 +197,42 @@ pub fn release_lease(vm: &mut VmRecord) {
     }
 }
 
+/// Whether the VM is well, and has run for long enough to trust its settings.
+fn is_proven(vm: &VmRecord, now: Wall) -> bool {
+    let proven_after = if vm.restarts == 0 { STABLE_AFTER.0.cast_signed() } else { lifecycle::SHORT_RUN_MS };
+    vm.is_well() && now.0 - vm.changed.0 >= proven_after
+}
+
+/// Remembers whether a run worked when a change ends it, because a stopped VM has no health. Since cluster version 4.
+pub fn judge_run(vm: &mut VmRecord, before: &VmRecord, now: Wall) {
+    let has_new_settings = vm.revision() != before.revision() && vm.spec.for_host() != before.spec.for_host();
+    let Some(service) = &mut vm.service else { return };
+    if has_new_settings {
+        service.worked = None;
+    } else if before.phase == VmPhase::Running && vm.phase != VmPhase::Running {
+        // A program that succeeds skips the phase Stopping, and may be as short as it likes.
+        let has_succeeded = vm.phase == VmPhase::Stopped && before.is_well();
+        let has_crashed = matches!(vm.phase, VmPhase::Restarting | VmPhase::Failed);
+        service.worked = Some(has_succeeded || (!has_crashed && is_proven(before, now)));
+    }
+}
+
+/// Drops the settings that a rollback would restore.
+pub fn forget_previous(vm: &mut VmRecord) -> Outcome {
+    if let Some(service) = &mut vm.service {
+        service.previous = None;
+    }
+    Outcome::Same
+}
+
 /// Keeps the settings for a rollback, before an update replaces them. Settings that do not work never displace earlier
 /// ones. Since cluster version 4.
 pub fn keep_for_rollback(vm: &mut VmRecord, now: Wall) {
-    let proven_after = if vm.restarts == 0 { STABLE_AFTER.0.cast_signed() } else { lifecycle::SHORT_RUN_MS };
     let works = match vm.phase {
         VmPhase::Stopping | VmPhase::Stopped if vm.desired == VmDesired::Stopped => {
-            vm.restarts == 0 && vm.reason != lifecycle::NEVER_RAN
+            vm.reason != lifecycle::NEVER_RAN && vm.service.as_ref().is_some_and(|service| service.worked == Some(true))
         }
-        _ => vm.is_well() && now.0 - vm.changed.0 >= proven_after,
+        _ => is_proven(vm, now),
     };
     let service = vm.service.get_or_insert_default();
     if works || service.previous.is_none() {

@@ -202,6 +202,8 @@ pub struct VmReport {
 
 /// The reason for an exit when the guest powered itself off. Such a VM is not restarted.
 pub const GUEST_SHUTDOWN: &str = "guest-shutdown";
+/// The reason for an exit when a guest with disks that outlast it was asked to power off, and did not.
+pub const UNCLEAN_SHUTDOWN: &str = "unclean-shutdown";
 
 /// What happened.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

@@ -37,6 +37,17 @@ pub struct VolumeRecord {
     /// The latest task that succeeded. Until there is one, the volume has no file.
     #[n(8)]
     pub succeeded: Option<u64>,
+    /// Set until the next writer runs, or a snapshot is restored. Since cluster version 4.
+    #[n(9)]
+    pub unclean: Option<UncleanShutdown>,
+}
+
+/// The last writer of a volume did not power off, so the volume may lack data.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct UncleanShutdown {
+    /// The writer's name, if this happened at its deletion and no VM has taken the name since.
+    #[n(0)]
+    pub deleted_vm: Option<String>,
 }
 
 impl VolumeRecord {

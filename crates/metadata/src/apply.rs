@@ -2,6 +2,7 @@
 
 use base::{ErrorCode, NodeId, TopicId, Wall, hash64};
 use compute::lifecycle::{delete, stop};
+use compute::service::forget_previous;
 
 use crate::{Command, CommandEnvelope, CommandResult, Metadata};
 
@@ -104,6 +105,7 @@ impl Metadata {
                 self.update_vm(context, *vm, *revision, spec, *stay_on)
             }
             Command::ExpireVm { start } => self.expire_vm(context, *start),
+            Command::ForgetPreviousVmSpec { vm } => self.change_vm_by_id(context, *vm, forget_previous),
             Command::DeleteOrphanVm { vm } => self.change_vm_by_id(context, *vm, |vm| delete(vm, context.now)),
             Command::ExplainVm { vm, reason } => self.explain_vm(context, *vm, reason),
             Command::ReportVm { node, report } => self.report_vm(context, *node, report),

@@ -219,6 +219,12 @@ pub enum Command {
         #[n(0)]
         vm: VmId,
     },
+    /// A VM loses the settings that a rollback would restore.
+    #[n(150)]
+    ForgetPreviousVmSpec {
+        #[n(0)]
+        vm: VmId,
+    },
     /// Planner: why a VM stays pending.
     #[n(14)]
     ExplainVm {

@@ -12,6 +12,7 @@ impl Command {
             _ => matches!(
                 self.body(),
                 Command::EraseDeletedValues { .. }
+                    | Command::ForgetPreviousVmSpec { .. }
                     | Command::ChangeSecrets { .. }
                     | Command::ChangeAuthority { .. }
                     | Command::ChangeSso { .. }

@@ -50,6 +50,7 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("vm.starting", "a VM has a node, which starts it"),
     ("vm.stopped", "a VM does not run"),
     ("vm.stopping", "a VM is being shut down: by `muster vm stop`, for an update, or because it leaves its node"),
+    ("vm.unclean_shutdown", "a guest did not power off, so its volumes or its kept root may lack data"),
     ("vm.unhealthy", "the health check of a VM failed too often in a row"),
     ("vm.updated", "`muster vm update` changed the settings of a VM"),
     ("volume.created", "a new volume or a clone is ready"),

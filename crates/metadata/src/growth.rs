@@ -136,6 +136,7 @@ impl Command {
             | Command::DeleteAcls { .. }
             | Command::EndLease { .. }
             | Command::EraseDeletedValues { .. }
+| Command::ForgetPreviousVmSpec { .. }
             | Command::RevokeToken { .. }
             | Command::ChangeAlert { .. }
             // Replacing a key that has leaked cannot wait.

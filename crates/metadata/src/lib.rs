@@ -45,6 +45,7 @@ mod sso;
 mod state;
 mod tokens;
 mod topics;
+mod unclean_shutdowns;
 mod version;
 mod vm_hosts;
 mod vm_references;

@@ -85,6 +85,7 @@ impl Command {
             | Command::RetireReplica { .. }
             | Command::SetClusterVersion { .. } => ClusterVersion::V1,
             Command::EraseDeletedValues { .. }
+            | Command::ForgetPreviousVmSpec { .. }
             | Command::ChangeBackups { change: crate::BackupChange::End(_, crate::BackupOutcome::Flawed { .. }) } => {
                 ClusterVersion::V4
             }

@@ -66,6 +66,7 @@ impl Metadata {
             // The epochs of an earlier VM of the name would fence this one's lines.
             self.delete_topic(context, &topic);
         }
+        self.disown_unclean_volumes(name);
         self.next.vm += 1;
         let id = VmId(self.next.vm);
         let record = VmRecord {
@@ -221,7 +222,13 @@ impl Metadata {
         let hosts: Vec<_> =
             active.filter(|it| !it.member.capabilities.hypervisors.is_empty()).map(|it| it.member.node).collect();
         let name = self.member_name(node).to_owned();
-        self.change_vm_by_id(context, report.vm, |vm| relocation::report(vm, node, &name, report, &hosts, context.now))
+        let before = self.vms.get(&report.vm).cloned();
+        let result = self
+            .change_vm_by_id(context, report.vm, |vm| relocation::report(vm, node, &name, report, &hosts, context.now));
+        if let (CommandResult::Done, Some(vm)) = (&result, before) {
+            self.track_shutdown(context, &vm, &report.event);
+        }
+        result
     }
 
     pub(crate) fn change_vm_by_id(
@@ -239,6 +246,9 @@ impl Metadata {
         let before = vm.clone();
         let outcome = change(&mut vm);
         service::settle(&mut vm, before.start_id(), self.nodes.len());
+        if self.cluster_version >= ClusterVersion::V4 {
+            service::judge_run(&mut vm, &before, context.now);
+        }
         if self.needs_no_lease(&vm) {
             service::release_lease(&mut vm);
         }
@@ -272,7 +282,7 @@ impl Metadata {
         self.publish_vm_event(context, vm, &vm.phase.as_str().to_lowercase(), vm.phase.as_str());
     }
 
-    fn publish_vm_event(&mut self, context: Context, vm: &VmRecord, name: &str, phase: &str) {
+    pub(crate) fn publish_vm_event(&mut self, context: Context, vm: &VmRecord, name: &str, phase: &str) {
         let node = vm.assignment.map(|assignment| assignment.node);
         let node_name = node.and_then(|node| self.nodes.get(&node)).map(|node| node.member.name.clone());
         let mut event = json!({

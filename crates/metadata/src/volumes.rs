@@ -43,7 +43,7 @@ fn check_idle(volume: &VolumeRecord) -> Checked {
     not_now(format!("volume {0} is busy ({1}); `muster volume wait {0}` waits for it", volume.name, change.state()))
 }
 
-fn mounts(spec: &VmSpec) -> impl Iterator<Item = &VolumeMount> {
+pub(crate) fn mounts(spec: &VmSpec) -> impl Iterator<Item = &VolumeMount> {
     spec.options.iter().flat_map(|options| &options.disks.volumes)
 }
 
@@ -170,7 +170,18 @@ impl Metadata {
             return not_now(format!("{node} is not active: it gets no new volumes"));
         }
         let (id, name, created, snapshots) = (context.index, name.to_owned(), context.now, Vec::new());
-        Ok(VolumeRecord { id, name, node, size_mib, created, snapshots, task: None, failure: None, succeeded: None })
+        Ok(VolumeRecord {
+            id,
+            name,
+            node,
+            size_mib,
+            created,
+            snapshots,
+            task: None,
+            failure: None,
+            succeeded: None,
+            unclean: None,
+        })
     }
 
     fn new_clone(&self, context: Context, name: &str, source: &str, snapshot: Option<&str>) -> Checked<VolumeRecord> {
@@ -268,7 +279,10 @@ fn complete(context: Context, volume: &mut VolumeRecord, task: &VolumeTask) -> s
             volume.snapshots.push(VolumeSnapshot { id, name: name.clone(), size_mib, created });
             json!({ "event": "volume.snapshot_created", "snapshot": name })
         }
-        VolumeChange::Restore(name) => json!({ "event": "volume.restored", "snapshot": name }),
+        VolumeChange::Restore(name) => {
+            volume.unclean = None;
+            json!({ "event": "volume.restored", "snapshot": name })
+        }
         VolumeChange::DeleteSnapshot(name) => {
             volume.snapshots.retain(|snapshot| snapshot.name != *name);
             json!({ "event": "volume.snapshot_deleted", "snapshot": name })

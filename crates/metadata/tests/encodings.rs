@@ -91,8 +91,38 @@ fn volumes() {
         task: Some(compute::VolumeTask { id: 8, change: VolumeChange::Grow(128) }),
         failure: Some(compute::VolumeFailure { task: 7, code: ErrorCode::DiskFull, reason: "why".into() }),
         succeeded: Some(6),
+        unclean: None,
     };
     fixtures.value(ClusterVersion::V3, "record", &record);
+    let unclean = Some(compute::UncleanShutdown { deleted_vm: Some("web".into()) });
+    fixtures.value(ClusterVersion::V4, "unclean", &compute::VolumeRecord { unclean, ..record });
+    fixtures.finish();
+}
+
+#[test]
+fn services() {
+    use compute::service::{Exit, Service};
+
+    let mut fixtures = Fixtures::of(CRATE, "services");
+    let service = Service {
+        revision: 2,
+        fencing: compute::Fencing::On,
+        exit: Some(Exit { code: Some(3), reason: "why".into() }),
+        healthy: Some(false),
+        has_run: true,
+        lost_on: Some(NodeId(4)),
+        previous: None,
+        failed_starts: None,
+        worked: None,
+    };
+    fixtures.value(ClusterVersion::V3, "service", &service);
+    let updated = Service {
+        previous: Some(Box::new(VmSpec { options: Some(Box::default()), ..spec() })),
+        failed_starts: Some(vec![compute::relocation::FailedStart { node: NodeId(5), reason: "why not".into() }]),
+        worked: Some(true),
+        ..service
+    };
+    fixtures.value(ClusterVersion::V4, "updated", &updated);
     fixtures.finish();
 }
 
@@ -102,6 +132,7 @@ fn service_commands() -> Vec<Command> {
         Command::UpdateVm { vm, revision: 2, spec, stay_on: Some(NodeId(3)) },
         Command::ExpireVm { start: compute::StartId { vm, epoch: VmEpoch(6), incarnation: VmIncarnation(7) } },
         Command::DeleteOrphanVm { vm },
+        Command::ForgetPreviousVmSpec { vm },
     ]
 }
 

@@ -174,7 +174,7 @@ impl ExitReason {
             ExitReason::Superseded => "superseded",
             ExitReason::HostShutdown => "host-shutdown",
             ExitReason::HostDiskFull => "host-disk-full",
-            ExitReason::UncleanShutdown => "unclean-shutdown",
+            ExitReason::UncleanShutdown => compute::UNCLEAN_SHUTDOWN,
         }
     }
 }

@@ -457,21 +457,30 @@ impl Supervisor {
                 }
                 _ => self.exited(reason, detail, exit_code),
             },
-            Some((Purpose::Stop, _)) if unclean => self.exited(ExitReason::UncleanShutdown, detail, exit_code),
+            // A program's exit code would promise that its data is durable.
+            Some((Purpose::Stop | Purpose::Finish(_), _)) if unclean => {
+                self.exited(ExitReason::UncleanShutdown, detail, exit_code)
+            }
             Some((Purpose::Stop, step)) => {
                 self.settle();
                 let graceful = step == EndStep::Asked && reason == ExitReason::GuestShutdown;
                 self.report(VmEventKind::Stopped { graceful });
             }
             Some((Purpose::Shutdown, _)) => {
-                self.exited(ExitReason::HostShutdown, format!("this node is shutting down; {detail}"), exit_code);
+                let reason = if unclean { ExitReason::UncleanShutdown } else { ExitReason::HostShutdown };
+                self.exited(reason, format!("this node is shutting down; {detail}"), exit_code);
                 self.finished = true;
             }
             Some((Purpose::Finish(Exit { code, reason }), _)) => {
                 self.settle();
                 self.report(VmEventKind::Finished { code, reason });
             }
-            Some((Purpose::Remove, _)) => self.removed(),
+            Some((Purpose::Remove, _)) => {
+                if unclean {
+                    self.exited(ExitReason::UncleanShutdown, detail, exit_code);
+                }
+                self.removed();
+            }
             Some((Purpose::Supersede { spec, cancelled }, _)) => {
                 self.exited(ExitReason::Superseded, "it was replaced by a newer start".to_owned(), exit_code);
                 if cancelled {

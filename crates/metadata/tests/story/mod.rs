@@ -107,7 +107,7 @@ pub fn tell_later(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResu
     state
 }
 
-/// What comes with version 4: the cluster gets a setting, and an Erlang application stops.
+/// What comes with version 4: the cluster gets a setting, an Erlang application stops, and a guest does not power off.
 pub fn at_version_4(state: &Metadata) -> Metadata {
     let mut state = state.clone();
     state.cluster_version = ClusterVersion::V4;
@@ -118,7 +118,10 @@ pub fn at_version_4(state: &Metadata) -> Metadata {
         Command::ChangeBeam { name: "shop".into(), change: beam::of_applications(epoch) },
         Command::ConfigureCluster { changes: vec![("log.retention.ms".into(), Some("-1".into()))] },
     ];
-    for command in commands {
+    let unclean = VmReportEvent::Exited { reason: compute::UNCLEAN_SHUTDOWN.into() };
+    let report = VmReport { vm: VmId(2), epoch: VmEpoch(1), incarnation: VmIncarnation(1), event: unclean };
+    let hanging = [Command::StopVm { name: "idle".into() }, Command::ReportVm { node: NodeId(1), report }];
+    for command in commands.into_iter().chain(of_a_service()).chain(hanging) {
         let wall = Wall(BEGIN + 1_000 * state.applied as i64);
         state.apply(state.applied + 1, &CommandEnvelope::new(None, wall, command));
     }

@@ -60,10 +60,7 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
         .and_then(|interrupted| interrupted.map_or_else(|| attach::run(&api, vm, args, &events), Ok));
     let mut volumes = create["volume"].as_array().into_iter().flatten().filter_map(Value::as_str);
     if outcome.is_ok() && volumes.any(|volume| !volume.ends_with(":ro")) {
-        write_out(api, lease, &create["name"], &events).with_context(|| {
-            let name = ops::human::text(&create["name"]);
-            format!("the volumes may not have all data yet; `muster vm wait {name} --until gone` waits for that")
-        })?;
+        write_out(api, lease, &create["name"], &events)?;
         return outcome;
     }
     // Its name, ports and volumes are free when this process ends.
@@ -71,7 +68,8 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     if let Err(error) = revoke().and_then(|_| api.once("vm.wait", &gone))
         && error.code != ErrorCode::NotFound
     {
-        terminal::complain(&format!("muster: the VM will be deleted later: {error}"));
+        let delay = if error.code == ErrorCode::FailedPrecondition { "" } else { "the VM will be deleted later: " };
+        terminal::complain(&format!("muster: {delay}{error}"));
     }
     outcome
 }
@@ -83,12 +81,19 @@ fn write_out(api: Api, lease: Value, name: &Value, events: &Events) -> anyhow::R
         Err(error) if error.code != ErrorCode::NotFound => Err(error),
         _ => api.retrying("vm.wait", &gone).map(drop),
     });
+    let name = ops::human::text(name);
+    let unfinished =
+        format!("the volumes may not have all data yet; `muster vm wait {name} --until gone` waits for that");
     while !deleting.is_finished() {
         if let Some(Event::Signal(Signal::INT | Signal::TERM)) = events.next(LOOK_EVERY) {
-            bail!("interrupted");
+            bail!("{unfinished}: interrupted");
         }
     }
-    Ok(deleting.join().expect("a call does not panic")?)
+    match deleting.join().expect("a call does not panic") {
+        // The guest did not power off, so there is nothing left to wait for.
+        Err(error) if error.code == ErrorCode::FailedPrecondition => Err(error.into()),
+        outcome => outcome.context(unfinished),
+    }
 }
 
 fn keep(api: Api, lease: &Value) {

@@ -234,3 +234,111 @@ fn a_start_that_fails_is_tried_on_each_node_that_fits() {
         assert!(vm["phase"] == "Failed" && expected.iter().all(is_told), "{vm}");
     }
 }
+
+fn update(world: &Arc<World>, mut settings: Value) -> Value {
+    settings["name"] = "web".into();
+    world.value("vm.update", settings).unwrap()
+}
+
+#[test]
+fn an_exit_with_0_is_stable_only_without_a_restart() {
+    for (restart, expected) in [("on-failure", None), ("always", Some("VM web ended and is restarted: exit code 0"))] {
+        let world = running(json!({ "restart": restart }));
+        let waiting = world.output("vm.wait", json!({ "name": "web", "until": "stable" }));
+        let Ok(ops::Output::Stream(steps)) = waiting else { panic!("vm.wait streams") };
+        let mut steps = futures::executor::block_on_stream(steps);
+        steps.next().unwrap().unwrap();
+        finish(&world, 0);
+        assert_eq!(steps.last().unwrap().err().map(|error| error.message).as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_stopped_version_is_kept_only_if_it_worked() {
+    for (healthy, ran_ms, exits, kept) in [
+        (None, 6_000, false, "first"),
+        (Some(false), 6_000, false, "first"),
+        (Some(true), 1_000, false, "first"),
+        (Some(true), 6_000, false, "second"),
+        (None, 1_000, true, "first"),
+        (Some(true), 1_000, true, "second"),
+    ] {
+        let world = running(json!({ "command": ["first"], "health_cmd": "true" }));
+        update(&world, json!({ "command": ["second"] }));
+        report(&world, VmReportEvent::Stopped);
+        report(&world, VmReportEvent::Ready);
+        if let Some(healthy) = healthy {
+            report(&world, VmReportEvent::Health { healthy, detail: String::new() });
+        }
+        world.pass(Millis(ran_ms));
+        if !exits {
+            world.value("vm.stop", json!({ "name": "web" })).unwrap();
+        }
+        finish(&world, 0);
+        update(&world, json!({ "command": ["never started"] }));
+        update(&world, json!({ "command": ["last"] }));
+        world.value("vm.rollback", json!({ "name": "web" })).unwrap();
+        assert_eq!(web(&world).spec.options.unwrap().program.command, [kept], "{healthy:?}, {ran_ms} ms, {exits}");
+    }
+}
+
+#[test]
+fn forgotten_settings_leave_the_state() {
+    for at_once in [true, false] {
+        let world = running(json!({ "env": ["A=hunter2"], "files": [{ "path": "/a", "content": "hunter2" }] }));
+        let is_stored = || Core::metadata(&*world).encode().windows(7).any(|bytes| bytes == b"hunter2");
+        update(&world, json!({ "unset": ["env:A", "file:/a"], "forget_previous": at_once }));
+        assert_eq!(is_stored(), !at_once);
+        report(&world, VmReportEvent::Stopped);
+        report(&world, VmReportEvent::Ready);
+        let vm = update(&world, json!({ "forget_previous": true }));
+        assert!(!is_stored() && vm["changed"] == !at_once && vm["phase"] == "Running", "{vm}");
+        assert!(Command::ForgetPreviousVmSpec { vm: web(&world).id }.erases(&CommandResult::Done));
+    }
+}
+
+#[test]
+fn a_guest_that_did_not_power_off_fails_the_wait() {
+    for (operation, until, told) in [
+        ("vm.stop", "stopped", "stopped, but its guest did not power off: its disks"),
+        ("vm.delete", "gone", "deleted, but its guest did not power off: volume data"),
+    ] {
+        let world = World::new(1);
+        for name in ["data", "shared"] {
+            let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16 };
+            world.apply(Command::ChangeVolume { name: name.into(), change });
+            let task = Core::metadata(&*world).volumes[name].id;
+            world.apply(Command::FinishVolumeTask { name: name.into(), task, failure: None });
+        }
+        let create =
+            || world.value("vm.create", json!({ "name": "web", "volume": ["data:/a", "shared:/b:ro"] })).unwrap();
+        let remove = || {
+            let VmRecord { id: vm, epoch, incarnation, .. } = web(&world);
+            world.apply(Command::DeleteVm { name: "web".into() });
+            let report = VmReport { vm, epoch, incarnation, event: VmReportEvent::Removed };
+            world.apply(Command::ReportVm { node: NodeId(1), report });
+        };
+        let marked =
+            || [0, 1].map(|row| world.value("volume.list", json!({})).unwrap()["volumes"][row]["reason"] != "");
+        create();
+        world.vm_events("web", 1, &[VmReportEvent::Ready]);
+        world.value(operation, json!({ "name": "web" })).unwrap();
+        report(&world, VmReportEvent::Exited { reason: compute::UNCLEAN_SHUTDOWN.into() });
+        if until == "gone" {
+            remove();
+        }
+        assert_eq!(wait(&world, until).unwrap_err(), format!("VM web is {told} may lack data that was not synced"));
+        assert!(Core::metadata(&*world).outbox.values().any(|event| event.json.contains("vm.unclean_shutdown")));
+
+        // A later deletion loses nothing, but the volume stays marked until it has a writer again.
+        if until == "gone" {
+            create();
+        }
+        remove();
+        wait(&world, "gone").unwrap();
+        assert_eq!(marked(), [true, false]);
+        create();
+        world.vm_events("web", 1, &[VmReportEvent::Ready]);
+        assert_eq!(marked(), [false, false]);
+    }
+}

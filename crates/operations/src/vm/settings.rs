@@ -130,6 +130,15 @@ impl Settings {
         self.image.iter().try_for_each(|image| crate::image::authorize(call, metadata, image))
     }
 
+    /// Whether `setting` gets a value that is checked against the current one, which must not be unset first.
+    pub fn replaces(&self, setting: &str) -> bool {
+        match setting {
+            "egress" => self.egress.is_some(),
+            "root-size" | "root_size" => self.root_size.is_some(),
+            _ => false,
+        }
+    }
+
     /// The specification of a new VM.
     pub fn create(self, metadata: &Metadata, options: Box<VmOptions>) -> Result<VmSpec, OpError> {
         let memory_mib = self.memory_mib;

@@ -1,6 +1,6 @@
 //! `vm.update`: changes the image or settings of a virtual machine.
 
-use base::{ErrorCode, NodeId};
+use base::{ClusterVersion, ErrorCode, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
 use ops::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
@@ -17,7 +17,7 @@ use crate::common::{WRITE_ERRORS, latest};
 pub(super) const WAIT: FollowUp = FollowUp {
     flag: "wait",
     operation: "vm.wait",
-    help: "Wait until it has run for 5 s and is healthy; fail if it crashes",
+    help: "Wait until it has run for 5 s and is healthy; fail if it crashes or restarts",
 };
 
 #[derive(Deserialize, JsonSchema)]
@@ -31,6 +31,9 @@ struct Input {
     #[serde(default)]
     #[schemars(length(max = 1_024))]
     unset: Vec<String>,
+    /// Erase the earlier settings that `vm rollback` would restore, with their variables and files.
+    #[serde(default)]
+    forget_previous: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -67,9 +70,16 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     input.settings.authorize(&call, &metadata)?;
     let vm = super::find(&metadata, &input.name)?;
     let mut spec = vm.spec.clone();
-    input.unset.iter().try_for_each(|setting| unset(&mut spec, setting))?;
+    let mut removed = input.unset.iter().filter(|setting| !input.settings.replaces(setting));
+    removed.try_for_each(|setting| unset(&mut spec, setting))?;
     let spec = input.settings.apply(&metadata, spec)?;
-    replace_spec(&call, &metadata, vm, spec).await
+    let mut output = replace_spec(&call, &metadata, vm, spec).await?;
+    // Earlier cluster versions keep no settings.
+    if input.forget_previous && metadata.too_early(ClusterVersion::V4).is_none() {
+        super::change(&call, &vm.name, Command::ForgetPreviousVmSpec { vm: vm.id }).await?;
+        output.changed |= vm.previous_spec().is_some();
+    }
+    Ok(output)
 }
 
 pub(super) async fn replace_spec(

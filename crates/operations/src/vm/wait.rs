@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{ErrorCode, Millis, Mono, VmId};
 use compute::service::STABLE_AFTER;
-use compute::{StartId, VmPhase, VmRecord};
+use compute::{StartId, UNCLEAN_SHUTDOWN, VmPhase, VmRecord};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::Metadata;
@@ -26,7 +26,7 @@ enum Until {
     Running,
     /// Running, and its health check succeeds if it has one.
     Healthy,
-    /// Healthy, and running for 5 seconds. Fails as soon as the VM crashes.
+    /// Healthy, and running for 5 seconds. Fails as soon as the VM crashes or is restarted.
     Stable,
     Stopped,
     /// Deleted, including its files.
@@ -70,7 +70,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs(
             "Returns the current state and then each change, until the VM is in the state waited for. Fails if the VM is \
              Failed, was deleted, or is not in that state in time; the error tells its phase and the reason. A VM does not \
-             count as running while its node is unreachable.",
+             count as running while its node is unreachable. Waiting until it is stopped or gone fails if its guest \
+             did not write out the disks that remain.",
         )
         .examples(&[
             Example { command: "muster vm wait web", says: "wait until web runs" },
@@ -106,6 +107,8 @@ struct Waiting {
     shown: Option<VmView>,
     /// The start at which the VM was when the call came.
     first_start: Option<StartId>,
+    /// Whether its last recorded exit was an unclean shutdown when the call came.
+    was_unclean: bool,
     /// The start that is known to run, and since when.
     running: Option<(StartId, Mono)>,
     now: Mono,
@@ -120,8 +123,20 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     let began = call.clock.now().mono;
     let vm = metadata.vm(&input.name).map(|vm| vm.id);
     let first_start = metadata.vm(&input.name).map(VmRecord::start_id);
-    let waiting =
-        Waiting { call, input, began, metadata, vm, shown: None, first_start, running: None, now: began, over: false };
+    let was_unclean = metadata.vm(&input.name).is_some_and(has_exited_uncleanly);
+    let waiting = Waiting {
+        call,
+        input,
+        began,
+        metadata,
+        vm,
+        shown: None,
+        first_start,
+        was_unclean,
+        running: None,
+        now: began,
+        over: false,
+    };
     Ok(futures::stream::unfold(waiting, |mut waiting| async move {
         let step = waiting.next().await?;
         Some((step, waiting))
@@ -173,7 +188,9 @@ impl Waiting {
         let Some(vm) = metadata.vm(&self.input.name).filter(|vm| !replaced(vm)) else {
             self.over = true;
             return match self.input.until {
-                Until::Gone => Ok(Some(Step { elapsed_ms, vm: None })),
+                Until::Gone => {
+                    check_written_out(&metadata, &self.input.name).map(|()| Some(Step { elapsed_ms, vm: None }))
+                }
                 _ => Err(OpError::new(ErrorCode::NotFound, format!("VM {} was deleted", self.input.name))),
             };
         };
@@ -193,8 +210,8 @@ impl Waiting {
         // A short program can end between two looks.
         let has_succeeded = is_new && self.shown.is_some() && has_exited_well(vm);
         match (self.input.until, vm.phase) {
-            (Until::Stopped, VmPhase::Stopped) => true,
-            (Until::Running | Until::Stable, VmPhase::Stopped) | (Until::Stable, VmPhase::Restarting) => has_succeeded,
+            (Until::Stopped, VmPhase::Stopped) => vm.reason != UNCLEAN_SHUTDOWN,
+            (Until::Running | Until::Stable, VmPhase::Stopped) => has_succeeded,
             (Until::Running, _) => self.running.is_some(),
             (Until::Healthy, _) => self.running.is_some() && vm.is_well(),
             (Until::Stable, _) => self.stable_at().is_some_and(|at| at <= self.now) && vm.is_well(),
@@ -211,8 +228,15 @@ impl Waiting {
             (Until::Gone, _) => return None,
             (_, VmPhase::Failed) => format!("VM {name} failed: {}", vm.reason),
             (Until::Stable, VmPhase::Stopped) => format!("VM {name} is stopped"),
-            (Until::Stable, _) if was_restarted && !has_exited_well(vm) => {
-                format!("VM {name} failed and is restarted: {}", vm.exit().map_or(&vm.reason, |exit| &exit.reason))
+            (Until::Stopped, VmPhase::Stopped) if vm.reason == UNCLEAN_SHUTDOWN => {
+                return Some(unclean(name, "stopped", "its disks"));
+            }
+            (Until::Stable, _) if has_exited_uncleanly(vm) && !self.was_unclean => {
+                return Some(unclean(name, "started again", "its disks"));
+            }
+            (Until::Stable, _) if was_restarted => {
+                let ended = if has_exited_well(vm) { "ended" } else { "failed" };
+                format!("VM {name} {ended} and is restarted: {}", vm.exit().map_or(&vm.reason, |exit| &exit.reason))
             }
             _ => return None,
         };
@@ -235,6 +259,25 @@ impl Waiting {
         let message = format!("after {} s VM {} is {state}", self.input.timeout_s, self.input.name);
         OpError::new(ErrorCode::DeadlineExceeded, message).hint("wait longer with `--timeout-s`")
     }
+}
+
+/// Fails if the guest of a deleted VM did not write out its volumes.
+fn check_written_out(metadata: &Metadata, name: &str) -> Result<(), OpError> {
+    match metadata.volumes_left_unclean(name).as_slice() {
+        [] => Ok(()),
+        [volume] => Err(unclean(name, "deleted", &format!("volume {volume}"))),
+        volumes => Err(unclean(name, "deleted", &format!("volumes {}", volumes.join(", ")))),
+    }
+}
+
+fn unclean(name: &str, state: &str, disks: &str) -> OpError {
+    let message =
+        format!("VM {name} is {state}, but its guest did not power off: {disks} may lack data that was not synced");
+    OpError::new(ErrorCode::FailedPrecondition, message).hint("check the files that it wrote last")
+}
+
+fn has_exited_uncleanly(vm: &VmRecord) -> bool {
+    vm.exit().is_some_and(|exit| exit.reason == UNCLEAN_SHUTDOWN)
 }
 
 fn has_exited_well(vm: &VmRecord) -> bool {

@@ -92,6 +92,9 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
         _ if metadata.volume_is_lost(volume) => ("lost", "its node was removed from the cluster"),
         Some(change) => (change.state(), ""),
         None if volume.succeeded.is_none() => ("failed", failure),
+        None if failure.is_empty() && volume.unclean.is_some() => {
+            ("ready", "its last writer did not power off, so data that was not synced may be missing")
+        }
         None => ("ready", failure),
     };
     let departed = metadata.departed.get(&volume.node).map(|node| node.name.clone());

@@ -7,7 +7,8 @@ use std::process::Stdio;
 use anyhow::{Context, Result, ensure};
 use testkit::{Cluster, Folder, Node, Signal, Start, guest_image, run, wait_until};
 
-use crate::disks::{LIMIT, ensure_clean, file_of, muster, shell};
+use crate::disks::{LIMIT, ensure_clean, file_of, muster, prints, refused, shell};
+use crate::systems::with_debian;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Ending {
@@ -108,6 +109,101 @@ fn every_ending_keeps_what_was_written_to_every_disk() {
     });
 }
 
+/// The endings of one whole system, in turn, each with its commands.
+const SYSTEM_ENDINGS: &[(Ending, &str)] = &[
+    (Ending::Stop, "vm stop vm;vm wait vm --until stopped --timeout-s 500;vm start vm"),
+    (Ending::Update, "vm update vm --iops 100000"),
+    (Ending::Delete, "vm delete vm;vm wait vm --until gone --timeout-s 500"),
+];
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_whole_system_keeps_what_was_written() -> Result<()> {
+    with_debian("system-endings", "trixie", |_, node| {
+        muster(node, "volume create new --size 64M")?;
+        muster(node, "vm create vm --image debian --keep-root --volume new:/new --egress none")?;
+        let mut written = String::new();
+        for &(ending, commands) in SYSTEM_ENDINGS {
+            muster(node, "vm wait vm --timeout-s 500")?;
+            wait_until(LIMIT, "the volume is mounted", || shell(node, "vm exec vm", "mountpoint /new"))?;
+            prints(node, "vm", "touch /log /new/log; cat /log /new/log", &written.repeat(2))?;
+            shell(node, "vm exec vm", &format!("printf {ending:?} | tee -a /log /new/log"))?;
+            written += &format!("{ending:?}");
+            for command in commands.split(';') {
+                muster(node, command)?;
+            }
+            println!("{ending:?} is done");
+        }
+        let arguments = ["-R", "cat /log", &file_of(node, "new")?.display().to_string()];
+        let found = run("/sbin/debugfs", &arguments, Stdio::null(), LIMIT)?;
+        ensure!(found.stdout == written.as_bytes(), "{}", found.text());
+        ensure_clean(node, "new")
+    })
+}
+
+/// The endings that a command waits for.
+const AWAITED_ENDINGS: [Ending; 5] =
+    [Ending::RunInterruptedTwice, Ending::Stop, Ending::Update, Ending::Delete, Ending::Absent];
+/// A program that halts its kernel, without syncing, when it is asked to end.
+const HANG: &str = "trap 'halt -fn' INT TERM; echo written | tee /new/file; while :; do sleep 1 || :; done";
+const NO_POWER_OFF: &str = "did not power off";
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_guest_that_fails_to_power_off_is_reported() {
+    Folder::scenario("hung-endings", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        muster(node, &format!("image import box {}", guest_image::busybox(folder).display()))?;
+        // The node waits more than half a minute for each guest, so they all hang at the same time.
+        std::thread::scope(|scope| {
+            let end = |ending| end_hung(node, ending).with_context(|| format!("{ending:?}"));
+            let threads = AWAITED_ENDINGS.map(|ending| scope.spawn(move || end(ending)));
+            threads.into_iter().try_for_each(|thread| thread.join().expect("an ending does not panic"))
+        })
+    });
+}
+
+fn end_hung(node: &Node, ending: Ending) -> Result<()> {
+    let name = format!("{ending:?}").to_lowercase();
+    let flags = format!("--volume {name}:/new --root-size 64M --egress none");
+    let console = || muster(node, &format!("vm logs {name}"));
+    muster(node, &format!("volume create {name} --size 64M"))?;
+    if ending.is_run() {
+        let mut client = start_run(node, ending, &format!("--name {name} {flags}"), HANG)?;
+        client.signal(Signal::Interrupt)?;
+        wait_for_text("System halted", console)?;
+        client.signal(Signal::Interrupt)?;
+        let ended = client.wait(LIMIT)?;
+        ensure!(
+            ended.status.code() == Some(125) && ended.text().contains(NO_POWER_OFF),
+            "{}: {}",
+            ended.status,
+            ended.text()
+        );
+    } else {
+        shell(node, &format!("vm create {name} --image box --wait {flags}"), HANG)?;
+        wait_for_text("written", console)?;
+        if ending == Ending::Update {
+            // The next start clears the reason on the volume.
+            return refused(muster(node, &format!("vm update {name} --env A=b --wait")), NO_POWER_OFF);
+        }
+        let wait = if ending == Ending::Absent {
+            let manifest = node.data_dir.with_file_name("absent.yaml");
+            fs::write(&manifest, format!("vms: [{{name: {name}, state: absent}}]"))?;
+            format!("apply --yes -f {}", manifest.display())
+        } else {
+            let (verb, until) = if ending.deletes() { ("delete", "gone") } else { ("stop", "stopped") };
+            muster(node, &format!("vm {verb} {name}"))?;
+            format!("vm wait {name} --until {until}")
+        };
+        refused(muster(node, &wait), NO_POWER_OFF)?;
+    }
+    let volume = muster(node, &format!("volume inspect {name}"))?;
+    ensure!(volume.contains(NO_POWER_OFF), "{volume}");
+    Ok(())
+}
+
 fn wait_for_text(text: &str, mut read: impl FnMut() -> Result<String>) -> Result<()> {
     wait_until(LIMIT, text, || {
         let seen = read()?;
@@ -116,12 +212,18 @@ fn wait_for_text(text: &str, mut read: impl FnMut() -> Result<String>) -> Result
     })
 }
 
-fn end_run(node: &mut Node, ending: Ending, flags: &str, script: &str) -> Result<()> {
-    let line = format!("--api {} run box -n --name vm {flags} -- sh -ec", node.api);
+/// Starts `muster run`, and waits until its program has written.
+fn start_run(node: &Node, ending: Ending, flags: &str, script: &str) -> Result<testkit::Process> {
+    let line = format!("--api {} run box -n {flags} -- sh -ec", node.api);
     let mut command = std::process::Command::new(testkit::muster_binary()?);
     command.args(line.split(' ')).arg(script);
-    let mut client = testkit::Process::start(&mut command, &format!("{ending:?}"), &node.data_dir.with_file_name(""))?;
+    let client = testkit::Process::start(&mut command, &format!("{ending:?}"), &node.data_dir.with_file_name(""))?;
     wait_for_text("written", || Ok(client.output()))?;
+    Ok(client)
+}
+
+fn end_run(node: &mut Node, ending: Ending, flags: &str, script: &str) -> Result<()> {
+    let mut client = start_run(node, ending, &format!("--name vm {flags}"), script)?;
     let code = match ending {
         Ending::RunFails => 3,
         Ending::RunTimesOut => 124,

@@ -187,6 +187,7 @@ mod tests {
             task: None,
             failure: None,
             succeeded: (task > 1).then_some(1),
+            unclean: None,
         };
         let work = VolumeWork { task: VolumeTask { id: task, change }, source: volume.clone(), volume, users: vec![] };
         vmm.change_volume(&work, &CopyProgress::default()).await
