@@ -267,7 +267,12 @@ impl Recovery {
     fn without_segments(&mut self, io: &mut Io) -> Result<(), JournalError> {
         let stranger = self.segments.keys().find(|sequence| **sequence > 1).map(|sequence| FileId::Wal(*sequence));
         if let Some(file) = stranger.or(self.checkpoints.keys().next().copied()) {
-            return Err(corrupt(file, 0, "the segments that this file belongs to are missing or damaged"));
+            let last = FileId::Wal(self.witnessed.segment.max(1));
+            return Err(corrupt(
+                last,
+                0,
+                format!("it is missing, empty or unreadable, but {} needs a log", file.name()),
+            ));
         }
         self.scan_tails(None, io)
     }

@@ -30,6 +30,7 @@ use wire::JoinAccepted;
 
 use crate::error::NodeError;
 use crate::limits::DATA_DIR_RESERVE_BYTES;
+use crate::log_ends::LogEndRecorder;
 
 /// Between attempts to write the record.
 const RECORD_RETRY: Duration = Duration::from_secs(1);
@@ -132,18 +133,8 @@ impl Keeper {
         }
     }
 
-    /// Returns a function that notes where the logs end, for when the node stops.
-    pub fn log_end_noter(
-        &self,
-        journals: crate::journals::Journals,
-    ) -> Box<dyn Fn() -> Result<(), NodeError> + Send + Sync> {
-        let data = self.data.clone();
-        let record = self.record.clone();
-        Box::new(move || {
-            let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
-            crate::log_ends::align(&journals, &mut record)?;
-            data.save(&record)
-        })
+    pub fn log_end_recorder(&self, journals: crate::journals::Journals) -> LogEndRecorder {
+        LogEndRecorder { data: self.data.clone(), record: self.record.clone(), journals }
     }
 
     /// Carries out [`engine::Effect::Formed`]; durable on return.
@@ -437,26 +428,31 @@ impl DataDir {
 
     /// Replaces the record; durable on return.
     pub fn save(&self, record: &ClusterRecord) -> Result<(), NodeError> {
-        let mut bytes = wire::encode(record).to_vec();
-        bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
-        let (path, temporary) = (self.record_path(), self.path.join("cluster.tmp"));
-        let write = || {
-            let mut file = File::create(&temporary)?;
-            file.write_all(&bytes)?;
-            file.sync_all()?;
-            std::fs::rename(&temporary, &path)?;
-            File::open(&self.path)?.sync_all()
-        };
-        let written = match write() {
+        match self.write_record(record) {
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
                 let _ = std::fs::remove_file(self.reserve_path());
-                let written = write();
+                let saved = self.save_without_reserve(record);
                 self.fill_reserve();
-                written
+                saved
             }
-            written => written,
-        };
-        written.map_err(NodeError::file("write", &path))
+            written => written.map_err(NodeError::file("write", &self.record_path())),
+        }
+    }
+
+    /// Like [`DataDir::save`], but fails on a full disk, where the next start needs the reserve.
+    pub fn save_without_reserve(&self, record: &ClusterRecord) -> Result<(), NodeError> {
+        self.write_record(record).map_err(NodeError::file("write", &self.record_path()))
+    }
+
+    fn write_record(&self, record: &ClusterRecord) -> std::io::Result<()> {
+        let mut bytes = wire::encode(record).to_vec();
+        bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
+        let temporary = self.path.join("cluster.tmp");
+        let mut file = File::create(&temporary)?;
+        file.write_all(&bytes)?;
+        file.sync_all()?;
+        std::fs::rename(&temporary, self.record_path())?;
+        File::open(&self.path)?.sync_all()
     }
 }
 

@@ -46,7 +46,7 @@ pub enum NodeError {
     #[error("{0}")]
     Expelled(String),
     /// Nothing was recovered from a lost majority, and nothing was changed.
-    #[error("{}: {source}", path.display())]
+    #[error("nothing was changed (another node or a backup may have the data): cannot use {}", path.display())]
     Recover { path: PathBuf, source: engine::offline::OfflineError },
     /// A thread or task could not be started.
     #[error("cannot start {what}: {reason}")]

@@ -25,3 +25,5 @@ pub const OFFSETS_TOPIC_RECORD_BYTES_MAX: usize = 1_000_000;
 pub const CONSOLE_WAITING_MAX: usize = 1_024;
 /// Bytes of one VM's console that wait for its topic; the same.
 pub const CONSOLE_WAITING_BYTES_MAX: usize = 4 << 20;
+/// How often the cluster record notes where a growing log ends.
+pub const LOG_END_INTERVAL: Millis = Millis(5_000);

@@ -1,34 +1,80 @@
-//! The cluster record repeats what the witnesses of the journals say, at each start and stop. A journal that was replaced by an
-//! older copy, witness and all, is then refused like one that lacks its newest file.
+//! The cluster record repeats what the witnesses of the journals say. A journal that was replaced by an older copy, witness and
+//! all, is then refused like one that lacks its newest file.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use journal::{FileId, LogEnd};
 
-use crate::data_dir::ClusterRecord;
+use crate::data_dir::{ClusterRecord, DataDir};
 use crate::error::NodeError;
 use crate::journals::Journals;
+use crate::limits::LOG_END_INTERVAL;
 
-/// Brings the witnesses and the record up to whichever knows more. The caller saves the record.
+/// Copies the ends of the logs into the cluster record while the node runs.
+#[derive(Clone)]
+pub(crate) struct LogEndRecorder {
+    pub data: Arc<DataDir>,
+    pub record: Arc<Mutex<ClusterRecord>>,
+    pub journals: Journals,
+}
+
+impl LogEndRecorder {
+    /// Saves the record if a log has grown.
+    pub fn record(&self) -> Result<(), NodeError> {
+        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut updated = record.clone();
+        advance(&self.journals, &mut updated)?;
+        if updated != *record {
+            self.data.save_without_reserve(&updated)?;
+            *record = updated;
+        }
+        Ok(())
+    }
+
+    /// Never returns.
+    pub async fn run(self) -> Result<(), String> {
+        loop {
+            tokio::time::sleep(Duration::from_millis(LOG_END_INTERVAL.0)).await;
+            let recorder = self.clone();
+            // The journal reports a disk that is full or fails.
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || recorder.record()).await {
+                tracing::debug!(%error, "cannot note in the data directory where the log ends");
+            }
+        }
+    }
+}
+
+/// Brings the witnesses and the record up to whichever knows more, before the journals are opened. The caller saves the record.
 pub(crate) fn align(journals: &Journals, record: &mut ClusterRecord) -> Result<(), NodeError> {
-    let ends = record.log_ends.get_or_insert_default();
-    ends.resize(journals.engines.count(), (0, 0));
-    for (engine, (segment, lsn)) in journals.engines.all().zip(ends) {
+    advance(journals, record)?;
+    for (engine, &(segment, lsn)) in journals.engines.all().zip(record.log_ends.iter().flatten()) {
         let path = journals.dir(engine).join(FileId::WITNESS.name());
-        let recorded = LogEnd { segment: *segment, lsn: *lsn };
-        let witnessed = match doors::files::read_small(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => LogEnd::default(),
-            read => LogEnd::from_witness(&read.map_err(NodeError::file("read", &path))?),
-        };
-        if witnessed < recorded {
+        let recorded = LogEnd { segment, lsn };
+        if read(&path)? < recorded {
             write(&path, recorded).map_err(NodeError::file("write", &path))?;
-        } else {
-            *segment = witnessed.segment;
-            *lsn = witnessed.lsn;
         }
     }
     Ok(())
+}
+
+fn advance(journals: &Journals, record: &mut ClusterRecord) -> Result<(), NodeError> {
+    let ends = record.log_ends.get_or_insert_default();
+    ends.resize(journals.engines.count(), (0, 0));
+    for (engine, end) in journals.engines.all().zip(ends) {
+        let witnessed = read(&journals.dir(engine).join(FileId::WITNESS.name()))?;
+        *end = (witnessed.segment, witnessed.lsn).max(*end);
+    }
+    Ok(())
+}
+
+fn read(path: &Path) -> Result<LogEnd, NodeError> {
+    match doors::files::read_small(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(LogEnd::default()),
+        read => Ok(LogEnd::from_witness(&read.map_err(NodeError::file("read", path))?)),
+    }
 }
 
 /// It writes in place, which a full disk allows.

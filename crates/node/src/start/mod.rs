@@ -69,7 +69,7 @@ pub struct Node {
     supervisor: Supervisor,
     vmm: Arc<Vmm>,
     /// It also keeps the data directory locked.
-    note_log_ends: Box<dyn Fn() -> Result<(), NodeError> + Send + Sync>,
+    log_ends: crate::log_ends::LogEndRecorder,
 }
 
 /// Returns when the core says that the node is ready.
@@ -337,12 +337,13 @@ impl Parts {
             recovered: Some(recovered),
             departed: Some(departed_told),
         };
-        let note_log_ends = sinks.record.log_end_noter(ground.journals.clone());
+        let log_ends = sinks.record.log_end_recorder(ground.journals.clone());
         let (journals, registry) = (&ground.journals, &ground.registry);
         let wiring = Wiring { journals, transport: &transport, handle, supervisor: &tree, registry };
         let engines = wiring.connect(&core_config, inboxes.into_iter().zip(ground.requests), (sinks, vms))?;
         let mut core_ended = start_cores(engines, handle, &stop_core)?;
         wait_recovered(recovery, &mut core_ended, &mut departed, &stop_core).await?;
+        tasks::start(&tree, "record/log-ends", log_ends.clone().run())?;
         let (kafka, api) = (listeners.kafka_address, listeners.api_address);
         let (handle, supervisor) = (ground.handle.clone(), ground.supervisor.clone());
         let scraper =
@@ -370,7 +371,7 @@ impl Parts {
             departed,
             supervisor: ground.supervisor,
             vmm,
-            note_log_ends,
+            log_ends,
         })
     }
 }

@@ -163,7 +163,7 @@ impl Node {
         // The core goes last: its end closes the queues that the tasks read.
         self.supervisor.shutdown(TASKS_END).await;
         self.stop_core.cancel();
-        if let Err(error) = (self.note_log_ends)() {
+        if let Err(error) = self.log_ends.record() {
             tracing::warn!(%error, "cannot note in the data directory where the log ends");
         }
     }

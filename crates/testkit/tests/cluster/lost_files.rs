@@ -34,6 +34,22 @@ fn a_log_that_is_gone_empty_or_older_is_refused_until_it_is_recovered() {
 }
 
 #[test]
+fn an_older_journal_is_refused_after_a_crash_too() {
+    Folder::scenario("lost-files-crash", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let shell = Shell::new(folder, node).with(&format!("D={}", node.data_dir.display()));
+        shell.run("cp -r $D/journal older; muster kv put late yes; muster kv put last yes; cp $D/cluster record")?;
+        shell.soon_says("muster kv put last yes; cmp -s $D/cluster record || echo noted", "noted")?;
+        node.kill()?;
+        shell.run("rm -r $D/journal; cp -r older $D/journal")?;
+        let ended = node.start_again(&Start::Up)?;
+        ensure!(!ended.status.success() && ended.text().contains("muster node remove"), "{}", ended.text());
+        Ok(())
+    });
+}
+
+#[test]
 #[ignore = "needs root"]
 fn a_recovery_by_root_leaves_the_files_to_their_owner() {
     Folder::scenario("recover-owner", |folder| {
