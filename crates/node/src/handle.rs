@@ -52,7 +52,7 @@ impl Default for Views {
             place: OnceLock::new(),
             process: OnceLock::new(),
             logins: Default::default(),
-            acceptor: tls::Acceptor::default(),
+            acceptor: tls::Acceptor::with_clock(|| Clock.now().wall),
             changes: watch::Sender::new(0),
             looking: AtomicUsize::new(0),
             looks: Notify::new(),

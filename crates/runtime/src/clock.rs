@@ -30,7 +30,7 @@ impl Clock {
     /// outlive a suspend); `wall` is CLOCK_REALTIME, which may jump.
     #[must_use]
     pub fn system(self) -> Now {
-        Now { mono: Mono(nanos(clock_gettime(ClockId::Boottime))), wall: wall(clock_gettime(ClockId::Realtime)) }
+        Now { mono: Mono(nanos(clock_gettime(ClockId::Boottime))), wall: time_of_day() }
     }
 }
 
@@ -40,8 +40,10 @@ fn nanos(time: Timespec) -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(nanos)
 }
 
-fn wall(time: Timespec) -> Wall {
-    Wall(time.tv_sec.saturating_mul(1_000).saturating_add(time.tv_nsec / 1_000_000))
+/// Reads the clock through the C library, where tests can shift it with libfaketime.
+fn time_of_day() -> Wall {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Wall(i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX))
 }
 
 #[cfg(test)]

@@ -6,11 +6,13 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use base::Wall;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
+use rustls::time_provider::TimeProvider;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -63,15 +65,39 @@ pub enum AcceptError {
 pub struct Acceptor {
     config: watch::Sender<Option<Installed>>,
     certificates: Arc<RwLock<Certificates>>,
+    clock: CertificateClock,
+}
+
+/// The clock by which clients' certificates are checked. The default is the system's.
+#[derive(Clone, Copy, Debug, Default)]
+struct CertificateClock(Option<fn() -> Wall>);
+
+impl CertificateClock {
+    fn now(self) -> UnixTime {
+        let Some(now) = self.0 else { return UnixTime::now() };
+        UnixTime::since_unix_epoch(Duration::from_millis(now().0.try_into().unwrap_or(0)))
+    }
+}
+
+impl TimeProvider for CertificateClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(self.now())
+    }
 }
 
 impl Acceptor {
+    /// An acceptor that checks clients' certificates by the time that `now` returns.
+    #[must_use]
+    pub fn with_clock(now: fn() -> Wall) -> Acceptor {
+        Acceptor { clock: CertificateClock(Some(now)), ..Acceptor::default() }
+    }
+
     /// Uses these for new connections. Open ones are not affected.
     ///
     /// # Errors
     /// If an authority is damaged. The previous certificates then stay in use.
     pub fn install(&self, certificates: Certificates) -> Result<(), Error> {
-        let config = server_config(&certificates)?;
+        let config = server_config(&certificates, self.clock)?;
         let external = certificates.client_authorities.without(&certificates.authorities).verifier(&[])?;
         *self.certificates.write().unwrap_or_else(PoisonError::into_inner) = certificates;
         self.config.send_replace(config.map(|server| Installed { server: Arc::new(server), external }));
@@ -112,13 +138,13 @@ impl Acceptor {
         let stream = TlsAcceptor::from(config.server).accept(stream).await.map_err(AcceptError::Handshake)?;
         let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
         let is_external = config.external.zip(chain).is_some_and(|(verifier, (client, intermediates))| {
-            verifier.verify_client_cert(client, intermediates, UnixTime::now()).is_ok()
+            verifier.verify_client_cert(client, intermediates, self.clock.now()).is_ok()
         });
         Ok(Stream::Encrypted(Box::new(stream), if is_external { Issuer::External } else { Issuer::Cluster }))
     }
 }
 
-fn server_config(certificates: &Certificates) -> Result<Option<ServerConfig>, Error> {
+fn server_config(certificates: &Certificates, clock: CertificateClock) -> Result<Option<ServerConfig>, Error> {
     let Certificates { issued, own, authorities, client_authorities } = certificates;
     let Some(usual) = own.as_ref().or(issued.as_ref()) else { return Ok(None) };
     let pinned = issued.as_ref().map(|issued| {
@@ -127,7 +153,7 @@ fn server_config(certificates: &Certificates) -> Result<Option<ServerConfig>, Er
         Arc::new(certified)
     });
     let clients = client_authorities.verifier(authorities)?.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
-    let mut config = ServerConfig::builder_with_provider(crate::provider())
+    let mut config = ServerConfig::builder_with_details(crate::provider(), Arc::new(clock))
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients)
         .with_cert_resolver(Arc::new(Resolver { usual: usual.certified.clone(), pinned }));

@@ -53,4 +53,5 @@ mod vm_lifetimes;
 mod vm_web_server;
 mod vms;
 mod write_rules;
+mod wrong_clock;
 mod zones;
