@@ -55,8 +55,16 @@ fn unchanged_keywords_depend_on_their_neighbours() {
         forward  | "contains":REF,"$defs":{"x":{}} | "contains":REF,"$defs":{"x":INT}
         forward  | "if":true,"then":REF,"$defs":{"x":{}} | "if":true,"then":REF,"$defs":{"x":INT}
         none     | "if":REF,"then":false,"$defs":{"x":INT} | "if":REF,"then":false,"$defs":{"x":{}}
+        none     | NO_OTHERS,DYNAMIC,"$defs":{"x":HAS_A} | NO_OTHERS
+        forward  | DYNAMIC,"$defs":{"x":{}} | DYNAMIC,"$defs":{"x":INT}
+        forward  | "$dynamicRef":"#x","$defs":{"a":{"$dynamicAnchor":"x"}} | "$dynamicRef":"#x","$defs":{"b":{"$dynamicAnchor":"x","type":"integer"}}
+        none     | DRAFT_7,NO_OTHERS | DRAFT_2020,NO_OTHERS
+        full     | DRAFT_7,"contains":INT | DRAFT_2020,"contains":INT
     "##;
     let words = [
+        ("DYNAMIC", r##""$dynamicRef":"#/$defs/x""##),
+        ("DRAFT_7", r#""$schema":"http://json-schema.org/draft-07/schema""#),
+        ("DRAFT_2020", r#""$schema":"https://json-schema.org/draft/2020-12/schema""#),
         ("NO_ITEMS", r#""unevaluatedItems":false"#),
         ("NO_OTHERS", r#""unevaluatedProperties":false"#),
         ("HAS_A", r#"{"properties":{"a":true}}"#),

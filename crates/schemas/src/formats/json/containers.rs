@@ -92,7 +92,17 @@ fn required_by(object: Node<'_>) -> impl Iterator<Item = &str> {
 
 /// Where no other schema can evaluate properties, the unevaluated ones are the additional ones.
 fn additional(object: Node) -> Node {
-    let others = ["additionalProperties", "$ref", "allOf", "anyOf", "oneOf", "if", "dependentSchemas"];
+    let others = [
+        "additionalProperties",
+        "$ref",
+        "$dynamicRef",
+        "$recursiveRef",
+        "allOf",
+        "anyOf",
+        "oneOf",
+        "if",
+        "dependentSchemas",
+    ];
     let alone = others.iter().all(|keyword| object.get(keyword).is_none());
     object.or_anything(if alone { "unevaluatedProperties" } else { "additionalProperties" })
 }

@@ -14,6 +14,25 @@ use super::{Checked, Language, Source, digest, minified, parse_json};
 /// Where it is the type of a value, `number` means a number that is no integer.
 const TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
 
+/// Each draft, with the validating keywords that it added.
+const DRAFTS: &[(&str, &[&str])] = &[
+    ("draft-04", &[]),
+    ("draft-06", &["const", "contains", "propertyNames"]),
+    ("draft-07", &["if"]),
+    (
+        "2019-09",
+        &[
+            "unevaluatedItems",
+            "unevaluatedProperties",
+            "dependentRequired",
+            "dependentSchemas",
+            "minContains",
+            "maxContains",
+        ],
+    ),
+    ("2020-12", &["prefixItems", "$dynamicRef"]),
+];
+
 pub(super) struct JsonSchema {
     root: Value,
     imports: Vec<(String, Value)>,
@@ -42,7 +61,42 @@ impl Language for JsonSchema {
     }
 
     fn reads(&self, writer: &JsonSchema) -> Result<(), String> {
-        inclusion::Inclusion::default().includes(&[Node::root(writer)], Node::root(self), "#")
+        if let Some(keyword) = self.reinterprets(writer) {
+            return Err(format!("#/$schema: only one of the two drafts knows {keyword}"));
+        }
+        let inclusion = inclusion::Inclusion::default();
+        // Any definition may be the target of a dynamic reference.
+        if self.uses("$dynamicRef") {
+            for (name, read) in Node::root(self).entries("$defs") {
+                let anchor = read.value.get("$dynamicAnchor");
+                let is_same = |(other, written): &(&str, Node)| {
+                    *other == name || anchor.is_some() && written.value.get("$dynamicAnchor") == anchor
+                };
+                for (_, written) in Node::root(writer).entries("$defs").filter(is_same) {
+                    inclusion.includes(&[written], read, &format!("#/$defs/{name}"))?;
+                }
+            }
+        }
+        inclusion.includes(&[Node::root(writer)], Node::root(self), "#")
+    }
+}
+
+impl JsonSchema {
+    fn uses(&self, keyword: &str) -> bool {
+        Node::root(self).descendants().into_iter().any(|node| node.get(keyword).is_some())
+    }
+
+    /// The position in [`DRAFTS`] of the draft that `$schema` names.
+    fn draft(&self) -> Option<usize> {
+        let named = self.root["$schema"].as_str()?;
+        DRAFTS.iter().position(|(name, _)| named.contains(name))
+    }
+
+    /// A keyword in both schemas that only one of their drafts knows.
+    fn reinterprets(&self, other: &JsonSchema) -> Option<&'static str> {
+        let (own, theirs) = self.draft().zip(other.draft())?;
+        let between = DRAFTS.iter().skip(own.min(theirs) + 1).take(own.abs_diff(theirs));
+        between.flat_map(|(_, added)| added.iter().copied()).find(|keyword| self.uses(keyword) && other.uses(keyword))
     }
 }
 
