@@ -59,6 +59,19 @@ impl Repository {
         self.check(chunks, drop).await
     }
 
+    /// Whether a backup of this name exists and cannot be read as a whole.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn is_damaged(&self, name: &str) -> Result<bool> {
+        match self.backup(name).await {
+            Ok(backup) => Ok(!self.check(backup.chunks.into_iter().collect(), drop).await?.is_empty()),
+            Err(Error::Damaged { .. }) => Ok(true),
+            Err(Error::NoBackup(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// The names of the damaged ones among the earlier backups of the same cluster and kind. Every chunk's size is
     /// compared, and the share of `newest` is read.
     ///

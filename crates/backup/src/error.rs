@@ -26,7 +26,9 @@ pub enum Error {
     NotEncrypted,
     #[error("{file} has format {format}, and this muster reads up to {FORMAT}; upgrade muster")]
     Newer { file: String, format: u32 },
-    #[error("the store is damaged: {file} {problem}")]
+    #[error(
+        "the store is damaged: {file} {problem}; `muster backup verify NAME` tells whether another backup is intact"
+    )]
     Damaged { file: String, problem: &'static str },
     #[error("another cluster or node is {0} in this store; try again later")]
     Locked(&'static str),

@@ -121,6 +121,9 @@ async fn damage_is_found_in_turn_and_before_a_sound_backup_is_replaced() {
         assert!(damage.contains_key(&id));
     }
     assert_eq!(found, ["2"]);
+    for (name, damaged) in [("1", false), ("2", true), ("4", false)] {
+        assert_eq!(repository.is_damaged(name).await.unwrap(), damaged, "backup {name}");
+    }
 }
 
 /// The list of backups that these clusters made one after the other, with these times.

@@ -48,7 +48,8 @@ fn print_report(log: &LogInspection, format: Format) -> anyhow::Result<()> {
     let Some(problem) = report.problem else { return Ok(()) };
     Err(OpError {
         hint: Some(
-            "If other nodes have the data, remove this one and let it join again with an empty data directory. \
+            "If other nodes have the data, remove this one and let it join again with an empty data directory; keep \
+             its `volumes/`. \
              --records prints what can still be read"
                 .into(),
         ),

@@ -96,13 +96,28 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
     let config = Config { console: crate::console::FILES, ..config()? };
     open_many_files();
     let (format, began) = (output_format(args), Instant::now());
-    node::run(config, |node| {
+    let data_dir = config.data_dir.clone();
+    let ended = node::run(config, |node| {
         if let Err(error) = node.follow_log_level(set_log_level) {
             tracing::warn!(%error, "cannot follow the cluster's log.level");
         }
         announce(format, began, node);
-    })?;
-    Ok(())
+    });
+    if ended.is_err() {
+        warn_of_volumes(&data_dir);
+    }
+    Ok(ended?)
+}
+
+/// Many remedies say to delete the data directory.
+fn warn_of_volumes(data_dir: &std::path::Path) {
+    let volumes = data_dir.join("volumes");
+    if volumes.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        crate::terminal::complain(&format!(
+            "note: no other node has the volumes in {}; move them elsewhere before you ever delete this data directory",
+            volumes.display()
+        ));
+    }
 }
 
 /// The kernel ends this process and its VMs when the one that started it ends, however that came about.

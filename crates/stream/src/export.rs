@@ -3,7 +3,8 @@
 //! An export reads as a consumer of committed records does. Such a consumer stops at an open transaction, but committed
 //! records may lie behind it. That part is read twice, first for the markers and then for the records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -38,6 +39,9 @@ pub struct Export {
     pass: Pass,
     /// By producer and offset: whether the marker commits.
     markers: BTreeMap<(i64, i64), bool>,
+    /// Offsets at which damage may hide a marker.
+    unreadable: BTreeSet<i64>,
+    lost: Vec<Range<i64>>,
     open_at: Option<i64>,
     last_stable_batch: Option<BatchHeader>,
 }
@@ -51,7 +55,16 @@ impl Export {
     /// An export from `position` to `end`, which is the partition's high watermark.
     #[must_use]
     pub fn new(position: i64, end: i64) -> Export {
-        Export { position, end, pass: Pass::Stable, markers: BTreeMap::new(), open_at: None, last_stable_batch: None }
+        Export {
+            position,
+            end,
+            pass: Pass::Stable,
+            markers: BTreeMap::new(),
+            unreadable: BTreeSet::new(),
+            lost: Vec::new(),
+            open_at: None,
+            last_stable_batch: None,
+        }
     }
 
     /// The offset below which everything is exported.
@@ -82,12 +95,25 @@ impl Export {
         })
     }
 
-    /// Passes over damaged records up to `next`. Returns false behind an open transaction, where they may hide a marker.
-    pub fn skip_to(&mut self, next: i64) -> bool {
-        if self.pass == Pass::Stable {
-            self.position = self.position.max(next);
+    /// The offsets that were left out, in order: damaged records, and those whose marker may be among the damaged.
+    #[must_use]
+    pub fn lost(&self) -> &[Range<i64>] {
+        &self.lost
+    }
+
+    /// Passes over the damaged records that [`Export::next_read`] has met, up to `next`.
+    pub fn skip_to(&mut self, next: i64) {
+        if let Pass::Markers(offset) = self.pass {
+            self.unreadable.insert(offset);
+            self.pass = self.markers_from(next);
+        } else {
+            self.lost.push(self.position..next);
+            self.position = next;
         }
-        self.pass == Pass::Stable
+    }
+
+    fn markers_from(&self, offset: i64) -> Pass {
+        if offset < self.end { Pass::Markers(offset) } else { Pass::Unstable }
     }
 
     /// Returns the batches that belong into the backup, without their producers.
@@ -124,7 +150,7 @@ impl Export {
             }
             offset = offset.max(header.last_offset() + 1);
         }
-        Ok(if offset < self.end { Pass::Markers(offset) } else { Pass::Unstable })
+        Ok(self.markers_from(offset))
     }
 
     fn take_records(&mut self, fetched: &Fetched) -> Result<Vec<Bytes>, BatchError> {
@@ -149,19 +175,33 @@ impl Export {
             if self.open_at.is_none() {
                 self.last_stable_batch = Some(header);
             }
-            if !header.is_control() && header.record_count > 0 && self.is_committed(&header, fetched) {
-                kept.push(without_producer(&header, batch));
+            if header.is_control() || header.record_count == 0 {
+                continue;
+            }
+            match self.is_committed(&header, fetched) {
+                Some(true) => kept.push(without_producer(&header, batch)),
+                Some(false) => {}
+                None => self.lost.push(header.base_offset..self.position),
             }
         }
         Ok(kept)
     }
 
-    fn is_committed(&self, header: &BatchHeader, fetched: &Fetched) -> bool {
+    /// `None` if damage may hide the batch's marker.
+    fn is_committed(&self, header: &BatchHeader, fetched: &Fetched) -> Option<bool> {
         if self.pass == Pass::Stable {
-            return !fetched.aborted.iter().any(|aborted| aborted.includes(header));
+            return Some(!fetched.aborted.iter().any(|aborted| aborted.includes(header)));
+        }
+        if !header.is_transactional() {
+            return Some(true);
         }
         let later = (header.producer_id, header.base_offset)..(header.producer_id, i64::MAX);
-        !header.is_transactional() || self.markers.range(later).next().is_some_and(|(_, commit)| *commit)
+        let marker = self.markers.range(later).next();
+        let marker_offset = marker.map_or(i64::MAX, |((_, offset), _)| *offset);
+        if self.unreadable.range(header.base_offset..marker_offset).next().is_some() {
+            return None;
+        }
+        Some(marker.is_some_and(|(_, commit)| *commit))
     }
 }
 

@@ -151,7 +151,9 @@ pub struct WriteRules {
 pub enum WriteRefused {
     #[error("the batch has {bytes} bytes: max.message.bytes of the topic allows {max}")]
     TooLarge { bytes: usize, max: usize },
-    #[error("min.insync.replicas of the topic is {min}, and it has {voters} replica(s)")]
+    #[error(
+        "min.insync.replicas of the topic is {min}, and it has {voters} replica(s): lower that setting of the topic or the cluster"
+    )]
     TooFewReplicas { min: usize, voters: usize },
 }
 

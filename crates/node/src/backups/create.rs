@@ -55,8 +55,9 @@ impl Backups {
                 return Err(failure);
             }
         };
-        self.tend_store(&summary, creation).await;
+        self.expire(&summary, creation).await;
         let store = access.store.as_deref().unwrap_or_default();
+        self.check_earlier(store, &summary, creation).await;
         let node =
             if store.starts_with('/') { format!(" on {}", self.name_of(self.handle.me())) } else { String::new() };
         let but = if summary.incomplete { ", but incomplete" } else { "" };
@@ -64,8 +65,8 @@ impl Backups {
         Ok(BackupStep { backup: Some(view(summary, repository.is_encrypted())), ..done })
     }
 
-    /// Deletes the backups that `newest` replaces. A schedule also checks those that stay.
-    async fn tend_store(&self, newest: &Summary, creation: Creation<'_>) {
+    /// Deletes the backups that `newest` replaces.
+    async fn expire(&self, newest: &Summary, creation: Creation<'_>) {
         let Creation { repository, progress, .. } = creation;
         if let Some(retention) = creation.retention() {
             match repository.expire(retention, newest).await {
@@ -74,14 +75,6 @@ impl Backups {
                 Err(error) => progress.note(format!("older backups were not deleted: {error}")),
             }
             self.collect(repository, progress).await;
-        }
-        if newest.scheduled {
-            match repository.check_earlier(newest).await {
-                Ok(damaged) => {
-                    damaged.iter().for_each(|name| progress.flaw(format!("the earlier backup {name} is damaged")))
-                }
-                Err(error) => progress.flaw(format!("earlier backups cannot be checked: {error}")),
-            }
         }
     }
 
@@ -238,7 +231,15 @@ impl Backups {
             let now = self.latest().await?;
             let rank = |node: &base::NodeId| (self.handle.views.is_up(*node), *node == self.handle.me());
             let Some(node) = now.image_holders(digest).max_by_key(rank) else {
-                progress.note(format!("image {name} is not saved: no node has it any more"));
+                let sentence = format!("image {name} is not saved: no node has it any more");
+                // It may have been deleted meanwhile, or be kept only for a rollback.
+                let named = now.images.values().map(|record| &record.image);
+                let booted = now.vms.values().filter_map(|vm| vm.spec.imported_image());
+                if named.chain(booted).any(|image| image.digest == digest) {
+                    progress.flaw(sentence);
+                } else {
+                    progress.note(sentence);
+                }
                 continue;
             };
             let file = self.save_file(writer, node, Source::Image(image.clone()), progress).await;

@@ -10,7 +10,7 @@ use runtime::CancellationToken;
 use super::{Backups, Failure, PATIENCE, Result};
 
 /// Of the reason that the cluster's state keeps.
-const REASON_COLUMNS_MAX: usize = 1_000;
+pub(super) const REASON_COLUMNS_MAX: usize = 1_000;
 /// Notes that are shown.
 const NOTES_MAX: usize = 100;
 

@@ -3,6 +3,7 @@
 
 mod contents;
 mod create;
+mod earlier;
 mod files;
 mod gaps;
 mod groups;

@@ -44,7 +44,10 @@ fn missing<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) 
     let mut known: Vec<_> = known.map(String::as_str).take(NAMES_SHOWN_MAX + 1).collect();
     known.iter_mut().skip(NAMES_SHOWN_MAX).for_each(|more| *more = "...");
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-    Failure::new(ErrorCode::NotFound, format!("the backup has no {what} {name:?}; it has {known}"))
+    Failure::new(
+        ErrorCode::NotFound,
+        format!("the backup has no {what} {name:?}; it has {known}. `muster backup list` shows older backups"),
+    )
 }
 
 fn refused(message: String) -> Failure {

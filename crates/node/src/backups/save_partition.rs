@@ -55,8 +55,7 @@ impl Backups {
         while let Some((offset, isolation)) = export.next_read() {
             let read = match self.read(group, offset, REQUEST_BYTES, isolation).await {
                 Err(failure) if failure.0.code == ErrorCode::Corrupt => {
-                    let next = self.end_of_damage(group, offset).await?;
-                    draft.coverage.lose(offset..next.filter(|next| export.skip_to(*next)).ok_or(failure)?);
+                    export.skip_to(self.end_of_damage(group, offset).await?.ok_or(failure)?);
                     continue;
                 }
                 read => read?,
@@ -87,6 +86,9 @@ impl Backups {
         draft.store(writer).await?;
         let Draft { mut segments, mut coverage, .. } = draft;
         segments.retain(|segment| segment.next > start);
+        for offsets in export.lost() {
+            coverage.lose(offsets.clone());
+        }
         coverage.lost.retain(|lost| lost.end > start);
         coverage.stable_below = export.open_at().unwrap_or(export.position());
         coverage.last_batch = export.last_stable_batch().map(|it| (it.base_offset, it.crc)).or(coverage.last_batch);

@@ -25,7 +25,7 @@ impl Backups {
     ) -> Result<Option<SavedFile>> {
         progress.begin(format!("taking a snapshot of volume {}", volume.name));
         if self.handle.metadata().volume_is_lost(volume) {
-            progress.note(format!("volume {} is not saved: its node was removed from the cluster", volume.name));
+            progress.flaw(format!("volume {} is not saved: its node was removed from the cluster", volume.name));
             return Ok(None);
         }
         let Some(now) = self.idle(volume).await?.filter(|now| now.succeeded.is_some()) else { return Ok(None) };

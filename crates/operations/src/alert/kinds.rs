@@ -28,6 +28,7 @@ pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     incomplete_backup,
     overdue_backup,
     workloads::vms_down,
+    workloads::lost_volumes,
     workloads::beam_problems,
     workloads::damaged_records,
     workloads::failing_webhooks,
@@ -116,7 +117,7 @@ fn wrong_clocks(facts: &Facts<'_>) -> Vec<Alert> {
 }
 
 fn incomplete_backup(facts: &Facts<'_>) -> Vec<Alert> {
-    let remedy = "restore damaged records from an older backup first, and delete damaged backups; then run `muster backup create`";
+    let remedy = "restore what is damaged or lost from an older backup first, and delete damaged backups; then run `muster backup create`";
     let one = |flaws| {
         alert("backup_incomplete", "cluster", Warning, &format!("the last backup was made, but {flaws}"), remedy)
     };

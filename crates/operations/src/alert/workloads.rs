@@ -45,6 +45,17 @@ pub(super) fn vms_down(facts: &Facts<'_>) -> Vec<Alert> {
     facts.metadata.vms.values().filter(|vm| vm.spec.owner().is_none()).filter_map(one).collect()
 }
 
+pub(super) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |volume: &compute::VolumeRecord| {
+        let name = &volume.name;
+        let summary = format!("volume {name} is lost: its node was removed from the cluster");
+        let remedy =
+            format!("run `muster volume delete {name}`, and restore it from a backup or from that node's disk");
+        alert("volume_lost", name, Critical, &summary, &remedy)
+    };
+    facts.metadata.volumes.values().filter(|volume| facts.metadata.volume_is_lost(volume)).map(one).collect()
+}
+
 pub(super) fn beam_problems(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |(name, attachment): (&String, &metadata::Attachment)| {
         let remedy = format!("see `muster beam status {name}`");

@@ -60,6 +60,8 @@ pub(crate) struct Going {
     pub vms: usize,
     /// Those of them that cannot run elsewhere, each with the reason.
     pub unmovable: Vec<String>,
+    /// The volumes on it. No other node has a copy.
+    pub volumes: Vec<String>,
 }
 
 /// A node as the tables have it.
@@ -68,7 +70,16 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> Going {
     let departed = metadata.departed.get(&node).map(|departed| departed.name.clone());
     let (replicas, vms) = load(metadata, node);
     let name = departed.unwrap_or_else(|| node_name(metadata, node));
-    Going { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable: unmovable(metadata, node) }
+    let volumes = metadata.volumes_on(node).map(|volume| volume.name.clone()).collect();
+    Going {
+        id: node.0,
+        name,
+        lifecycle: lifecycle.into(),
+        replicas,
+        vms,
+        unmovable: unmovable(metadata, node),
+        volumes,
+    }
 }
 
 /// The VMs that a node which hands over its work cannot pass on, and what becomes of them.

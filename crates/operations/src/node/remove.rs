@@ -59,12 +59,18 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    match output["lifecycle"].as_str() {
+    let mut text = match output["lifecycle"].as_str() {
         Some("gone") => format!("{} is removed", name(output)),
         _ => format!(
             "{} is being removed: {} and are rebuilt on other nodes; follow its progress with `muster node list`",
             name(output),
             left(output)
         ),
+    };
+    for volume in output["volumes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        text += &format!(
+            "\nvolume {volume} is lost: unless a backup has it, keep `volumes/` of that node's data directory"
+        );
     }
+    text
 }

@@ -17,6 +17,7 @@ const KEYS: i64 = 7;
 struct Log {
     random: u64,
     compacts: bool,
+    damaged: Option<i64>,
     batches: BTreeMap<i64, Bytes>,
     start: i64,
     end: i64,
@@ -79,7 +80,14 @@ impl Log {
             (0..self.below(4)).for_each(|_| self.change());
             let count = 1 + self.below(8) as usize;
             let limit = if isolation == Isolation::ReadCommitted { self.stable() } else { self.end };
-            let batches = self.batches.range(offset.max(self.start)..).take_while(|(at, _)| **at < limit).take(count);
+            let first = offset.max(self.start);
+            let damaged = self.damaged.filter(|damaged| (first..limit).contains(damaged));
+            if damaged == Some(first) {
+                export.skip_to(first + 1);
+                continue;
+            }
+            let limit = damaged.unwrap_or(limit);
+            let batches = self.batches.range(first..).take_while(|(at, _)| **at < limit).take(count);
             let fetched = Fetched {
                 batches: batches.map(|(_, batch)| batch.clone()).collect(),
                 log_start_offset: self.start,
@@ -118,4 +126,28 @@ fn each_export_has_all_that_was_committed_when_it_began() {
         }
     }
     assert!(behind_open > 1_000, "{behind_open}");
+}
+
+#[test]
+fn damage_costs_only_records_that_are_named() {
+    let mut behind_damage = 0;
+    for seed in 0..300 {
+        let mut log = Log { random: seed, ..Log::default() };
+        (0..40).for_each(|_| log.change());
+        let damaged = log.below(log.end.cast_unsigned());
+        log.damaged = Some(damaged);
+        let wanted = log.committed.clone();
+        let mut saved = BTreeSet::new();
+        let mut export = Export::new(0, log.end);
+        log.export(&mut export, &mut saved);
+        for offset in wanted.range(log.start..) {
+            let is_named = export.lost().iter().any(|lost| lost.contains(offset));
+            assert_ne!(saved.contains(offset), is_named, "seed {seed}: offset {offset}");
+            assert!(*offset <= damaged || !is_named, "seed {seed}: {offset} lies behind the damage");
+        }
+        if export.open_at().is_some_and(|open| open < damaged) {
+            behind_damage += saved.range(damaged..).count();
+        }
+    }
+    assert!(behind_damage > 100, "{behind_damage}");
 }

@@ -1,17 +1,36 @@
 """busy.py BROKERS TOPIC KIND: writes to TOPIC until the file `stop` exists, and prints each record once it is committed.
 
 With KIND `transactions`, every third transaction is aborted, and that of another producer stays open until the end.
+Meanwhile the group TOPIC keeps committing the offset of the last committed record.
 """
 
+import contextlib
 import itertools
 import os
 import sys
+import threading
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 brokers, topic, kind = sys.argv[1:]
 settings = {"bootstrap.servers": brokers, "enable.idempotence": True, "linger.ms": 5}
 numbers = itertools.count()
+confirmed = []
+stopped = threading.Event()
+
+
+def confirm(lines):
+    confirmed.extend(lines)
+    print("\n".join(lines), flush=True)
+
+
+def commit_offsets():
+    consumer = Consumer({"bootstrap.servers": brokers, "group.id": topic})
+    while not stopped.wait(0.05):
+        if confirmed:
+            position = TopicPartition(topic, 0, int(confirmed[-1].split()[0]))
+            with contextlib.suppress(KafkaException):
+                consumer.commit(offsets=[position], asynchronous=False)
 
 
 def transactional(name):
@@ -32,6 +51,8 @@ def write(producer):
     return f"{record.offset()} {record.key().decode()}"
 
 
+committer = threading.Thread(target=commit_offsets, daemon=True)
+committer.start()
 if kind == "transactions":
     slow = transactional("slow")
     slow.begin_transaction()
@@ -44,7 +65,7 @@ if kind == "transactions":
         written = [write(quick) for _ in range(4)]
         if commits:
             quick.commit_transaction()
-            print("\n".join(written), flush=True)
+            confirm(written)
         else:
             quick.abort_transaction()
     slow.commit_transaction()
@@ -52,4 +73,6 @@ if kind == "transactions":
 else:
     plain = Producer(settings)
     while not os.path.exists("stop"):
-        print(write(plain), flush=True)
+        confirm([write(plain)])
+stopped.set()
+committer.join()

@@ -8,18 +8,40 @@ use testkit::{Cluster, Folder, Process, Shell, Start, wait_until};
 use super::{json, shell};
 use crate::support::{PATIENCE, wait_voters};
 
-/// Each topic is named after what happens to it, and has these settings.
+/// Each topic is named after what happens to it, and has these settings. The cluster's default keeps records for 4 s.
 const TOPICS: [(&str, &str); 4] = [
-    ("writes", ""),
+    ("writes", "--config retention.ms=-1"),
     ("compaction", "--config cleanup.policy=compact --config max.compaction.lag.ms=1"),
-    ("retention", "--config retention.ms=4000"),
-    ("transactions", ""),
+    ("retention", ""),
+    ("transactions", "--config retention.ms=-1"),
 ];
 
-/// A backup, with the offsets and keys that each topic had confirmed when it began.
+/// A backup, and what it must have of each topic.
 struct Made {
     name: String,
-    confirmed: Vec<BTreeMap<i64, String>>,
+    expected: Vec<Expected>,
+}
+
+struct Expected {
+    /// The offsets and keys that were confirmed when the backup began.
+    confirmed: BTreeMap<i64, String>,
+    /// The offset that the topic's group had committed by then.
+    group_offset: i64,
+    /// The topic's first offset when the backup had ended.
+    start: i64,
+}
+
+fn start_of(shell: &Shell, topic: &str) -> anyhow::Result<i64> {
+    let ask = format!("kcat -b $KAFKA -Q -t {topic}:0:-2 2> /dev/null | cut -d ' ' -f 4");
+    wait_until(PATIENCE, "the topic's first offset", || Ok(shell.run(&ask)?.trim().parse()?))
+}
+
+fn group_offset(shell: &Shell, group: &str, topic: &str) -> anyhow::Result<i64> {
+    wait_until(PATIENCE, "the group has an offset", || {
+        let described = json(shell, &format!("muster group describe {group}"))?;
+        let partition = described["partitions"].as_array().into_iter().flatten().find(|it| it["topic"] == topic);
+        partition.and_then(|it| it["offset"].as_i64()).with_context(|| described.to_string())
+    })
 }
 
 /// By the offset in the given column, what follows it in each complete line.
@@ -32,9 +54,22 @@ fn by_offset(text: &str, column: usize) -> anyhow::Result<BTreeMap<i64, String>>
 }
 
 fn back_up(shell: &Shell, writers: &[Process]) -> anyhow::Result<Made> {
-    let confirmed = writers.iter().map(|writer| by_offset(&writer.output(), 0)).collect::<anyhow::Result<_>>()?;
+    let mut expected = Vec::new();
+    for (topic, _) in TOPICS {
+        expected.push(Expected {
+            confirmed: BTreeMap::new(),
+            group_offset: group_offset(shell, topic, topic)?,
+            start: 0,
+        });
+    }
+    for (expected, writer) in expected.iter_mut().zip(writers) {
+        expected.confirmed = by_offset(&writer.output(), 0)?;
+    }
     let name = json(shell, "muster backup create $S")?["backup"]["name"].as_str().context("no name")?.to_owned();
-    Ok(Made { name, confirmed })
+    for (expected, (topic, _)) in expected.iter_mut().zip(TOPICS) {
+        expected.start = start_of(shell, topic)?;
+    }
+    Ok(Made { name, expected })
 }
 
 fn wait_for_more(writers: &[Process]) -> anyhow::Result<()> {
@@ -49,14 +84,32 @@ fn wait_for_more(writers: &[Process]) -> anyhow::Result<()> {
 }
 
 /// The copy has all that was confirmed and not yet replaced or expired, and nothing that a consumer of the original lacks.
-fn compare(shell: &Shell, made: &Made, readers: &[Process]) -> anyhow::Result<()> {
-    for (((topic, _), confirmed), reader) in TOPICS.into_iter().zip(&made.confirmed).zip(readers) {
-        let copy = format!("{topic}-{}", made.name);
-        shell.run(&format!("muster backup restore {} $S --topic {topic} --as {copy}", made.name))?;
-        let restored = by_offset(&shell.run(&format!("records {copy}"))?, 1)?;
-        let start: i64 = shell.run(&format!("kcat -b $KAFKA -Q -t {copy}:0:-2 | cut -d ' ' -f 4"))?.trim().parse()?;
-        ensure!(start == 0 || topic == "retention", "{copy} begins at {start}");
-        for (offset, key) in confirmed.range(start..) {
+/// Returns how many confirmed records were looked for in the topic with the fewest.
+fn compare(shell: &Shell, made: &Made, readers: &[Process]) -> anyhow::Result<usize> {
+    let mut compared = Vec::new();
+    for (((topic, _), expected), reader) in TOPICS.into_iter().zip(&made.expected).zip(readers) {
+        // A copy has the retention of its time, which may strike before it is raised.
+        let mut attempts = 0;
+        let (copy, restored, start) = loop {
+            attempts += 1;
+            let copy = format!("{topic}-{}-{attempts}", made.name);
+            shell.run(&format!("muster backup restore {} $S --topic {topic} --as {copy}", made.name))?;
+            shell.run(&format!("muster topic configure {copy} --config retention.ms=-1"))?;
+            let restored = by_offset(&shell.run(&format!("records {copy}"))?, 1)?;
+            let start = start_of(shell, &copy)?;
+            if start == 0 || topic == "retention" && start <= expected.start {
+                break (copy, restored, start);
+            }
+            ensure!(topic == "retention" && attempts < 8, "{copy} begins at {start}");
+        };
+        compared.push(expected.confirmed.range(start..).count());
+        let last = restored.keys().last().copied().unwrap_or(start);
+        let committed = group_offset(shell, topic, &copy)?;
+        ensure!(
+            (expected.group_offset..=last).contains(&committed),
+            "the group is at {committed} in {copy}, of {last}"
+        );
+        for (offset, key) in expected.confirmed.range(start..) {
             let is_replaced = || restored.range(offset..).any(|(_, record)| record.split(' ').nth(1) == Some(key));
             ensure!(restored.contains_key(offset) || topic == "compaction" && is_replaced(), "{copy} lacks {offset}");
         }
@@ -74,7 +127,7 @@ fn compare(shell: &Shell, made: &Made, readers: &[Process]) -> anyhow::Result<()
             Ok(())
         })?;
     }
-    Ok(())
+    Ok(compared.into_iter().min().unwrap_or(0))
 }
 
 /// `during` has to make backups while the topics are written. One more is made at rest, and builds on them.
@@ -86,6 +139,7 @@ fn scenario(
     let mut cluster = Cluster::start(folder, nodes)?;
     let shell = shell(folder, &cluster.nodes[0]).with("S=\"--store $PWD/store\"");
     std::fs::write(folder.path().join("busy.py"), include_str!("busy.py"))?;
+    shell.run("muster cluster configure --config log.retention.ms=4000")?;
     let mut writers = Vec::new();
     let mut readers = Vec::new();
     for (topic, settings) in TOPICS {
@@ -99,14 +153,15 @@ fn scenario(
     }
     wait_for_more(&writers)?;
     let mut made = during(&mut cluster, &shell, &writers)?;
-    // Otherwise the last copy would expire before it is read.
-    shell.run("muster topic configure retention --config retention.ms=-1; touch stop")?;
+    shell.run("muster cluster configure --config log.retention.ms=-1; touch stop")?;
     for writer in &mut writers {
         ensure!(writer.wait(PATIENCE)?.status.success(), "{}", shell.run("cat *.log")?);
     }
     made.push(back_up(&shell, &writers)?);
     shell.says("muster backup verify $S", "is intact")?;
-    made.iter().try_for_each(|made| compare(&shell, made, &readers))
+    let compared = made.iter().map(|made| compare(&shell, made, &readers)).sum::<anyhow::Result<usize>>()?;
+    ensure!(compared >= 40, "retention left only {compared} records to compare");
+    Ok(())
 }
 
 #[test]

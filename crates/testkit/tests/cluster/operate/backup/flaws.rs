@@ -45,6 +45,55 @@ fn a_backup_saves_all_that_is_sound_and_relies_on_nothing_damaged() {
 }
 
 #[test]
+fn a_damaged_earlier_backup_is_reported_until_it_is_deleted() {
+    Folder::scenario("backup-earlier", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster.nodes[0]);
+        shell.run("muster topic create orders; random orders 1; muster backup schedule --store $PWD/store")?;
+        shell.soon_says("muster backup verify", "is intact")?;
+        let first = shell.run("ls store/backups")?;
+        let flaw = format!("the earlier backup {} is damaged", first.trim());
+        shell.run(
+            "muster topic delete orders; truncate -s 9 $(find store/chunks -type f -size +600k)
+            muster backup schedule --off; muster backup schedule --store $PWD/store",
+        )?;
+        shell.soon_says("muster backup status", &flaw)?;
+        for store in ["store", "another"] {
+            shell.run(&format!("muster backup create --store $PWD/{store}"))?;
+            shell.says("muster backup status", &flaw)?;
+        }
+        shell.run(&format!("muster backup delete {}; muster backup create", first.trim()))?;
+        let status = shell.run("muster backup status")?;
+        ensure!(!status.contains("damaged"), "{status}");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_lost_volume_is_named_and_its_backups_are_kept() {
+    Folder::scenario("backup-lost-volume", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = shell(folder, &cluster.nodes[0]).with("S=\"--store $PWD/store\"");
+        shell.soon_says("muster status", "survives the loss of 1")?;
+        let host = &mut cluster.nodes[2];
+        shell.run(&format!("muster volume create data --size 16M --node {}", host.name))?;
+        super::scribble(&shell, "data", "9")?;
+        let original = super::file_of(&shell, "data")?;
+        let whole = json(&shell, "muster backup create $S")?["backup"]["name"].clone();
+        host.stop()?;
+        shell.run(&format!("find {}/journal -name 'wal-*' -delete", host.data_dir.display()))?;
+        let said = host.start_again(&Start::Up)?.text();
+        ensure!(said.contains("wal-") && said.contains("no other node has the volumes"), "{said}");
+        shell.says(&format!("muster node remove {}", host.name), "volume data is lost")?;
+        shell.soon_says("muster status", "volume data is lost")?;
+        shell.says("muster backup create $S --keep 1", "but incomplete")?;
+        shell.run(&format!("muster backup restore {whole} $S --volume data --as back"))?;
+        shell.run(&format!("cmp {original} {}", super::file_of(&shell, "back")?)).map(drop)
+    });
+}
+
+#[test]
 #[ignore = "part of make test-long, needs ../shared/released"]
 fn the_holes_that_0_2_left_are_named_and_not_inherited() {
     Folder::scenario("backup-of-0-2", |folder| {
