@@ -92,10 +92,12 @@ impl Metadata {
         let conflict = |low: &NumberSetting, rule, high: &NumberSetting| {
             Err(format!("{} ({}) must be {rule} {} ({})", low.key, after(low), high.key, after(high)))
         };
-        let sets_factor = changes.iter().any(|(key, value)| key == REPLICATION_FACTOR.key && value.is_some());
         let nodes = self.staying().count() as u64;
-        if sets_factor && after(&REPLICATION_FACTOR) > nodes {
-            return Err(format!("{} must be at most {nodes}, the number of nodes", REPLICATION_FACTOR.key));
+        for (key, value) in changes {
+            let counts_replicas = key == REPLICATION_FACTOR.key || key == "min.insync.replicas";
+            if counts_replicas && value.as_ref().and_then(|value| value.parse().ok()) > Some(nodes) {
+                return Err(format!("{key} must be at most {nodes}, the number of nodes"));
+            }
         }
         if after(&SESSION_TIMEOUT_MIN) > after(&SESSION_TIMEOUT_MAX) {
             return conflict(&SESSION_TIMEOUT_MIN, "at most", &SESSION_TIMEOUT_MAX);

@@ -57,9 +57,12 @@ fn values_are_read_as_in_server_properties() {
 #[test]
 fn settings_must_fit_each_other_and_the_cluster() {
     let mut state = cluster("group.max.session.timeout.ms=9000");
-    for refused in
-        ["group.min.session.timeout.ms=9001", "group.consumer.session.timeout.ms=5000", "default.replication.factor=2"]
-    {
+    for refused in [
+        "group.min.session.timeout.ms=9001",
+        "group.consumer.session.timeout.ms=5000",
+        "default.replication.factor=2",
+        "min.insync.replicas=2",
+    ] {
         assert!(!accepts(&mut state, Command::ConfigureCluster { changes: changes(refused) }), "{refused}");
     }
     state.cluster_version = ClusterVersion::V3;

@@ -174,6 +174,46 @@ fn the_clusters_settings_are_applied_and_exported() {
 }
 
 #[test]
+fn no_step_mixes_old_and_new_retention() {
+    let short = "log.retention.ms: 1000";
+    let endless = "log.retention.ms: -1";
+    // The cluster's and the topic's settings before, the same afterwards, and whether records are lost.
+    for (before, after, loses) in [
+        (["", ""], [short, "retention.ms: -1"], false),
+        ([endless, "segment.ms: 60000"], [short, "retention.ms: -1"], false),
+        ([short, "retention.ms: -1"], [endless, ""], false),
+        (["", "retention.ms: -1"], ["log.retention.ms: -1, log.retention.bytes: 9", "retention.bytes: -1"], false),
+        (["", "cleanup.policy: compact"], [endless, "cleanup.policy: delete"], false),
+        (["log.cleanup.policy: compact", "retention.ms: 5"], [endless, ""], false),
+        (["", "retention.ms: -1"], ["log.cleanup.policy: compact", "cleanup.policy: delete"], true),
+        ([endless, ""], [short, "segment.ms: 60000"], true),
+    ] {
+        let [before, after] = [before, after].map(|[cluster, topic]| {
+            format!("topics: [{{name: t, config: {{{topic}}}}}]\ncluster: {{config: {{{cluster}}}}}")
+        });
+        let world = cluster();
+        apply(&world, &before);
+        let in_effect = || {
+            let state = world.metadata();
+            let config = state.topic_config(&state.topics["t"]);
+            let retention = stream::topic::Retention::of(&config);
+            (retention.ms, retention.bytes, stream::topic::Compaction::of(&config).is_some())
+        };
+        let plan = changes(&world, &after).unwrap();
+        assert_eq!(json!([plan[0]["data_loss"], plan[1]["name"]]), json!([null, "t"]), "{plan}");
+        assert_eq!(plan[1]["data_loss"].is_string(), loses, "{plan}");
+        let mut seen = vec![in_effect()];
+        for step in items(&plan).flat_map(|change| items(&change["steps"])) {
+            ask(&world, step["operation"].as_str().unwrap(), step["input"].clone()).unwrap();
+            seen.push(in_effect());
+        }
+        seen.dedup();
+        assert!(seen.len() <= 2, "{after}: {seen:?}");
+        assert_eq!(changes(&world, &after).unwrap(), json!([]), "{after}");
+    }
+}
+
+#[test]
 fn a_setting_without_effect_is_called_so_everywhere() {
     let world = cluster();
     let topic = json!({ "name": "orders", "config": { "flush.ms": "5", "retention.ms": "5" } });
@@ -312,5 +352,34 @@ fn damaged_files_get_a_plan_or_a_line() {
         if let Err(error) = changes(&world, &file) {
             assert!(error.message.starts_with("line "), "seed {seed}: {error}");
         }
+    }
+}
+
+#[test]
+fn a_vm_keeps_settings_that_would_be_refused_as_new() {
+    let world = cluster();
+    let file = |settings: &str| format!("vms: [{{name: old, image: system, keep_root: yes, {settings}}}]");
+    let old = || Core::metadata(&*world).vm("old").unwrap().clone();
+    apply(&world, &file("root_size: 20G"));
+    // Release 0.2.0 accepted this update.
+    let mut spec = old().spec;
+    let options = spec.options.as_mut().unwrap();
+    options.network.egress = Some(vec!["node1:9092".into(), "localhost".into()]);
+    options.disks.root_bytes = Some(1 << 30);
+    world.apply(Command::UpdateVm { vm: old().id, revision: 0, spec: spec.clone(), stay_on: None });
+
+    apply(&world, &file("root_size: 1G, egress: ['node1:9092', localhost]"));
+    assert_eq!(old().spec, spec);
+    apply(&world, &file("root_size: 1024M, egress: [localhost, example.org, 'node1:9092'], cpus: 2"));
+    assert_eq!(old().spec.cpus, 2);
+    for unset in [json!([]), json!(["egress", "root-size"])] {
+        let same =
+            json!({ "name": "old", "cpus": 1, "root_size": "1G", "egress": ["node1:9092,localhost"], "unset": unset });
+        ask(&world, "vm.update", same).unwrap();
+        assert_eq!(old().spec, spec);
+    }
+    for (field, value) in [("root_size", json!("512M")), ("egress", json!(["localhost", "node2:9092"]))] {
+        let error = ask(&world, "vm.update", json!({ "name": "old", field: value })).unwrap_err();
+        assert!(error.message.starts_with(&format!("`{field}` is refused")), "{error:?}");
     }
 }

@@ -42,6 +42,6 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    let gone = if output["gone"] == true { "is deleted" } else { "will be deleted, with its disk" };
+    let gone = if output["gone"] == true { "is deleted" } else { "will be deleted, with its root disk; volumes stay" };
     format!("vm {} {gone}", ops::human::text(&output["name"]))
 }
