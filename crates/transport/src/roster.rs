@@ -190,12 +190,18 @@ impl Roster {
                     format!("node {node} was removed from the cluster; to return, it must join with a new token");
                 Some((ErrorCode::Expelled, reason))
             }
-            None if self.members.is_empty() => Some((
+            None if self.may_have_joined_later(node) => Some((
                 ErrorCode::FailedPrecondition,
-                "it is starting, and has not read its list of members yet".to_owned(),
+                format!("node {node} is not in the list of members yet; the refusing node is starting or catching up"),
             )),
             None => Some((ErrorCode::PermissionDenied, self.why_unknown(endpoint, node))),
         }
+    }
+
+    /// Ids rise with each join. A node starts with the members of its own join, and learns of later ones from the log.
+    fn may_have_joined_later(&self, node: NodeId) -> bool {
+        let members = self.members.values().map(|(known, _)| *known);
+        members.chain(self.departed.iter().map(|(_, known)| *known)).all(|known| known < node)
     }
 
     fn why_unknown(&self, endpoint: EndpointId, node: NodeId) -> String {
@@ -268,6 +274,7 @@ mod tests {
     #[test]
     fn a_node_that_is_starting_calls_no_member_a_stranger() {
         let mut roster = roster();
+        check_refused(&roster, STRANGER, member(CLUSTER, 4, 3), ErrorCode::FailedPrecondition, "is starting");
         roster.set_members(Arc::default(), Arc::default());
         check_refused(&roster, FRIEND, member(CLUSTER, 4, 2), ErrorCode::FailedPrecondition, "is starting");
     }
@@ -283,7 +290,7 @@ mod tests {
         check_refused(&roster, FRIEND, member(CLUSTER, 3, 2), ErrorCode::StaleEpoch, "recovered without it");
         check_refused(&roster, FRIEND, member(CLUSTER, 5, 2), ErrorCode::PermissionDenied, "without this node");
         check_refused(&roster, FRIEND, member(CLUSTER, 4, 3), ErrorCode::PermissionDenied, "claims to be node 3");
-        check_refused(&roster, STRANGER, member(CLUSTER, 4, 3), ErrorCode::PermissionDenied, "not a member");
+        check_refused(&roster, STRANGER, member(CLUSTER, 4, 1), ErrorCode::PermissionDenied, "not a member");
         check_refused(&roster, STRANGER, member(CLUSTER, 4, 2), ErrorCode::PermissionDenied, "identity file replaced");
         for protocol in [0, PROTOCOL_VERSION + 1] {
             let hello = Hello { protocol, ..member(CLUSTER, 4, 2) };

@@ -50,7 +50,7 @@ async fn a_node_of_a_cluster_that_was_recovered_apart_is_refused_on_both_sides()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stranger_is_refused_on_both_sides() {
-    check_refused_on_both_sides(local(2, 1), false, ErrorCode::PermissionDenied, "is not a member of this cluster")
+    check_refused_on_both_sides(local(2, 1), false, ErrorCode::FailedPrecondition, "is not in the list of members")
         .await;
 }
 
