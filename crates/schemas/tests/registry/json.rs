@@ -58,6 +58,11 @@ fn unchanged_keywords_depend_on_their_neighbours() {
         none     | NO_OTHERS,DYNAMIC,"$defs":{"x":HAS_A} | NO_OTHERS
         forward  | DYNAMIC,"$defs":{"x":{}} | DYNAMIC,"$defs":{"x":INT}
         forward  | "$dynamicRef":"#x","$defs":{"a":{"$dynamicAnchor":"x"}} | "$dynamicRef":"#x","$defs":{"b":{"$dynamicAnchor":"x","type":"integer"}}
+        none     | NO_OTHERS,DYNAMIC,"$defs":{"x":HAS_A} | NO_OTHERS,DYNAMIC,"$defs":{"x":{}}
+        none     | NO_ITEMS,DYNAMIC,"$defs":{"x":{"prefixItems":[true]}} | NO_ITEMS,DYNAMIC,"$defs":{"x":{}}
+        none     | NO_OTHERS | DRAFT_2020,NO_OTHERS
+        none     | DRAFT_7,"$ref":"#/$defs/x","maximum":3,"$defs":{"x":INT} | DRAFT_2020,"$ref":"#/$defs/x","maximum":3,"$defs":{"x":INT}
+        full     | DRAFT_7,"$ref":"#/$defs/x","title":"a","$defs":{"x":INT} | DRAFT_2020,"$ref":"#/$defs/x","title":"a","$defs":{"x":INT}
         none     | DRAFT_7,NO_OTHERS | DRAFT_2020,NO_OTHERS
         full     | DRAFT_7,"contains":INT | DRAFT_2020,"contains":INT
     "##;

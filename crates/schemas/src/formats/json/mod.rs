@@ -32,6 +32,11 @@ const DRAFTS: &[(&str, &[&str])] = &[
     ),
     ("2020-12", &["prefixItems", "$dynamicRef"]),
 ];
+const DRAFT_7: usize = 2;
+
+/// Keywords without a `$` that validate nothing.
+const ANNOTATIONS: &[&str] =
+    &["id", "title", "description", "default", "examples", "definitions", "deprecated", "readOnly", "writeOnly"];
 
 pub(super) struct JsonSchema {
     root: Value,
@@ -64,6 +69,9 @@ impl Language for JsonSchema {
         if let Some(keyword) = self.reinterprets(writer) {
             return Err(format!("#/$schema: only one of the two drafts knows {keyword}"));
         }
+        if self.may_evaluate_less(writer) {
+            return Err("#/$defs: a definition has changed that a $dynamicRef may show to `unevaluated*`".into());
+        }
         let inclusion = inclusion::Inclusion::default();
         // Any definition may be the target of a dynamic reference.
         if self.uses("$dynamicRef") {
@@ -86,15 +94,32 @@ impl JsonSchema {
         Node::root(self).descendants().into_iter().any(|node| node.get(keyword).is_some())
     }
 
-    /// The position in [`DRAFTS`] of the draft that `$schema` names.
-    fn draft(&self) -> Option<usize> {
-        let named = self.root["$schema"].as_str()?;
-        DRAFTS.iter().position(|(name, _)| named.contains(name))
+    /// Whether `unevaluated*` may refuse more because of what a dynamic reference leads to, which is not followed.
+    fn may_evaluate_less(&self, writer: &JsonSchema) -> bool {
+        let is_closed = self.uses("unevaluatedProperties") || self.uses("unevaluatedItems");
+        is_closed && writer.uses("$dynamicRef") && !Node::root(self).has_same(Node::root(writer), "$defs")
     }
 
-    /// A keyword in both schemas that only one of their drafts knows.
+    /// Whether a `$ref` has keywords beside it that may validate. They are ignored up to draft 7.
+    fn has_ref_with_siblings(&self) -> bool {
+        let is_sibling = |keyword: &String| !keyword.starts_with('$') && !ANNOTATIONS.contains(&keyword.as_str());
+        let mut objects = Node::root(self).descendants().filter_map(|node| node.value.as_object());
+        objects.any(|object| object.contains_key("$ref") && object.keys().any(is_sibling))
+    }
+
+    /// The position in [`DRAFTS`] of the draft that `$schema` names. Confluent's clients take draft 7 for any other.
+    fn draft(&self) -> usize {
+        let named = self.root["$schema"].as_str().unwrap_or_default();
+        DRAFTS.iter().position(|(name, _)| named.contains(name)).unwrap_or(DRAFT_7)
+    }
+
+    /// Something in both schemas that only one of their drafts knows.
     fn reinterprets(&self, other: &JsonSchema) -> Option<&'static str> {
-        let (own, theirs) = self.draft().zip(other.draft())?;
+        let own = self.draft();
+        let theirs = other.draft();
+        if (own > DRAFT_7) != (theirs > DRAFT_7) && self.has_ref_with_siblings() && other.has_ref_with_siblings() {
+            return Some("keywords beside $ref");
+        }
         let between = DRAFTS.iter().skip(own.min(theirs) + 1).take(own.abs_diff(theirs));
         between.flat_map(|(_, added)| added.iter().copied()).find(|keyword| self.uses(keyword) && other.uses(keyword))
     }
