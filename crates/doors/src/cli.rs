@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use clap::builder::{PossibleValuesParser, StyledStr};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use ops::{Measure, OpError, Registry, Spec};
+use ops::{Local, Measure, OpError, Registry, Spec};
 use serde_json::{Map, Value};
 
 use crate::http::{coerce, kind};
@@ -274,9 +274,12 @@ pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
     for (name, schema) in spec.fields() {
         let texts = [given(name), given(&alternative(name))].concat();
         let value = match (local::of(spec, name), kind(schema)) {
-            (Some(how), _) => {
-                local::value(how, &texts, &given(local::ENV_FILE)).map_err(|problem| OpError::field(name, problem))?
+            (Some(how @ Local::Environment), _) => {
+                let of_files = local::read_env_files(&given(local::ENV_FILE));
+                let of_files = of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem))?;
+                local::value(how, &[of_files, texts].concat()).map_err(|problem| OpError::field(name, problem))?
             }
+            (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem))?,
             (None, "boolean") => matches!(matches.try_get_one(name), Ok(Some(true))).then_some(Value::Bool(true)),
             _ if texts.is_empty() => None,
             (None, "integer") => Some(coerce(name, schema, &counted(name, texts))?),

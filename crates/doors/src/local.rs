@@ -36,23 +36,29 @@ pub(crate) fn arguments(how: Local, arg: Arg) -> Vec<Arg> {
 }
 
 /// The field's value, if anything was given. An error continues a sentence that begins with the flag.
-pub(crate) fn value(how: Local, given: &[String], env_files: &[String]) -> Result<Option<Value>, String> {
+pub(crate) fn value(how: Local, given: &[String]) -> Result<Option<Value>, String> {
     let items: Vec<Value> = match how {
         Local::Time => return given.first().map(|time| crate::local_time::complete(time).map(Value::from)).transpose(),
         Local::Text => return given.first().map(|path| lines(path).map(Value::from)).transpose(),
         Local::Secret => return given.first().map(|path| secret(path).map(Value::from)).transpose(),
         Local::Files => given.iter().map(|given| file(given)).collect::<Result<_, _>>()?,
-        Local::Environment => {
-            let mut all = Vec::new();
-            for path in env_files {
-                let unreadable =
-                    |line| format!("cannot use {path}: line {line} is not NAME=VALUE, or lacks a closing quote");
-                all.extend(variables(&lines(path)?).map_err(unreadable)?);
-            }
-            all.iter().chain(given).map(|variable| with_value(variable)).collect::<Result<_, _>>()?
-        }
+        Local::Environment => given.iter().map(|variable| with_value(variable)).collect::<Result<_, _>>()?,
     };
     Ok((!items.is_empty()).then(|| items.into()))
+}
+
+/// The variables of env files, as `--env` takes them.
+pub(crate) fn read_env_files(paths: &[String]) -> Result<Vec<String>, String> {
+    let mut all = Vec::new();
+    for path in paths {
+        let unreadable = |line| {
+            format!(
+                "cannot use {path}: line {line} is not NAME=VALUE, or lacks a closing quote; pass several lines with --env"
+            )
+        };
+        all.extend(variables(&lines(path)?).map_err(unreadable)?);
+    }
+    Ok(all)
 }
 
 fn with_value(variable: &str) -> Result<Value, String> {

@@ -100,7 +100,6 @@ fn data(spec: &Spec, field: &str, stdin: impl Read) -> Result<Vec<u8>, OpError> 
 /// Lines that end in LF or CRLF, without a byte order mark. UTF-16 becomes UTF-8, and all other bytes stay as they are.
 fn with_plain_line_ends(bytes: Vec<u8>) -> Result<Vec<u8>, OpError> {
     let mut bytes = match &bytes[..] {
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest.to_vec(),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=0xff, 0, 1..=0xff, 0, ..] | [0, 1..=0xff, 0, 1..=0xff, ..] => {
             files::text(&bytes).map_err(unreadable)?.into_bytes()
         }
@@ -112,7 +111,9 @@ fn with_plain_line_ends(bytes: Vec<u8>) -> Result<Vec<u8>, OpError> {
             *byte = b'\n';
         }
     }
-    Ok(bytes)
+    // Files that were joined each begin with a mark.
+    let with_ends = bytes.split_inclusive(|byte| *byte == b'\n');
+    Ok(with_ends.map(|line| line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)).collect::<Vec<_>>().concat())
 }
 
 /// Splits as [`str::lines`] does.

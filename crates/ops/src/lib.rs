@@ -49,7 +49,7 @@ pub use schema::schema_of;
 pub use spec::{
     Cell, Column, Example, FollowUp, Human, Idempotency, Limits, Local, Method, Pages, Permission, Route, Scope, Spec,
 };
-pub use text::decode_text;
+pub use text::{decode_text, plain_pem};
 pub use validate::validate;
 
 /// The input of operations that need none.

@@ -35,3 +35,11 @@ fn from_bytes(bytes: &[u8]) -> String {
     }
     text
 }
+
+/// PEM with each section on lines of its own. Parsers silently skip a section that `cat` has put behind a byte order mark, or
+/// behind a file without a last line end.
+#[must_use]
+pub fn plain_pem(text: &str) -> String {
+    let text = text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
+    text.replace("----------BEGIN ", "-----\n-----BEGIN ")
+}

@@ -164,3 +164,17 @@ fn data_keeps_its_bytes_and_its_key() {
     }
     assert_eq!((first_line(&b" \n"[..]), password(&b"\n"[..])), (Err(empty()), Err(empty())));
 }
+
+#[test]
+fn joined_files_keep_all_their_lines_and_sections() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let pem = "-----BEGIN X509 CRL-----\nAA==\n-----END X509 CRL-----\n";
+    for (way, bytes) in saved(pem) {
+        std::fs::write(&file, bytes.repeat(2)).unwrap();
+        assert_eq!(node::read_pem(file.path()).unwrap().trim_end(), pem.repeat(2).trim_end(), "{way}");
+    }
+    for (way, bytes) in saved("one\ntwo\n").into_iter().filter(|(way, _)| !way.contains("no last line end")) {
+        let joined = with_plain_line_ends(bytes.repeat(2)).unwrap();
+        assert_eq!(lines(&joined).collect::<Vec<_>>().join(&b'|'), b"one|two|one|two", "{way}");
+    }
+}

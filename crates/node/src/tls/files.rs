@@ -78,5 +78,5 @@ pub fn read_pem(path: &Path) -> Result<String, String> {
     if !file.is_file() || file.len() > PEM_BYTES_MAX as u64 {
         return Err(format!("{} must be a PEM file of at most {}", path.display(), ops::human::bytes(PEM_BYTES_MAX)));
     }
-    Ok(ops::decode_text(&std::fs::read(path).map_err(failed)?).replace("\r\n", "\n").replace('\r', "\n"))
+    Ok(ops::plain_pem(&ops::decode_text(&std::fs::read(path).map_err(failed)?)))
 }
