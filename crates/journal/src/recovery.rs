@@ -265,14 +265,9 @@ impl Recovery {
 
     /// Nothing was ever opened, or everything is damaged.
     fn without_segments(&mut self, io: &mut Io) -> Result<(), JournalError> {
-        let stranger = self.segments.keys().find(|sequence| **sequence > 1).map(|sequence| FileId::Wal(*sequence));
-        if let Some(file) = stranger.or(self.checkpoints.keys().next().copied()) {
+        if self.segments.keys().any(|sequence| *sequence > 1) || !self.checkpoints.is_empty() {
             let last = FileId::Wal(self.witnessed.segment.max(1));
-            return Err(corrupt(
-                last,
-                0,
-                format!("it is missing, empty or unreadable, but {} needs a log", file.name()),
-            ));
+            return Err(corrupt(last, 0, "it is missing, empty or unreadable, and no other file of the log is left"));
         }
         self.scan_tails(None, io)
     }

@@ -192,10 +192,10 @@ fn a_damaged_missing_or_shortened_checkpoint_is_refused() {
 
 #[test]
 fn checkpoints_without_their_log_are_refused() {
-    let (mut host, checkpoint) = with_checkpoint();
+    let (mut host, _) = with_checkpoint();
     host.disk.delete(FileId::Wal(1));
     let Err(JournalError::Corrupt { file, .. }) = found(host.disk) else { panic!("not refused") };
-    assert_eq!(file, checkpoint.name());
+    assert_eq!(file, FileId::Wal(1).name());
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn print_report(log: &LogInspection, format: Format) -> anyhow::Result<()> {
         hint: Some(
             "If other nodes have the data, remove this one and let it join again with an empty data directory; keep \
              its `volumes/`. \
-             --records prints what can still be read"
+             `--records GROUP` prints what can still be read of a group"
                 .into(),
         ),
         ..OpError::new(ErrorCode::Corrupt, format!("the log is damaged: {problem}"))

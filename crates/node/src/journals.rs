@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use engine::offline::Hands;
 use engine::{EngineId, Engines};
-use journal::{DiskDone, DiskOpKind, FileId};
+use journal::{DiskDone, DiskOpKind, FileId, LogEnd};
 
 use crate::disk::Files;
 use crate::error::NodeError;
@@ -81,8 +81,20 @@ impl Journals {
     }
 
     /// Hands that change nothing, for each journal.
-    pub fn readers(&self) -> Vec<Hands<'static>> {
-        self.files().map(|files| Box::new(move |kind| files.only_read(&kind)) as Hands<'_>).collect()
+    /// `log_ends` are those of the cluster record, which stand in for a witness that knows less.
+    pub fn readers(&self, log_ends: &[(u64, u64)]) -> Vec<Hands<'static>> {
+        let read = |(engine, files): (usize, Files)| {
+            let recorded = log_ends.get(engine).map(|&(segment, lsn)| LogEnd { segment, lsn }).unwrap_or_default();
+            Box::new(move |kind| match (files.only_read(&kind)?, kind) {
+                (DiskDone::Data(data), DiskOpKind::Read { file: FileId::WITNESS, .. })
+                    if LogEnd::from_witness(&data) < recorded =>
+                {
+                    Ok(DiskDone::Data(recorded.to_witness().into()))
+                }
+                (done, _) => Ok(done),
+            }) as Hands<'_>
+        };
+        self.files().enumerate().map(read).collect()
     }
 
     /// The same, but they take a log as it is even if it lacks confirmed writes.

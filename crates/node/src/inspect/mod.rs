@@ -23,6 +23,8 @@ use crate::journals::Journals;
 pub struct LogInspection {
     path: PathBuf,
     journals: Journals,
+    /// From the cluster record; none for a copy of a journal.
+    log_ends: Vec<(u64, u64)>,
     found: Vec<Listed>,
     /// Of the data directory, so that no node starts meanwhile; a copy of a journal needs none.
     _lock: Option<DataDir>,
@@ -64,7 +66,10 @@ impl LogInspection {
                 path.display()
             )));
         }
-        Ok(LogInspection { path, journals, found, _lock: lock })
+        // A damaged record must not keep anybody from reading the log.
+        let record = lock.as_ref().filter(|data| data.journal() == path).and_then(|data| data.load().ok().flatten());
+        let log_ends = record.and_then(|record| record.log_ends).unwrap_or_default();
+        Ok(LogInspection { path, journals, log_ends, found, _lock: lock })
     }
 
     /// Reads and checks everything. `progress` is told what is being read.
@@ -91,7 +96,7 @@ impl LogInspection {
             files.push(FileReport { file, bytes: listed.bytes, segment });
         }
         progress("the entries of all replicas");
-        let (replicas, problem) = match contents(WAL_SEGMENT_BYTES, self.journals.readers()) {
+        let (replicas, problem) = match contents(WAL_SEGMENT_BYTES, self.journals.readers(&self.log_ends)) {
             Ok(contents) => (report::replicas(&contents), None),
             Err(error) => (Vec::new(), Some(error.to_string())),
         };
@@ -102,7 +107,7 @@ impl LogInspection {
     /// The names of the groups, as far as the cluster's state can be read.
     #[must_use]
     pub fn names(&self) -> BTreeMap<GroupId, String> {
-        let known = partitions(WAL_SEGMENT_BYTES, self.journals.readers());
+        let known = partitions(WAL_SEGMENT_BYTES, self.journals.readers(&self.log_ends));
         report::names(&known.unwrap_or_default())
     }
 
@@ -116,12 +121,16 @@ impl LogInspection {
         of: Option<GroupId>,
         mut take: impl FnMut(RecordReport),
     ) -> Result<(), NodeError> {
-        let archive =
-            archived_entries(WAL_SEGMENT_BYTES, self.journals.readers(), of, |(group, replica), segment, entry| {
+        let archive = archived_entries(
+            WAL_SEGMENT_BYTES,
+            self.journals.readers(&self.log_ends),
+            of,
+            |(group, replica), segment, entry| {
                 let dir = self.journals.dir(self.journals.engines.of_group(group));
                 let file = self.name(&dir, segment.file(group, replica));
                 take(report::archived(file, group, &entry, names));
-            });
+            },
+        );
         for listed in &self.found {
             let file = self.name(&listed.dir, listed.file);
             listed.read(|found| match found {

@@ -57,7 +57,7 @@ pub fn inspect(data_dir: &Path) -> Result<Inspection, NodeError> {
     data.check_version(&record, VersionRange::BINARY)?;
     let journals = Journals::find(data.journal(), Engines::ONE)?;
     let read = |hands| engine::offline::inspect(record.node, WAL_SEGMENT_BYTES, hands);
-    let (survivor, shortened) = match read(journals.readers()) {
+    let (survivor, shortened) = match read(journals.readers(record.log_ends.as_deref().unwrap_or_default())) {
         Err(OfflineError::Journal(error @ JournalError::Shortened { .. })) => {
             (read(journals.readers_without_witness()), Some(error.to_string()))
         }
