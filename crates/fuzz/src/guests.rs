@@ -47,7 +47,7 @@ pub(crate) fn requests() -> Vec<Vec<u8>> {
 
 fn status() -> Status {
     let exit = Some(Exit { code: 3, reason: "exited".into() });
-    Status { ready: true, healthy: true, unhealthy: Some("slow".into()), exit }
+    Status { ready: true, healthy: true, unhealthy: Some("slow".into()), exit, failing: Some("exited".into()) }
 }
 
 fn chunk() -> Chunk {

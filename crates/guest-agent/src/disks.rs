@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use guest_protocol::LACKS_DRIVER;
 use rustix::io::Errno;
 use rustix::mount::MountFlags;
 
@@ -41,7 +42,7 @@ fn ext4_size(device: &Path) -> Option<u64> {
 /// Mounts a disk's file system, grows it if the disk has grown, and returns its top folder.
 pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, String> {
     let device = poll_for(NOTICED_WITHIN, || find(serial))
-        .ok_or_else(|| format!("the VM has no disk {serial}; its kernel may lack the driver virtio_blk"))?;
+        .ok_or_else(|| format!("cannot find the disk {serial}: probably {LACKS_DRIVER} virtio_blk"))?;
     let what = format!("mount the disk {serial} on {path}");
     fs::create_dir_all(path).cannot(&what)?;
     let flags = if read_only { MountFlags::RDONLY } else { MountFlags::empty() };
@@ -51,7 +52,7 @@ pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, String> 
     match rustix::mount::mount(&device, path, "ext4", flags, c"noinit_itable,discard") {
         // The journal cannot be replayed on a read-only disk.
         Err(Errno::ROFS) if read_only => rustix::mount::mount(&device, path, "ext4", flags, c"noload").cannot(&what)?,
-        Err(Errno::NODEV) => return Err(format!("cannot {what}: the guest's kernel has no driver for ext4")),
+        Err(Errno::NODEV) => return Err(format!("cannot {what}: {LACKS_DRIVER} ext4")),
         // A whole system has restarted its agent.
         Err(Errno::BUSY) if is_mounted() => {}
         outcome => outcome.cannot(&what)?,

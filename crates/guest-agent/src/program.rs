@@ -16,7 +16,7 @@ use crate::{health, power, setup, streams, volumes};
 const HOST_AWAY_AFTER: Duration = Duration::from_secs(1);
 
 static PROGRAM: Monitor<Program> = Monitor::new(Program {
-    status: Status { ready: false, healthy: false, unhealthy: None, exit: None },
+    status: Status { ready: false, healthy: false, unhealthy: None, exit: None, failing: None },
     child: None,
     log: Window::starting_at(0),
     logging: false,
@@ -46,9 +46,14 @@ pub fn start(setup: &Setup) -> Result<(), Exit> {
         streams::pump(&output, &child, log);
         PROGRAM.update(|program| program.logging = false);
         let Exit { code, reason } = child.wait();
+        let reason = format!("the program {reason}");
+        // Syncing can take minutes, during which the VM must not pass for a working one.
+        if code != 0 && !power::is_shutting_down() {
+            PROGRAM.update(|program| program.status.failing = Some(reason.clone()));
+        }
         // The exit code promises that the program's files are durable, on a kept root too.
         rustix::fs::sync();
-        finish(volumes::sync_all().map_or_else(failed, |()| Exit { code, reason: format!("the program {reason}") }));
+        finish(volumes::sync_all().map_or_else(failed, |()| Exit { code, reason }));
     };
     threads::start(follow).map_err(failed)
 }
@@ -96,6 +101,7 @@ pub fn finish(exit: Exit) {
         return;
     }
     PROGRAM.update(|program| {
+        program.status.failing = None;
         program.status.exit = Some(match &program.status.unhealthy {
             // A failure, however gracefully it ended.
             Some(detail) => Exit { code: exit.code.max(1), reason: format!("unhealthy: {detail}") },

@@ -8,8 +8,9 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{PermissionsExt, chroot, symlink};
 use std::sync::OnceLock;
 
-use guest_protocol::Root;
+use guest_protocol::{LACKS_DRIVER, Root};
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount, mount_bind, mount_move, mount_remount};
 
 use crate::{Context, boot, disks, modules};
@@ -62,8 +63,10 @@ fn mount_overlay() -> Result<(), String> {
     let loaded = modules::load("overlay");
     // Without `redirect_dir`, folders of the image cannot be renamed.
     let layers = c"lowerdir=/mnt/image,upperdir=/mnt/root/upper,workdir=/mnt/root/work,redirect_dir=on";
-    let mounted = mount("overlay", NEW, "overlay", MountFlags::empty(), layers).cannot("mount the root file system");
-    mounted.or_else(|error| loaded.and(Err(error)))
+    match (mount("overlay", NEW, "overlay", MountFlags::empty(), layers), loaded) {
+        (Err(Errno::NODEV), Err(cause)) => Err(format!("cannot mount the root: {LACKS_DRIVER} overlay ({cause})")),
+        (outcome, _) => outcome.cannot("mount the root file system"),
+    }
 }
 
 /// Adds what programs take for granted. They can run without any of it.

@@ -169,7 +169,13 @@ pub struct Status {
     pub unhealthy: Option<String>,
     #[n(3)]
     pub exit: Option<Exit>,
+    /// How the program has failed, while its files are written out. It is cleared when `exit` is set.
+    #[n(4)]
+    pub failing: Option<String>,
 }
+
+/// Words in the reason of a set-up that has failed because of the host's guest kernel. Another host may succeed.
+pub const LACKS_DRIVER: &str = "the guest's kernel lacks the driver";
 
 /// How a program ended, or why it did not start.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

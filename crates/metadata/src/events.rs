@@ -51,7 +51,7 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("vm.stopped", "a VM does not run"),
     ("vm.stopping", "a VM is being shut down: by `muster vm stop`, for an update, or because it leaves its node"),
     ("vm.unclean_shutdown", "a guest did not power off, so its volumes or its kept root may lack data"),
-    ("vm.unhealthy", "the health check of a VM failed too often in a row"),
+    ("vm.unhealthy", "the health check of a VM failed too often in a row, or its program has failed"),
     ("vm.updated", "`muster vm update` changed the settings of a VM"),
     ("volume.created", "a new volume or a clone is ready"),
     ("volume.deleted", "a volume is gone, with its snapshots"),

@@ -25,6 +25,7 @@ mod agent;
 mod backend;
 mod confinement;
 mod console;
+mod dead_end;
 mod detect;
 mod disks;
 mod durable;

@@ -14,6 +14,7 @@ use wire::agent::AgentMessage;
 use crate::agent::AgentLink;
 use crate::backend::{Control, ControlEvent};
 use crate::console::{LineSplitter, pause_after};
+use crate::dead_end::{ConsoleTail, DeadEnd, KERNEL_PANIC};
 use crate::event::{AgentInfo, ExitReason};
 use crate::guest::{News, Session, Terminal};
 use crate::launch::{LOG_FILE, with_log};
@@ -23,7 +24,6 @@ use crate::write_out::LastingDisks;
 
 /// How long to read what is left in a hypervisor's sockets after it has exited.
 const DRAIN_WITHIN: Duration = Duration::from_millis(500);
-const KERNEL_PANIC: &str = "Kernel panic - not syncing";
 const CONSOLE_READ_BYTES: usize = 4 << 10;
 /// The hypervisor's log is truncated above this size.
 const LOG_BYTES_MAX: u64 = 1 << 20;
@@ -57,6 +57,7 @@ pub(crate) struct Running {
     console_due: Instant,
     program_lines: LineSplitter,
     lines: LineSplitter,
+    tail: ConsoleTail,
     chunk: Vec<u8>,
     cause: Cause,
     /// When the control connection was seen to be closed.
@@ -129,6 +130,7 @@ impl Running {
             console_due: now,
             program_lines: LineSplitter::default(),
             lines: LineSplitter::default(),
+            tail: ConsoleTail::default(),
             chunk: vec![0; CONSOLE_READ_BYTES],
             cause: Cause::default(),
             hung_up: None,
@@ -162,6 +164,9 @@ impl Running {
                 Ok(count) if count > 0 => {
                     self.console_due = Instant::now() + pause_after(&self.chunk[..count]);
                     self.session.guest.console.show(&self.chunk[..count]);
+                    if !self.ready {
+                        self.tail.push(&self.chunk[..count], Instant::now());
+                    }
                     let mut lines = Vec::new();
                     self.lines.push(&self.chunk[..count], |line| lines.push(line));
                     self.cause.read_console(&lines);
@@ -231,6 +236,12 @@ impl Running {
         }
         let cause = self.cause.complaint.as_deref().unwrap_or("its kernel may need more memory; see `muster vm logs`");
         Some(format!("the guest did not boot: {cause}"))
+    }
+
+    /// Where a whole system is stuck, if it has not booted yet. An adopted one may have booted long ago.
+    pub(crate) fn dead_end(&self) -> Option<DeadEnd> {
+        let boots = !self.ready && !self.adopted && self.info.is_none();
+        if boots && self.session.root == Some(guest_protocol::Root::System) { self.tail.dead_end() } else { None }
     }
 
     /// True if the hypervisor closed its control connection longer than `patience` ago. It normally does so just before it

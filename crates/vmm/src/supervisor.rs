@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{VmEpoch, VmIncarnation};
-use guest_protocol::{Exit, Root};
+use guest_protocol::{Exit, LACKS_DRIVER, Root};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use wire::agent::{AgentMessage, HostMessage};
@@ -93,6 +93,8 @@ enum Purpose {
         cancelled: bool,
     },
     AgentTimeout,
+    /// It cannot boot, for this reason.
+    BootFailure(String),
     /// Its program has ended.
     Finish(Exit),
 }
@@ -293,7 +295,10 @@ impl Supervisor {
         }
         if self.ran && (spec.epoch, spec.incarnation) == self.newest() {
             let begun = !matches!(self.phase, Phase::Idle)
-                && !matches!(self.ending, Some(Ending { purpose: Purpose::Stop | Purpose::AgentTimeout, .. }));
+                && !matches!(
+                    self.ending,
+                    Some(Ending { purpose: Purpose::Stop | Purpose::AgentTimeout | Purpose::BootFailure(_), .. })
+                );
             return if begun { Ok(()) } else { Err(VmmError::AlreadyRan(spec.id, spec.incarnation)) };
         }
         match self.phase {
@@ -491,6 +496,7 @@ impl Supervisor {
                     self.launch(spec);
                 }
             }
+            Some((Purpose::BootFailure(cause), _)) => self.launched(Err(format!("the guest did not boot: {cause}"))),
             Some((Purpose::AgentTimeout, _)) => {
                 let detail = format!("the guest agent did not connect within {HELLO_WITHIN:?}");
                 self.exited(ExitReason::AgentTimeout, detail, exit_code);
@@ -617,9 +623,12 @@ impl Supervisor {
                 running.healthy = false;
                 self.report_health(Some(detail));
             }
+            News::Finished(exit) if !running.ready && exit.reason.contains(LACKS_DRIVER) => {
+                self.end(Purpose::BootFailure(exit.reason), EndStep::Asked, FINISH_WITHIN);
+            }
             News::Finished(exit) => {
                 // Powering off takes a while, during which the VM must not pass for a working one.
-                if exit.code != 0 && running.ready && !running.session.has_health_check {
+                if exit.code != 0 && running.ready && (running.healthy || !running.session.has_health_check) {
                     self.report_health(Some(exit.reason.clone()));
                 }
                 self.end(Purpose::Finish(exit), EndStep::Asked, FINISH_WITHIN);
@@ -651,6 +660,12 @@ impl Supervisor {
         let Phase::Running(running) = &mut self.phase else { return };
         if running.is_out_of_control(now, QUIT_WITHIN) {
             running.process.kill();
+            return;
+        }
+        if let Some(dead_end) = running.dead_end() {
+            if dead_end.is_final(now) {
+                self.end(Purpose::BootFailure(dead_end.cause), EndStep::Killed, Duration::ZERO);
+            }
             return;
         }
         if !running.ready && now.duration_since(running.since) > HELLO_WITHIN {

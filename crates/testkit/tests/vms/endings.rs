@@ -59,7 +59,7 @@ const ENDINGS: &[(Ending, &str, &str)] = &[
 ];
 const STAY: &str = "sleep 1000";
 /// A new volume, and a clone that is mounted inside it. The third kind of disk is the kept root.
-const DISKS: &str = "--volume new:/new --volume clone:/new/clone --root-size 64M";
+const VOLUMES: &[(&str, &str)] = &[("new", "/new"), ("clone", "/new/clone")];
 
 impl Ending {
     fn is_run(self) -> bool {
@@ -91,23 +91,31 @@ fn every_ending_keeps_what_was_written_to_every_disk() {
         muster(node, &format!("image import box {}", tree.display()))?;
         muster(node, "volume create new --size 64M --node node1")?;
         muster(node, "volume clone new clone")?;
-        for &(ending, flags, then) in ENDINGS {
+        let with_volumes = ENDINGS.iter().map(|row| (row, VOLUMES));
+        let without = ENDINGS.iter().filter(|(ending, ..)| ROOT_ENDINGS.contains(ending)).map(|row| (row, &[][..]));
+        for (&(ending, flags, then), volumes) in with_volumes.chain(without) {
+            let paths: String = volumes.iter().map(|(_, path)| format!("{path} ")).collect();
             let script = format!(
                 "trap '' TERM; trap 'echo interrupted' INT
-                 for to in /new /new/clone /; do dd if=/data of=$to/{ending:?} bs={} count=1; done
+                 for to in {paths}/; do dd if=/data of=$to/{ending:?} bs={} count=1; done
                  touch /written; echo written; {then}",
                 ending.bytes()
             );
-            let flags = format!("{DISKS} {flags}");
+            let mounts: String = volumes.iter().map(|(name, path)| format!("--volume {name}:{path} ")).collect();
+            let flags = format!("{mounts}--root-size 64M {flags}");
             let end = if ending.is_run() { end_run } else { end_service };
             end(node, ending, flags.trim(), &script)
-                .and_then(|()| compare(node, ending, &data[..ending.bytes()]))
-                .with_context(|| format!("{ending:?}"))?;
-            println!("{ending:?} has lost nothing");
+                .and_then(|()| compare(node, ending, volumes, &data[..ending.bytes()]))
+                .with_context(|| format!("{ending:?} with {volumes:?}"))?;
+            println!("{ending:?} has lost nothing, with {} volumes", volumes.len());
         }
         Ok(())
     });
 }
+
+/// The endings in which only its kept root can make a node wait for a guest.
+const ROOT_ENDINGS: [Ending; 4] =
+    [Ending::StopWithoutGrace, Ending::StopWithSlowDisks, Ending::Update, Ending::NodeInterruptedTwice];
 
 /// The endings of one whole system, in turn, each with its commands.
 const SYSTEM_ENDINGS: &[(Ending, &str)] = &[
@@ -291,14 +299,14 @@ fn wait_for_end(node: &Node) -> Result<()> {
 }
 
 /// Reads the disks from outside, and then deletes the VM if it is left.
-fn compare(node: &Node, ending: Ending, expected: &[u8]) -> Result<()> {
+fn compare(node: &Node, ending: Ending, volumes: &[(&str, &str)], expected: &[u8]) -> Result<()> {
     let holds = |disk: &Path, folder: &str| {
         let arguments = ["-R", &format!("cat {folder}/{ending:?}"), &disk.to_string_lossy()];
         let found = run("/sbin/debugfs", &arguments, Stdio::null(), LIMIT)?.stdout;
         ensure!(found == expected, "{} has other data: {} of {} bytes", disk.display(), found.len(), expected.len());
         Ok(())
     };
-    for volume in ["new", "clone"] {
+    for (volume, _) in volumes {
         holds(&file_of(node, volume)?, "")?;
         ensure_clean(node, volume)?;
     }

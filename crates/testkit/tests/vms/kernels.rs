@@ -39,10 +39,9 @@ fn a_stock_kernel_works_and_missing_drivers_are_named() {
         ensure!(write(node)? == "fine");
         for (files, cause) in [
             ("-name 'ext4.ko*'", "(Failed): the guest kernel has no driver for ext4"),
-            (
-                "-name '*.ko*' -o -name modules.builtin -o -name 'config-*'",
-                "(Failed): the guest did not boot: cannot connect",
-            ),
+            // Without these files, only the guest can tell what is built in.
+            ("-name modules.builtin -o -name 'config-*'", "(Failed): the guest did not boot: cannot mount the disk"),
+            ("-name '*.ko*'", "(Failed): the guest did not boot: cannot connect"),
         ] {
             node.stop()?;
             script(folder, &format!(r#"find "$1" -type f \( {files} \) -delete"#))?;
@@ -66,7 +65,38 @@ fn a_guest_has_x86_64_v2_and_tells_of_lacking_memory() {
             "for flag in cx16 lahf_lm popcnt pni ssse3 sse4_1 sse4_2; do grep -w $flag /proc/cpuinfo; done",
         )?;
         refused(shell(node, "run minimal", HOG), "ran out of memory")?;
+        refused(shell(node, "run minimal --memory-mib 80", "cat /dev/zero >/tmp/all"), "memory")?;
         shell(node, "vm create hog --restart never", &format!("{HOG} || exit 1"))?;
         refused(muster(node, "vm wait hog --until stopped"), "exited with code 1 after the guest ran out of memory")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_system_without_a_boot_loader_fails() {
+    Folder::scenario("no-boot-loader", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        // Its boot sector hands control back to the firmware, with `int 0x18`.
+        let mut disk = vec![0; 1 << 20];
+        disk[..2].copy_from_slice(&[0xcd, 0x18]);
+        disk[510..512].copy_from_slice(&[0x55, 0xaa]);
+        let path = folder.path().join("blank.img");
+        std::fs::write(&path, disk)?;
+        muster(node, &format!("image import blank {}", path.display()))?;
+        refused(muster(node, "vm create box --image blank --wait"), "no boot loader for BIOS")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_crash_shows_while_its_files_are_written_out() {
+    Folder::scenario("slow-crash", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        muster(node, "volume create data --size 64M")?;
+        shell(node, "vm create web --volume data:/data --io-rate 1M --memory-mib 512 --wait", "sleep 1000")?;
+        let crash = "dd if=/dev/zero of=/data/file bs=1M count=20; exit 3";
+        refused(shell(node, "vm update web --wait", crash), "exited with code 3")
     });
 }

@@ -136,7 +136,8 @@ impl Follower {
         loop {
             match self.guest.calls.call(Request::Watch { seen: seen.clone(), log_offset }).await {
                 Ok(Answer::Status { status, mut log }) => {
-                    let texts = status.unhealthy.iter().chain(status.exit.iter().map(|exit| &exit.reason));
+                    let texts = status.unhealthy.iter().chain(&status.failing);
+                    let texts = texts.chain(status.exit.iter().map(|exit| &exit.reason));
                     let pause =
                         texts.map(|text| pause_after(text.as_bytes())).sum::<Duration>() + pause_after(&log.bytes);
                     log.bytes.truncate(LOG_CHUNK_BYTES_MAX);
@@ -156,8 +157,12 @@ impl Follower {
         let told = &mut self.told;
         let mut news = vec![News::Output(output)];
         news.extend((status.ready && !std::mem::replace(&mut told.ready, true)).then_some(News::Ready));
-        news.extend((status.healthy && !std::mem::replace(&mut told.healthy, true)).then_some(News::Healthy));
-        if let (Some(detail), None) = (&status.unhealthy, &told.unhealthy) {
+        // A check may still succeed after the program has failed.
+        if status.healthy && !told.healthy && told.unhealthy.is_none() {
+            told.healthy = true;
+            news.push(News::Healthy);
+        }
+        if let (Some(detail), None) = (status.unhealthy.as_ref().or(status.failing.as_ref()), &told.unhealthy) {
             news.push(News::Unhealthy(told.unhealthy.insert(printable(detail)).clone()));
         }
         if let (Some(exit), None) = (&status.exit, &told.exit) {
