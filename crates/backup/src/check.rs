@@ -83,8 +83,11 @@ impl Repository {
         let mut damage = Damage::new();
         let mut damaged = Vec::new();
         for entry in self.list().await? {
-            if !entry.summary.is_ok_and(|summary| newest.succeeds(&summary)) {
-                continue;
+            match &entry.summary {
+                Ok(summary) if newest.succeeds(summary) => {}
+                // Its cluster is unknown, and no space is freed in the store until it is deleted.
+                Err(Error::Damaged { .. }) => {}
+                _ => continue,
             }
             let backup = match self.backup(&entry.name).await {
                 Err(Error::Damaged { .. }) => {

@@ -124,6 +124,8 @@ async fn damage_is_found_in_turn_and_before_a_sound_backup_is_replaced() {
     for (name, damaged) in [("1", false), ("2", true), ("4", false)] {
         assert_eq!(repository.is_damaged(name).await.unwrap(), damaged, "backup {name}");
     }
+    std::fs::write(folder.path().join("backups/1"), "").unwrap();
+    assert!(repository.check_earlier(&summary(3)).await.unwrap().contains(&"1".to_owned()));
 }
 
 /// The list of backups that these clusters made one after the other, with these times.

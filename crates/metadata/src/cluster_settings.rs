@@ -16,6 +16,11 @@ pub use self::table::*;
 use crate::apply::{Context, refuse};
 use crate::{CommandResult, Metadata, TopicRecord};
 
+fn needs_more_nodes(key: &str, value: &str, nodes: u64) -> bool {
+    let counts_replicas = key == REPLICATION_FACTOR.key || key == "min.insync.replicas";
+    counts_replicas && value.parse().is_ok_and(|replicas: u64| replicas > nodes)
+}
+
 impl Metadata {
     /// The value of a numeric setting that is in force.
     #[must_use]
@@ -80,6 +85,13 @@ impl Metadata {
         config
     }
 
+    /// The settings of this state that a cluster of so many nodes cannot meet, as `KEY=VALUE`.
+    #[must_use]
+    pub fn settings_beyond(&self, nodes: usize) -> Vec<String> {
+        let unmet = self.cluster_settings.iter().filter(|(key, value)| needs_more_nodes(key, value, nodes as u64));
+        unmet.map(|(key, value)| format!("{key}={value}")).collect()
+    }
+
     /// Checks that the settings fit each other and the cluster after these changes.
     ///
     /// # Errors
@@ -94,8 +106,7 @@ impl Metadata {
         };
         let nodes = self.staying().count() as u64;
         for (key, value) in changes {
-            let counts_replicas = key == REPLICATION_FACTOR.key || key == "min.insync.replicas";
-            if counts_replicas && value.as_ref().and_then(|value| value.parse().ok()) > Some(nodes) {
+            if value.as_ref().is_some_and(|value| needs_more_nodes(key, value, nodes)) {
                 return Err(format!("{key} must be at most {nodes}, the number of nodes"));
             }
         }

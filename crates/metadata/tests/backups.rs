@@ -123,3 +123,19 @@ fn a_schedule_goes_on_after_a_clock_that_was_a_year_ahead() {
         assert_eq!(state.backups.schedule.as_ref().unwrap().due, Wall(27 * HOUR));
     }
 }
+
+#[test]
+fn a_first_backup_is_put_off_by_a_user_but_not_by_a_clock() {
+    const YEAR: i64 = 365 * 24 * HOUR;
+    for (set_at, is_due) in [(0, false), (YEAR, true)] {
+        let mut state = cluster();
+        let first = Wall(YEAR + 3 * HOUR);
+        let schedule =
+            BackupSchedule { every: Millis(24 * HOUR as u64), first, due: first, ..BackupSchedule::default() };
+        assert!(accepts_at(&mut state, set_at, Command::ChangeBackups { change: Schedule(Some(Box::new(schedule))) }));
+        assert_eq!(accepts(&mut state, Begin(ScheduledBackup, NODE)), is_due);
+        let end = End(state.applied, BackupOutcome::Done("1".into()));
+        assert!(accepts(&mut state, end));
+        assert_eq!(state.backups.schedule.as_ref().unwrap().due, if is_due { Wall(3 * HOUR) } else { first });
+    }
+}

@@ -218,3 +218,17 @@ fn lists_watches_and_hints_show_only_the_own_team() {
     let missing = ask(&world, "admin:shop-", "vm.create", json!({ "name": "shop-b", "image": "shop-b" })).unwrap_err();
     assert!(!format!("{missing:?}").contains("bank"), "{missing:?}");
 }
+
+#[test]
+fn alerts_name_only_what_a_role_sees() {
+    let world = shared_cluster();
+    let mut state = metadata::Metadata::clone(&world.metadata());
+    for name in ["shop-a", "bank-a"] {
+        state.volumes[name].node = NodeId(9);
+    }
+    Arc::make_mut(&mut state.backups).failed = Some(("cannot save topic bank-a".into(), Wall(0)));
+    world.restore(&Arc::new(state));
+    let alerts = |role| ask(&world, role, "cluster.status", json!({})).unwrap()["alerts"].to_string();
+    assert!(alerts("viewer").contains("volume bank-a is lost") && alerts("viewer").contains("topic bank-a"));
+    assert!(alerts("viewer:shop-").contains("volume shop-a is lost") && !alerts("viewer:shop-").contains("bank-a"));
+}

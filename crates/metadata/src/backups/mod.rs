@@ -37,6 +37,9 @@ pub struct Backups {
     /// See [`BackupOutcome::Flawed`]; of the last backup.
     #[n(4)]
     pub flaws: Option<String>,
+    /// When the schedule was set. Since cluster version 4.
+    #[n(5)]
+    pub scheduled_at: Option<Wall>,
 }
 
 /// Backups that the cluster makes by itself.
@@ -164,12 +167,6 @@ impl BackupJobKind {
 }
 
 impl BackupSchedule {
-    /// Whether a clock that was ahead has put the next backup off by more than an interval.
-    #[must_use]
-    pub fn is_misdated(&self, now: Wall) -> bool {
-        self.due > self.first && self.due > now.plus(self.every).plus(CLOCK_TOLERANCE)
-    }
-
     /// Moves the first backup back by whole intervals, to `now` or earlier.
     fn begin_by(&mut self, now: Wall) {
         let ahead = u64::try_from(self.first.0.saturating_sub(now.0)).unwrap_or(0);
@@ -190,6 +187,15 @@ impl Backups {
         self.flaws = flaws;
     }
 
+    /// Whether a clock that was ahead has put the next backup off by more than an interval. A user may put off the first one.
+    #[must_use]
+    pub fn is_misdated(&self, now: Wall) -> bool {
+        let Some(schedule) = &self.schedule else { return false };
+        let now = now.plus(CLOCK_TOLERANCE);
+        let is_as_asked = schedule.due <= schedule.first && self.scheduled_at.is_none_or(|at| at <= now);
+        !is_as_asked && schedule.due > now.plus(schedule.every)
+    }
+
     /// From when on the cluster has missed a whole interval of its schedule.
     #[must_use]
     pub fn overdue_at(&self) -> Option<Wall> {
@@ -204,7 +210,7 @@ impl Metadata {
     #[must_use]
     pub fn is_backup_due(&self, now: Wall) -> bool {
         let corrects = self.cluster_version >= ClusterVersion::V4;
-        self.backups.schedule.as_ref().is_some_and(|it| it.due <= now || corrects && it.is_misdated(now))
+        self.backups.schedule.as_ref().is_some_and(|it| it.due <= now) || corrects && self.backups.is_misdated(now)
     }
 
     pub(crate) fn change_backups(&mut self, context: Context, change: &BackupChange) -> CommandResult {
@@ -212,6 +218,8 @@ impl Metadata {
             BackupChange::Schedule(schedule) => {
                 let backups = Arc::make_mut(&mut self.backups);
                 backups.schedule = schedule.as_deref().cloned();
+                let is_dated = schedule.is_some() && self.cluster_version >= ClusterVersion::V4;
+                backups.scheduled_at = is_dated.then_some(context.now);
                 backups.failed.take_if(|_| schedule.is_none());
                 backups.flaws.take_if(|_| schedule.is_none());
                 CommandResult::Done
@@ -264,9 +272,10 @@ impl Metadata {
         }
         // A schedule that was set meanwhile keeps its own time.
         let was_due = job.kind == BackupJobKind::ScheduledBackup && self.is_backup_due(job.began);
+        let was_misdated = self.backups.is_misdated(job.began);
         let backups = Arc::make_mut(&mut self.backups);
         if let Some(schedule) = backups.schedule.as_mut().filter(|_| was_due) {
-            if schedule.is_misdated(job.began) {
+            if was_misdated {
                 schedule.begin_by(job.began);
             }
             schedule.due = match outcome {

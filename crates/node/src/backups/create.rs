@@ -7,6 +7,7 @@ use std::sync::Arc;
 use backup::limits::STORE_REQUESTS_MAX;
 use backup::{Repository, Retention, Summary, Writer};
 use base::{ErrorCode, Millis};
+use compute::ImageRef;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metadata::{Metadata, OwnTopic, TopicRecord};
 use operations::{BackupOptions, BackupStep, StoreAccess};
@@ -14,7 +15,7 @@ use runtime::Clock;
 use stream::topic::Compaction;
 
 use super::contents::{Contents, SavedFile, SavedPartition, SavedTopic};
-use super::files::Source;
+use super::files::{Source, Transfer};
 use super::job::Progress;
 use super::requests::view;
 use super::{Backups, Failure, Result, gaps, verify};
@@ -112,7 +113,8 @@ impl Backups {
 
     async fn save(&self, writer: &Writer, previous: &Contents, creation: Creation<'_>) -> Result<(Summary, Contents)> {
         let Creation { repository, options, every, progress } = creation;
-        let began = Clock.now().wall;
+        // Retention counts from this date, and the time of a command is one that a majority has confirmed.
+        let began = self.handle.metadata().backups.job.as_ref().map_or(Clock.now().wall, |job| job.began);
         let mut contents =
             Contents { topics: self.save_topics(writer, previous, progress).await?, ..Contents::default() };
 
@@ -229,23 +231,39 @@ impl Backups {
             let name = named.map_or(digest, |(name, _)| name);
             progress.begin(format!("saving image {name}"));
             let now = self.latest().await?;
-            let rank = |node: &base::NodeId| (self.handle.views.is_up(*node), *node == self.handle.me());
-            let Some(node) = now.image_holders(digest).max_by_key(rank) else {
-                let sentence = format!("image {name} is not saved: no node has it any more");
-                // It may have been deleted meanwhile, or be kept only for a rollback.
-                let named = now.images.values().map(|record| &record.image);
-                let booted = now.vms.values().filter_map(|vm| vm.spec.imported_image());
-                if named.chain(booted).any(|image| image.digest == digest) {
-                    progress.flaw(sentence);
-                } else {
-                    progress.note(sentence);
+            match self.open_image(&now, image).await {
+                Ok(transfer) => {
+                    let file = transfer.save(writer, progress).await;
+                    images.insert(digest.to_owned(), file.map_err(|it| it.during(&format!("save image {name}")))?);
                 }
-                continue;
-            };
-            let file = self.save_file(writer, node, Source::Image(image.clone()), progress).await;
-            images.insert(digest.to_owned(), file.map_err(|it| it.during(&format!("save image {name}")))?);
+                Err(reason) => {
+                    let sentence = format!("image {name} is not saved: {reason}");
+                    // It may have been deleted meanwhile, or be kept only for a rollback.
+                    let named = now.images.values().map(|record| &record.image);
+                    let booted = now.vms.values().filter_map(|vm| vm.spec.imported_image());
+                    if named.chain(booted).any(|image| image.digest == digest) {
+                        progress.flaw(sentence);
+                    } else {
+                        progress.note(sentence);
+                    }
+                }
+            }
         }
         Ok(images)
+    }
+
+    /// Asks each node that has the image for it, this one first. The error says why none has sent it.
+    async fn open_image(&self, metadata: &Metadata, image: &ImageRef) -> std::result::Result<Transfer, String> {
+        let mut holders: Vec<_> = metadata.image_holders(&image.digest).collect();
+        holders.sort_by_key(|node| (!self.handle.views.is_up(*node), *node != self.handle.me()));
+        let mut reasons = Vec::new();
+        for node in holders {
+            match self.open_file(node, Source::Image(image.clone())).await {
+                Ok(transfer) => return Ok(transfer),
+                Err(Failure(error)) => reasons.push(format!("on {}, {}", self.name_of(node), error.message)),
+            }
+        }
+        Err(if reasons.is_empty() { "no node has it any more".to_owned() } else { reasons.join(", and ") })
     }
 }
 

@@ -5,6 +5,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,18 +116,16 @@ fn read_block(file: &File, mut offset: u64, length: u64) -> io::Result<Option<(u
     Ok(None)
 }
 
-impl Backups {
-    pub(super) async fn save_file(
-        &self,
-        writer: &Writer,
-        node: NodeId,
-        source: Source,
-        progress: &Progress,
-    ) -> Result<SavedFile> {
-        let mut stream = from_peer(self.services.open(node, READ)).await?;
-        from_peer(write_frame(&mut stream, &wire::encode(&source))).await?;
-        let mut file = SavedFile { bytes: message::<Answer<u64>>(&mut stream).await??, ..SavedFile::default() };
-        let blocks = stream::try_unfold(stream, |mut stream| async {
+/// A file that its host has begun to send.
+pub(super) struct Transfer {
+    stream: Stream,
+    bytes: u64,
+}
+
+impl Transfer {
+    pub async fn save(self, writer: &Writer, progress: &Progress) -> Result<SavedFile> {
+        let mut file = SavedFile { bytes: self.bytes, ..SavedFile::default() };
+        let blocks = stream::try_unfold(self.stream, |mut stream| async {
             Ok::<_, Failure>(next_block(&mut stream).await?.map(|block| (block, stream)))
         });
         let put = |(offset, data): (u64, Vec<u8>)| async move { Ok((offset, data.len(), writer.put(data).await?)) };
@@ -138,14 +137,38 @@ impl Backups {
         }
         Ok(file)
     }
+}
+
+impl Backups {
+    pub(super) async fn open_file(&self, node: NodeId, source: Source) -> Result<Transfer> {
+        let mut stream = from_peer(self.services.open(node, READ)).await?;
+        from_peer(write_frame(&mut stream, &wire::encode(&source))).await?;
+        let bytes = message::<Answer<u64>>(&mut stream).await??;
+        Ok(Transfer { stream, bytes })
+    }
+
+    /// The file of an image, if it matches its digest. A restore would refuse any other.
+    async fn sound_image(&self, image: ImageRef) -> Result<PathBuf> {
+        let store = self.images.clone();
+        let check = move || {
+            if store.find(&image.digest, image.bytes).is_some() {
+                store.remove_if_damaged(&image.digest)?;
+            }
+            let unusable = || Failure::new(ErrorCode::Corrupt, "its file is damaged or missing");
+            store.find(&image.digest, image.bytes).ok_or_else(unusable)
+        };
+        blocking(check).await?
+    }
 
     async fn send(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
         let path = match wire::decode(&read_frame(&mut stream).await?).map_err(io::Error::other)? {
-            Source::Snapshot(volume, snapshot) => Some(self.vmm.volume_file(volume, Some(snapshot)).0),
-            Source::Image(image) => self.images.find(&image.digest, image.bytes),
+            Source::Snapshot(volume, snapshot) => Ok(self.vmm.volume_file(volume, Some(snapshot)).0),
+            Source::Image(image) => self.sound_image(image).await,
         };
-        let opened = path.ok_or(io::ErrorKind::NotFound.into()).and_then(File::open);
-        let opened = opened.and_then(|file| Ok((file.metadata()?.len(), Arc::new(file)))).map_err(Failure::from);
+        let opened = path.and_then(|path| {
+            let file = File::open(path)?;
+            Ok((file.metadata()?.len(), Arc::new(file)))
+        });
         let answer: Answer<u64> = opened.as_ref().map(|(length, _)| *length).map_err(|failure| failure.0.clone());
         write_frame(&mut stream, &wire::encode(&answer)).await?;
         if let Ok((length, file)) = opened {

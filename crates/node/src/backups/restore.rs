@@ -52,6 +52,12 @@ impl Backups {
             if let Some(note) = gaps::cut_short(&summary).filter(|_| !plan.topics.is_empty()) {
                 progress.note(note);
             }
+            for setting in state.iter().flat_map(|state| state.settings_beyond(here.staying().count())) {
+                progress.note(format!(
+                    "{setting} needs more nodes, so writes or new topics are refused: add nodes, or change it with \
+                     `muster cluster configure`"
+                ));
+            }
             let done = conclude(&plan, &saved, options, summary.created_ms, progress);
             let done = progress.done(format!("{done} restored from backup {}", summary.name));
             Ok(BackupStep { backup: Some(view(summary.clone(), repository.is_encrypted())), ..done })

@@ -36,7 +36,8 @@ impl Backups {
             return Ok(None);
         };
         progress.begin(format!("saving volume {}", volume.name));
-        let file = self.save_file(writer, volume.node, Source::Snapshot(volume.id, snapshot), progress).await?;
+        let transfer = self.open_file(volume.node, Source::Snapshot(volume.id, snapshot)).await?;
+        let file = transfer.save(writer, progress).await?;
         self.change_volume(volume, VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await?;
         Ok(Some(file))
     }

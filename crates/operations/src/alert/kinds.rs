@@ -87,7 +87,7 @@ fn expiring_certificates(facts: &Facts<'_>) -> Vec<Alert> {
         let ServedCertificate { file, valid_from, expires, .. } = report.certificate.as_ref()?;
         let (name, when) = (node_name(facts.metadata, node), expiry(*valid_from, *expires, facts.now)?);
         let summary = format!("the certificate of {name} in {} {when}", file.as_ref()?);
-        let severity = if *expires <= facts.now { Critical } else { Warning };
+        let severity = if (*valid_from..*expires).contains(&facts.now) { Warning } else { Critical };
         let remedy = "replace the file; no restart is needed";
         Some(Alert { reported_by: Some(node), ..alert("certificate_expiring", &name, severity, &summary, remedy) })
     };
@@ -98,7 +98,7 @@ fn expiring_authority(facts: &Facts<'_>) -> Vec<Alert> {
     let found = facts.metadata.authorities.first().and_then(|authority| {
         let Description { valid_from, expires, .. } = Description::of(&authority.certificate).ok()?;
         let summary = format!("the certificate authority {}", expiry(valid_from, expires, facts.now)?);
-        let severity = if expires <= facts.now { Critical } else { Warning };
+        let severity = if (valid_from..expires).contains(&facts.now) { Warning } else { Critical };
         Some(alert("authority_expiring", "cluster", severity, &summary, authority_remedy(facts.metadata)))
     });
     found.into_iter().collect()
@@ -109,7 +109,11 @@ fn wrong_clocks(facts: &Facts<'_>) -> Vec<Alert> {
         let time = report.system_time.filter(|time| time.0.abs_diff(facts.now.0) > base::limits::CLOCK_TOLERANCE.0)?;
         let name = node_name(facts.metadata, *node);
         let direction = if time > facts.now { "ahead" } else { "behind" };
-        let summary = format!("the clock of {name} is {} {direction}", human::duration(time.0.abs_diff(facts.now.0)));
+        let mut summary =
+            format!("the clock of {name} is {} {direction}", human::duration(time.0.abs_diff(facts.now.0)));
+        if facts.reports.len() == 2 {
+            summary += ", or that of the only other running node is wrong";
+        }
         let remedy = "synchronize the clocks of all hosts, for example with `timedatectl set-ntp true`";
         Some(Alert { reported_by: Some(*node), ..alert("clock_skew", &name, Warning, &summary, remedy) })
     };
@@ -134,8 +138,7 @@ fn failed_backup(facts: &Facts<'_>) -> Vec<Alert> {
 
 fn overdue_backup(facts: &Facts<'_>) -> Vec<Alert> {
     let backups = &facts.metadata.backups;
-    let is_misdated = backups.schedule.as_ref().is_some_and(|schedule| schedule.is_misdated(facts.now));
-    if !is_misdated && backups.overdue_at().is_none_or(|at| facts.now < at) {
+    if !backups.is_misdated(facts.now) && backups.overdue_at().is_none_or(|at| facts.now < at) {
         return Vec::new();
     }
     let summary = match &backups.succeeded {

@@ -137,10 +137,15 @@ pub(crate) async fn views(call: &Call<Ports>, metadata: &Metadata, asked: &[Node
 /// A role that is limited to some names learns no others from alerts.
 fn is_visible(call: &Call<Ports>, key: &metadata::AlertKey) -> bool {
     match key.kind.as_str() {
-        "vm_down" | "beam_problem" => call.principal.sees(&key.subject),
+        "vm_down" | "volume_lost" | "beam_problem" => call.principal.sees(&key.subject),
         "records_damaged" => crate::rights::sees_topic(call, key.subject.split('/').next().unwrap_or_default()),
-        "backup_incomplete" | "webhook_failing" => call.principal.may_everywhere(auth::Role::Viewer),
-        _ => true,
+        "node_unreachable"
+        | "disk_filling"
+        | "certificate_expiring"
+        | "authority_expiring"
+        | "clock_skew"
+        | "backup_overdue" => true,
+        _ => call.principal.may_everywhere(auth::Role::Viewer),
     }
 }
 

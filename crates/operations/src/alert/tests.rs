@@ -226,3 +226,41 @@ fn the_problems_of_an_erlang_cluster_alert_until_a_sample_has_none() {
     leader.metadata.attachments["shop"].nodes = nodes(false);
     assert_eq!(leader.watch_for(40, Some(&sampled(1))), ["alert.raised beam_problem critical"]);
 }
+
+/// Creates the VM `web`, which runs.
+fn with_vm(leader: &mut Leader, options: compute::VmOptions) -> base::VmId {
+    let spec = compute::VmSpec { image: "builtin".into(), cpus: 1, memory_mib: 128, node: None, options: None };
+    leader.metadata.apply(1, &CommandEnvelope::new(None, Wall(0), Command::CreateVm { name: "web".into(), spec }));
+    let id = leader.metadata.vm_names["web"];
+    leader.metadata.vms[&id].spec.options = Some(Box::new(options));
+    leader.metadata.vms[&id].phase = compute::VmPhase::Running;
+    leader.metadata.outbox.clear();
+    id
+}
+
+#[test]
+fn a_vm_that_never_gets_healthy_alerts_across_its_restarts() {
+    let mut leader = Leader::new();
+    let id = with_vm(&mut leader, compute::VmOptions::default());
+    let exit =
+        compute::service::Exit { code: Some(1), reason: "unhealthy: the health check exited with code 1".into() };
+    leader.metadata.vms[&id].restarts = 1;
+    leader.metadata.vms[&id].service.get_or_insert_default().exit = Some(exit);
+    leader.day = 1;
+    assert_eq!(leader.watch_for(40, Some(&disk(1))), ["alert.raised vm_down warning"]);
+    leader.metadata.vms[&id].service.get_or_insert_default().healthy = Some(true);
+    assert_eq!(leader.watch_for(40, Some(&disk(1))), ["alert.cleared vm_down warning"]);
+}
+
+#[test]
+fn a_vm_with_an_owner_alerts_unless_a_client_is_attached() {
+    for (attached, alerts) in [(false, 1), (true, 0)] {
+        let mut leader = Leader::new();
+        let mut options = compute::VmOptions::default();
+        options.policy.owner = Some(7);
+        options.program.attached = attached;
+        let id = with_vm(&mut leader, options);
+        leader.metadata.vms[&id].phase = compute::VmPhase::Failed;
+        assert_eq!(leader.watch_for(40, Some(&disk(1))).len(), alerts);
+    }
+}

@@ -16,6 +16,12 @@ const VM_CHANGES_WITHIN: Millis = Millis(600_000);
 /// So many short runs in a row are a loop of crashes.
 const CRASH_LOOP_RESTARTS: u32 = 3;
 
+/// Whether its health check ended its last run, and has not succeeded since. Such runs are too long to count as crashes.
+fn is_restarted_as_unhealthy(vm: &VmRecord) -> bool {
+    let was_unhealthy = vm.restarts > 0 && vm.exit().is_some_and(|exit| exit.reason.starts_with("unhealthy:"));
+    was_unhealthy && vm.service.as_ref().is_some_and(|service| service.healthy != Some(true))
+}
+
 /// The end of a sentence that says why a VM is down.
 fn vm_trouble(vm: &VmRecord, now: Wall) -> Option<&'static str> {
     let has_lasted = |time| vm.changed.plus(time) <= now;
@@ -24,9 +30,8 @@ fn vm_trouble(vm: &VmRecord, now: Wall) -> Option<&'static str> {
         VmPhase::Failed => Some("has failed"),
         VmPhase::Pending => has_lasted(VM_SETTLES_WITHIN).then_some("has no node"),
         VmPhase::Stopping | VmPhase::Deleting => has_lasted(VM_CHANGES_WITHIN).then_some("does not stop"),
-        VmPhase::Running if vm.service.as_ref().is_some_and(|it| it.healthy == Some(false)) => {
-            Some("fails its health check")
-        }
+        VmPhase::Running if vm.service.as_ref().is_some_and(|it| it.healthy == Some(false)) => Some("is unhealthy"),
+        _ if is_restarted_as_unhealthy(vm) => Some("fails its health check"),
         VmPhase::Running if has_lasted(VM_SETTLES_WITHIN) => None,
         _ if vm.restarts >= CRASH_LOOP_RESTARTS => Some("ends again and again"),
         _ => has_lasted(VM_CHANGES_WITHIN).then_some("does not start"),
@@ -42,7 +47,8 @@ pub(super) fn vms_down(facts: &Facts<'_>) -> Vec<Alert> {
         let remedy = format!("see `muster vm history {name}` and `muster vm logs {name}`");
         Some(alert("vm_down", name, Warning, &summary, &remedy))
     };
-    facts.metadata.vms.values().filter(|vm| vm.spec.owner().is_none()).filter_map(one).collect()
+    let has_client = |vm: &VmRecord| vm.spec.options.as_ref().is_some_and(|options| options.program.attached);
+    facts.metadata.vms.values().filter(|vm| !has_client(vm)).filter_map(one).collect()
 }
 
 pub(super) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {

@@ -109,6 +109,9 @@ pub(crate) fn authority_remedy(metadata: &Metadata) -> &'static str {
 
 /// Tools such as certbot renew when a third of the lifetime is left, so only the last quarter is a reason to warn.
 pub(crate) fn expiry(valid_from: Wall, expires: Wall, now: Wall) -> Option<String> {
+    if now < valid_from {
+        return Some(format!("is not valid for another {}", ops::human::duration(valid_from.0.abs_diff(now.0))));
+    }
     let distance = expires.0.abs_diff(now.0);
     if expires <= now {
         return Some(format!("expired {} ago", ops::human::duration(distance)));
@@ -128,5 +131,6 @@ mod tests {
         assert_eq!([told(90, 61), told(365, 334), told(6, 4)], ["", "", ""]);
         assert!([told(90, 68), told(365, 335), told(6, 5)].iter().all(|text| text.starts_with("expires in")));
         assert!(told(90, 91).starts_with("expired"));
+        assert!(told(90, -365).starts_with("is not valid for another"));
     }
 }

@@ -127,3 +127,21 @@ fn the_holes_that_0_2_left_are_named_and_not_inherited() {
         shell.run("muster backup restore latest $S --topic orders --as copy; records copy > copy; records orders | cmp - copy").map(drop)
     });
 }
+
+#[test]
+fn a_damaged_image_is_named_and_its_backups_are_kept() {
+    Folder::scenario("backup-damaged-image", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        let shell = shell(folder, node).with(&format!("S=\"--store $PWD/store\"; D={}", node.data_dir.display()));
+        shell.run("mkdir app; head -c 1M /dev/urandom > app/program; muster image import app app")?;
+        let whole = json(&shell, "muster backup create $S")?["backup"]["name"].clone();
+        shell.run(
+            "file=$(find $D/vm-images -type f -size +900k); chmod u+w $file
+            echo altered | dd of=$file seek=900 conv=notrunc",
+        )?;
+        shell.says("muster backup create $S --full --keep 1", "image app is not saved")?;
+        shell.says("muster status", "image app is not saved")?;
+        shell.says(&format!("muster backup verify {whole} $S"), "is intact")
+    });
+}
