@@ -12,6 +12,23 @@ use serde_json::{Value, json};
 use crate::vault::Vault;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// The fields of events that name something.
+const NAMES: &[&str] = &[
+    "event",
+    "name",
+    "vm",
+    "topic",
+    "volume",
+    "snapshot",
+    "webhook",
+    "alert",
+    "subject",
+    "backup",
+    "cluster",
+    "erlang_node",
+    "application",
+    "process",
+];
 
 /// It follows no redirects: they would take events to a place that no administrator has named.
 static CLIENT: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| {
@@ -57,17 +74,44 @@ pub(super) async fn post(vault: &Vault, target: &WebhookTarget, event: &Value) -
     Err(Failure { reason: format!("the receiver answered {status}{remedy}"), retry_after })
 }
 
-/// The event, and a line of `text` for chat services. That has only names and the summaries of alerts: a guest can
-/// choose the words of a reason.
+/// The event, and a line of `text` for chat services.
 fn body(event: &Value, format: Option<WebhookFormat>) -> String {
-    let words = ["event", "name", "vm", "topic", "volume", "webhook", "alert", "subject"];
-    let words = words.map(|field| event[field].as_str()).into_iter().flatten().collect::<Vec<_>>().join(" ");
-    let mut body = match format {
-        None => event.clone(),
-        Some(WebhookFormat::Text) => json!({}),
+    let (mut body, text) = match (format, event["severity"].as_str().zip(event["remedy"].as_str())) {
+        (None, _) => (event.clone(), text(event)),
+        (Some(WebhookFormat::Text), None) => (json!({}), text(event)),
+        (Some(WebhookFormat::Text), Some((severity, remedy))) => {
+            (json!({}), format!("{} ({severity}): {remedy}", text(event)))
+        }
     };
-    body["text"] = event["summary"].as_str().map_or(words.clone(), |summary| format!("{words}: {summary}")).into();
+    body["text"] = without_markup(&text).into();
     body.to_string()
+}
+
+/// What the event is about, and the summary of an alert.
+fn text(event: &Value) -> String {
+    let mut words: Vec<String> = NAMES.iter().filter_map(|field| event[field].as_str()).map(str::to_owned).collect();
+    if let Some(partition) = event["partition"].as_u64() {
+        words.push(format!("partition {partition}"));
+        words.extend(event["node_name"].as_str().map(|node| format!("on {node}")));
+    }
+    let words = words.join(" ");
+    event["summary"].as_str().map_or(words.clone(), |summary| format!("{words}: {summary}"))
+}
+
+/// Guests and Erlang nodes choose some of the words. They must not mention people or disguise links in a chat.
+fn without_markup(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '<' => plain.push('‹'),
+            '>' => plain.push('›'),
+            '(' if plain.ends_with(']') => plain.push_str(" ("),
+            // The name of an Erlang node keeps its sign.
+            '@' if !plain.ends_with(|before: char| before.is_ascii_alphanumeric()) => plain.push_str("@ "),
+            _ => plain.push(character),
+        }
+    }
+    plain
 }
 
 fn cause(error: reqwest::Error) -> String {
@@ -88,5 +132,29 @@ mod tests {
         let event = json!({ "event": "alert.raised", "subject": "n3", "summary": "it is down", "sequence": 14 });
         assert_eq!(body(&event, Some(WebhookFormat::Text)), r#"{"text":"alert.raised n3: it is down"}"#);
         assert!(body(&event, None).contains(r#""sequence":14"#));
+    }
+
+    #[test]
+    fn the_text_names_its_subject_and_has_no_markup() {
+        for (event, expected) in [
+            (
+                json!({ "event": "beam.application_stopped", "cluster": "mq", "erlang_node": "a@b", "application": "rabbit" }),
+                "beam.application_stopped mq a@b rabbit",
+            ),
+            (
+                json!({ "event": "alert.raised", "summary": "n3 is down", "severity": "critical", "remedy": "start it" }),
+                "alert.raised: n3 is down (critical): start it",
+            ),
+            (
+                json!({ "event": "replica.damaged", "topic": "orders", "partition": 2, "node_name": "n3" }),
+                "replica.damaged orders partition 2 on n3",
+            ),
+            (
+                json!({ "event": "alert.raised", "summary": "<!channel> @all [log in](https://example.com)" }),
+                "alert.raised: ‹!channel› @ all [log in] (https://example.com)",
+            ),
+        ] {
+            assert_eq!(body(&event, Some(WebhookFormat::Text)), json!({ "text": expected }).to_string());
+        }
     }
 }
