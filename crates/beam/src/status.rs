@@ -85,7 +85,7 @@ fn problems_of(sample: &NodeSample) -> Vec<Problem> {
         );
     }
     for child in &sample.stopped_children {
-        let advice = "use `muster beam restart`; if that is intended, call supervisor:delete_child/2";
+        let advice = "use `muster beam restart SUPERVISOR CHILD`; if that is intended, call supervisor:delete_child/2";
         add(
             ProblemKind::ChildStopped,
             format!("the child {child} on {node} has ended and was not restarted: {advice}"),

@@ -44,6 +44,10 @@ pub struct Service {
     /// Whether the last run with the current settings worked; none until such a run has ended. Since cluster version 4.
     #[n(8)]
     pub worked: Option<bool>,
+    /// The ids of the volumes that its last guest got for writing. An update changes the settings before that guest has ended.
+    /// Since cluster version 4.
+    #[n(9)]
+    pub written_volumes: Option<Vec<u64>>,
 }
 
 /// The end of a start.

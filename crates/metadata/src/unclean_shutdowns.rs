@@ -1,28 +1,45 @@
 //! Records that a guest ended without writing out its disks. The mark is on the volumes, which outlive the VM.
 
-use compute::{UncleanShutdown, VmDesired, VmRecord, VmReportEvent};
+use compute::{UncleanShutdown, VmDesired, VmPhase, VmRecord, VmReportEvent};
 
 use crate::Metadata;
 use crate::apply::Context;
+use crate::volumes::mounts;
 
 impl Metadata {
     /// Marks or clears the writable volumes of a VM after an accepted report. `vm` is the record from before the report.
     pub(crate) fn track_shutdown(&mut self, context: Context, vm: &VmRecord, event: &VmReportEvent) {
-        let mark = match event {
+        let mounted: Vec<u64> = mounts(&vm.spec).filter(|mount| !mount.read_only).map(|mount| mount.id).collect();
+        let starts = matches!(vm.phase, VmPhase::Starting | VmPhase::Restarting | VmPhase::Booting);
+        match event {
             VmReportEvent::Exited { reason } if reason == compute::UNCLEAN_SHUTDOWN => {
                 let ended = VmRecord { reason: reason.clone(), service: None, ..vm.clone() };
                 self.publish_vm_event(context, &ended, "unclean_shutdown", vm.phase.as_str());
                 // The VM of `muster run` may end just before its client deletes it.
                 let is_attached = vm.spec.options.as_ref().is_some_and(|options| options.program.attached);
                 let is_deleted = vm.desired == VmDesired::Deleted || is_attached;
-                Some(UncleanShutdown { deleted_vm: is_deleted.then(|| vm.name.clone()) })
+                let mark = UncleanShutdown { deleted_vm: is_deleted.then(|| vm.name.clone()) };
+                // A guest that started before cluster version 4 has no list.
+                let written = vm.service.as_ref().and_then(|service| service.written_volumes.as_ref());
+                self.mark_volumes(written.unwrap_or(&mounted), Some(&mark));
             }
-            VmReportEvent::Ready => None,
-            _ => return,
-        };
-        for mount in crate::volumes::mounts(&vm.spec).filter(|mount| !mount.read_only) {
-            if let Some(volume) = self.volumes.get_mut(&mount.name) {
-                volume.unclean.clone_from(&mark);
+            VmReportEvent::Started | VmReportEvent::Ready if starts => {
+                if *event == VmReportEvent::Ready {
+                    self.mark_volumes(&mounted, None);
+                }
+                if let Some(service) = self.vms.get_mut(&vm.id).and_then(|vm| vm.service.as_mut()) {
+                    service.written_volumes = Some(mounted);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn mark_volumes(&mut self, ids: &[u64], mark: Option<&UncleanShutdown>) {
+        for id in ids {
+            if let Some(name) = self.volumes.values().find(|volume| volume.id == *id).map(|volume| volume.name.clone())
+            {
+                self.volumes[&name].unclean = mark.cloned();
             }
         }
     }

@@ -114,12 +114,14 @@ fn services() {
         previous: None,
         failed_starts: None,
         worked: None,
+        written_volumes: None,
     };
     fixtures.value(ClusterVersion::V3, "service", &service);
     let updated = Service {
         previous: Some(Box::new(VmSpec { options: Some(Box::default()), ..spec() })),
         failed_starts: Some(vec![compute::relocation::FailedStart { node: NodeId(5), reason: "why not".into() }]),
         worked: Some(true),
+        written_volumes: Some(vec![6]),
         ..service
     };
     fixtures.value(ClusterVersion::V4, "updated", &updated);

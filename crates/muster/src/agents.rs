@@ -65,6 +65,9 @@ fn list(tools: &Tools, format: Format) -> anyhow::Result<()> {
         return terminal::print(doors::render::document(&document, format));
     }
     terminal::print(ops::human::json_table(COLUMNS, &tools.rows()))?;
+    if tools.rows().is_empty() {
+        terminal::complain("no tool is offered; tools that change something also need `--allow`");
+    }
     if !unlisted.is_empty() {
         let subjects = tools.unlisted_subjects().join(", ");
         terminal::complain(&format!("tool_find has {} more; `--only SUBJECT` lists them: {subjects}", unlisted.len()));

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Held, held};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, read};
+use crate::common::{WRITE_ERRORS, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("cluster.hold", "Keep the cluster version from rising", (Method::Post, "/v1/cluster/hold"), run)
@@ -24,7 +24,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Held, OpError> {
-    let active = read(&call, false).await?.cluster_version;
+    let active = latest(&call).await?.cluster_version;
     held(&call, Command::HoldVersion { at: Some(active) }).await
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::GROUP_ERRORS;
 use crate::Ports;
-use crate::common::read;
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -41,7 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     super::ask(&call, &metadata, &input.name, GroupsRequest::Delete { group: input.name.clone() }).await?;
     Ok(Output { name: input.name })
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::GROUP_ERRORS;
 use super::membership::{Member, Membership};
 use crate::Ports;
-use crate::common::{ask_every_node, node_name, read, unexpected};
+use crate::common::{ask_every_node, latest, node_name, unexpected};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -82,7 +82,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let group = input.name.clone();
     let mut membership = Membership::of(&call, &metadata, &group).await?;
     let offsets = GroupsRequest::Offsets { group: group.clone(), topics: None };

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::GROUP_ERRORS;
 use super::offsets::Progress;
 use crate::Ports;
-use crate::common::read;
+use crate::common::latest;
 use crate::rights;
 use crate::topic::position::Position;
 
@@ -71,7 +71,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::topic(&call, Role::Viewer, &input.topic)?;
     let to = Position::parse("to", &input.to)?;
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let topic = crate::topic::find(&metadata, &input.topic)?;
     let wanted = crate::topic::chosen(topic, input.partition)?;
     let locate = |(partition, group)| {

@@ -77,8 +77,14 @@ pub(crate) async fn locate(call: &Call<Ports>, name: &str) -> Result<(NodeId, Vm
     let is_coming = vm.phase == VmPhase::Starting || (vm.phase == VmPhase::Pending && vm.reason.is_empty());
     let code = if is_coming { ErrorCode::Busy } else { ErrorCode::FailedPrecondition };
     place(vm).ok_or_else(|| {
-        OpError::new(code, format!("VM {name} is not running: it is {}", vm.phase.as_str()))
-            .hint(format!("`muster vm inspect {name}` shows why"))
+        let reason = if vm.reason.is_empty() { String::new() } else { format!(" ({})", vm.reason) };
+        let error = OpError::new(code, format!("VM {name} is not running: it is {}{reason}", vm.phase.as_str()));
+        // The VM of `muster run` is deleted before anybody can inspect it.
+        if vm.spec.options.as_ref().is_some_and(|options| options.program.attached) {
+            error.hint("its volumes may lack what the guest had not synced")
+        } else {
+            error.hint(format!("`muster vm inspect {name}` shows why"))
+        }
     })
 }
 

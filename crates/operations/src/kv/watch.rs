@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{KeyView, value_text, view};
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::{READ_ERRORS, latest};
 use crate::rights;
 
 /// Changes that are taken from the history at once; more only if they are of one revision, and those have no values. They are
@@ -109,7 +109,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
         rights::key(&call, Role::Viewer, &input.prefix)?;
     }
     debug_assert!(READ_ERRORS.iter().all(|code| ERRORS.contains(code)));
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let told = match input.from_revision {
         None => metadata.revision(),
         Some(from) if from > metadata.revision() + 1 => {

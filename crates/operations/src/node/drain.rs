@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{ByNode, Going, change, left, name};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, find_node, read};
+use crate::common::{WRITE_ERRORS, find_node, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new(
@@ -32,7 +32,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
-    let node = find_node(&*read(&call, false).await?, &input.node)?;
+    let node = find_node(&*latest(&call).await?, &input.node)?;
     change(&call, node, Command::DrainNode { node, drain: true }).await
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Going, change, check_topics, find_going, goes_already, is_alive, left, name};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, read};
+use crate::common::{WRITE_ERRORS, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -41,7 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let node = find_going(&metadata, &input.node)?;
     if metadata.nodes.contains_key(&node) && !goes_already(&metadata, node) {
         if !is_alive(&call, node).await {

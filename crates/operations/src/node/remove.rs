@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Going, change, find_going, is_alive, is_removing, left, name};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, read};
+use crate::common::{WRITE_ERRORS, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -44,7 +44,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let node = find_going(&metadata, &input.node)?;
     let asks = metadata.nodes.contains_key(&node) && !is_removing(&metadata, node) && !input.force;
     if asks && is_alive(&call, node).await {

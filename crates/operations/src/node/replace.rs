@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Going, change, find_going, going, is_alive, left, name};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, find_node, read};
+use crate::common::{WRITE_ERRORS, find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -47,7 +47,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let (node, with) = (find_going(&metadata, &input.node)?, find_node(&metadata, &input.with)?);
     if !metadata.nodes.contains_key(&node) {
         // The caller missed the answer and asks again.

@@ -21,7 +21,7 @@ use super::format::Format;
 use super::position::{Position, ends, read_partition};
 use super::records::{RecordView, visible_records};
 use crate::Ports;
-use crate::common::read;
+use crate::common::latest;
 use crate::group::offsets::{Progress, committed};
 use crate::rights;
 
@@ -122,7 +122,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<RecordView>, OpErr
         let role = if input.from.is_some() || input.tail.is_some() { Role::Operator } else { Role::Viewer };
         ops::require(&call.principal, role, group)?;
     }
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let topic = super::find(&metadata, &input.name)?;
     if input.from.is_some() && input.tail.is_some() {
         return Err(OpError::field("tail", "cannot be combined with `from`"));

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Ports;
-use crate::common::{NodeAnswer, node_name, read};
+use crate::common::{NodeAnswer, latest, node_name};
 
 pub(crate) mod configure;
 pub(crate) mod consume;
@@ -120,7 +120,7 @@ pub(crate) fn high_watermark(
 pub(crate) async fn metadata_with(call: &Call<Ports>, name: &str) -> Result<Arc<Metadata>, OpError> {
     match call.context.core.metadata() {
         known if known.topics.contains_key(name) => Ok(known),
-        _ => read(call, false).await,
+        _ => latest(call).await,
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, find_node, read, unexpected};
+use crate::common::{WRITE_ERRORS, command, find_node, latest, unexpected};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -67,7 +67,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::topic(&call, Role::Operator, &input.name)?;
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     let wanted = match (&input.to[..], input.cancel, input.automatic) {
         ([], true, false) => Reassignment::Cancel,
         ([], false, true) => Reassignment::Automatic,

@@ -111,7 +111,7 @@ async fn await_deletion(call: &Call<Ports>, name: &str) -> Result<Arc<Metadata>,
                     vm.assignment.map(|at| format!(" on {}", node_name(&metadata, at.node))).unwrap_or_default();
                 let message = format!("the previous VM {name} is still being deleted{place}");
                 return Err(OpError::new(ErrorCode::AlreadyExists, message).hint(format!(
-                    "if that node is down, the VM is gone once the node is back or was removed; `muster vm wait {name} \
+                    "its guest may still be writing out its volumes, or that node is down; `muster vm wait {name} \
                      --until gone` waits for it"
                 )));
             }

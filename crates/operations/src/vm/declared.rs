@@ -210,13 +210,21 @@ fn to_unset(before: &Value, entry: &Value) -> Vec<String> {
     removed
 }
 
+/// Beyond its own grace time, a guest with volumes may take the default one and 10 minutes of writing them out.
+const WRITE_OUT_WAIT_S: u64 = 720;
+
 fn absent(planner: &mut Planner<'_>, change: &mut Change, _: &Value) -> Result<(), OpError> {
     require(&planner.call.principal, Role::Operator, &change.name)?;
     if let Some(vm) = planner.state.vm(&change.name) {
         change.data_loss = vm.spec.keeps_root().then_some(ROOT_LOST);
         change.step("vm.delete", json!({ "name": vm.name }));
         // Later changes may need its volumes or its memory.
-        change.step("vm.wait", json!({ "name": vm.name, "until": "gone" }));
+        let mut wait = json!({ "name": vm.name, "until": "gone" });
+        if let Some(options) = vm.spec.options.as_ref().filter(|it| it.disks.volumes.iter().any(|it| !it.read_only)) {
+            let grace_s = options.program.stop_grace_ms.unwrap_or(0).div_ceil(1_000);
+            wait["timeout_s"] = grace_s.saturating_add(WRITE_OUT_WAIT_S).min(86_400).into();
+        }
+        change.step("vm.wait", wait);
         forget(&mut planner.state, &change.name);
     }
     Ok(())

@@ -61,7 +61,7 @@ pub(crate) struct VmView {
     pub name: String,
     /// `Pending`, `Starting`, `Booting`, `Running`, `Restarting`, `Stopping`, `Stopped`, `Failed` or `Deleting`, as last reported.
     pub phase: String,
-    /// The phase, or `Unknown` while its node is unreachable.
+    /// The phase, or `Unknown` while its node is unreachable or cannot renew its lease.
     pub state: &'static str,
     /// How long its node has been unreachable; null unless the state is `Unknown` and that time is known.
     pub unreachable_ms: Option<u64>,
@@ -117,7 +117,7 @@ async fn current_view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord) ->
 }
 
 pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silent: &SilentNodes) -> VmView {
-    let silence = vm.reporting_node().and_then(|node| silent.get(metadata, node));
+    let silence = silent.of_vm(metadata, vm);
     VmView {
         id: vm.id.0,
         name: vm.name.clone(),

@@ -342,3 +342,36 @@ fn a_guest_that_did_not_power_off_fails_the_wait() {
         assert_eq!(marked(), [false, false]);
     }
 }
+
+#[test]
+fn an_update_marks_the_volume_that_the_old_guest_had() {
+    let world = World::new(1);
+    let mut member = Core::metadata(&*world).nodes[&NodeId(1)].member.clone();
+    member.capabilities.hypervisors = vec!["qemu".into()];
+    world.apply(Command::UpdateNode { member });
+    for name in ["new", "old"] {
+        let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16 };
+        world.apply(Command::ChangeVolume { name: name.into(), change });
+        let task = Core::metadata(&*world).volumes[name].id;
+        world.apply(Command::FinishVolumeTask { name: name.into(), task, failure: None });
+    }
+    world.value("vm.create", json!({ "name": "web", "volume": ["old:/a"] })).unwrap();
+    world.vm_events("web", 1, &[VmReportEvent::Ready]);
+    world.value("vm.update", json!({ "name": "web", "volume": ["new:/a"] })).unwrap();
+    report(&world, VmReportEvent::Exited { reason: compute::UNCLEAN_SHUTDOWN.into() });
+    let marked = ["new", "old"].map(|name| Core::metadata(&*world).volumes[name].unclean.is_some());
+    assert_eq!(marked, [false, true]);
+}
+
+#[test]
+fn a_vm_with_a_lease_is_unknown_without_a_majority() {
+    for (failover, state) in [("yes", "Unknown"), ("no", "Running")] {
+        let world = running(json!({ "failover": failover }));
+        world.mood(1, Mood::Joining("no leader is known"));
+        world.mood(2, Mood::Fails("connection refused"));
+        world.mood(3, Mood::Fails("connection refused"));
+        for (operation, input) in [("vm.list", json!({ "stale": true })), ("cluster.status", json!({}))] {
+            assert_eq!(world.value(operation, input).unwrap()["vms"][0]["state"], state, "{operation}");
+        }
+    }
+}

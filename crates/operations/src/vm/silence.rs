@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::NODE_UNREACHABLE_AFTER;
 use base::{Millis, NodeId};
-use compute::VmRecord;
+use compute::{LEASE_NODES_MIN, VmRecord};
 use engine::{NodeStatus, Reply, Request, Target};
 use futures::future::join_all;
 use metadata::Metadata;
@@ -16,9 +16,14 @@ use crate::common::{NodeAnswer, node_name, within};
 /// How long a node that has not been heard of may take to answer after all.
 const ANSWER_WITHIN: Millis = Millis(500);
 
-/// The unreachable nodes, each with the milliseconds since this node heard of it, if it ever has.
+/// The nodes that this node cannot reach.
 #[derive(Default)]
-pub(crate) struct SilentNodes(BTreeMap<NodeId, Option<u64>>);
+pub(crate) struct SilentNodes {
+    /// Each with the milliseconds since this node heard of it, if it ever has.
+    nodes: BTreeMap<NodeId, Option<u64>>,
+    /// Too few voters are left to renew the leases of VMs.
+    lacks_majority: bool,
+}
 
 /// Why the state of something on a node is unknown.
 pub(crate) struct Silence {
@@ -29,15 +34,20 @@ pub(crate) struct Silence {
 impl SilentNodes {
     /// Finds them among `nodes`. Only nodes that have not been heard of lately are asked.
     pub async fn among(call: &Call<Ports>, mut nodes: BTreeSet<NodeId>) -> SilentNodes {
-        nodes.remove(&call.context.core.me());
-        if nodes.is_empty() {
+        let is_local = nodes.remove(&call.context.core.me());
+        let may_have_lease = is_local && call.context.core.metadata().nodes.len() >= LEASE_NODES_MIN;
+        if nodes.is_empty() && !may_have_lease {
             return SilentNodes::default();
         }
-        let heard = status(call, Target::Here).await.map(|own| own.peers).unwrap_or_default();
-        nodes.retain(|node| heard.get(node).is_none_or(|ms| *ms >= NODE_UNREACHABLE_AFTER.0));
+        let own = status(call, Target::Here).await;
+        let heard = |node: &NodeId| own.as_ref()?.peers.get(node).copied();
+        nodes.retain(|node| heard(node).is_none_or(|ms| ms >= NODE_UNREACHABLE_AFTER.0));
         let answers = join_all(nodes.iter().map(|node| status(call, Target::Node(*node)))).await;
         let silent = nodes.into_iter().zip(answers).filter(|(_, answer)| answer.is_none());
-        SilentNodes(silent.map(|(node, _)| (node, heard.get(&node).copied())).collect())
+        SilentNodes {
+            nodes: silent.map(|(node, _)| (node, heard(&node))).collect(),
+            lacks_majority: own.as_deref().is_some_and(lacks_majority),
+        }
     }
 
     /// The same for the node of one VM.
@@ -49,11 +59,22 @@ impl SilentNodes {
     pub fn from_answers(answers: &[NodeAnswer]) -> SilentNodes {
         let heard = |node| answers.iter().filter_map(|one| one.answer.as_ref().ok()?.peers.get(&node).copied()).min();
         let silent = answers.iter().filter(|one| one.answer.is_err()).map(|one| one.record.member.node);
-        SilentNodes(silent.map(|node| (node, heard(node))).collect())
+        SilentNodes {
+            nodes: silent.map(|node| (node, heard(node))).collect(),
+            lacks_majority: answers.iter().filter_map(|one| one.answer.as_ref().ok()).all(|it| lacks_majority(it)),
+        }
+    }
+
+    /// Why the last report on a VM may be out of date.
+    pub fn of_vm(&self, metadata: &Metadata, vm: &VmRecord) -> Option<Silence> {
+        let node = vm.reporting_node()?;
+        let reason = "its node reaches no majority, which pauses VMs that fail over";
+        let paused = || (self.lacks_majority && vm.is_fenced()).then(|| Silence { ms: None, reason: reason.into() });
+        self.get(metadata, node).or_else(paused)
     }
 
     pub fn get(&self, metadata: &Metadata, node: NodeId) -> Option<Silence> {
-        let ms = *self.0.get(&node)?;
+        let ms = *self.nodes.get(&node)?;
         let name = node_name(metadata, node);
         let reason = match ms {
             Some(ms) => format!("its node {name} has been unreachable for {}", ops::human::duration(ms)),
@@ -61,6 +82,14 @@ impl SilentNodes {
         };
         Some(Silence { ms, reason })
     }
+}
+
+/// Whether a node has no leader, and hears too few voters to elect one.
+fn lacks_majority(status: &NodeStatus) -> bool {
+    let is_heard = |node: &&NodeId| {
+        **node == status.node || status.peers.get(node).is_some_and(|ms| *ms < NODE_UNREACHABLE_AFTER.0)
+    };
+    !status.ready && 2 * status.meta_voters.iter().filter(is_heard).count() <= status.meta_voters.len()
 }
 
 async fn status(call: &Call<Ports>, target: Target) -> Option<Box<NodeStatus>> {

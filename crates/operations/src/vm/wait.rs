@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::{UNKNOWN, VmView};
 use crate::Ports;
-use crate::common::read;
+use crate::common::latest;
 
 /// Between two looks at a VM whose node is unreachable. Its return changes nothing in the tables.
 const LOOK_EVERY: Millis = Millis(1_000);
@@ -116,7 +116,7 @@ struct Waiting {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
-    let metadata = read(&call, false).await?;
+    let metadata = latest(&call).await?;
     if input.until != Until::Gone {
         super::find(&metadata, &input.name)?;
     }
