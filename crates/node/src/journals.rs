@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use engine::offline::Hands;
 use engine::{EngineId, Engines};
-use journal::{DiskDone, DiskOpKind, FileId, LogEnd};
+use journal::{DiskDone, DiskError, DiskOpKind, FileId, LogEnd};
 
 use crate::disk::Files;
 use crate::error::NodeError;
@@ -85,14 +85,7 @@ impl Journals {
     pub fn readers(&self, log_ends: &[(u64, u64)]) -> Vec<Hands<'static>> {
         let read = |(engine, files): (usize, Files)| {
             let recorded = log_ends.get(engine).map(|&(segment, lsn)| LogEnd { segment, lsn }).unwrap_or_default();
-            Box::new(move |kind| match (files.only_read(&kind)?, kind) {
-                (DiskDone::Data(data), DiskOpKind::Read { file: FileId::WITNESS, .. })
-                    if LogEnd::from_witness(&data) < recorded =>
-                {
-                    Ok(DiskDone::Data(recorded.to_witness().into()))
-                }
-                (done, _) => Ok(done),
-            }) as Hands<'_>
+            Box::new(move |kind| read_with_witness(&files, &kind, recorded)) as Hands<'_>
         };
         self.files().enumerate().map(read).collect()
     }
@@ -118,6 +111,30 @@ impl Journals {
 
     fn marker(&self, engine: EngineId) -> String {
         format!("{engine} of {}\n", self.engines.count())
+    }
+}
+
+/// Reads as if the journal had a witness that knows at least the `recorded` end. A journal of release 0.2.0 has none.
+fn read_with_witness(files: &Files, kind: &DiskOpKind, recorded: LogEnd) -> Result<DiskDone, DiskError> {
+    let done = files.only_read(kind);
+    if recorded == LogEnd::default() {
+        return done;
+    }
+    match (kind, done) {
+        (_, Ok(DiskDone::Listed(mut listed))) => {
+            if listed.iter().all(|(file, _)| *file != FileId::WITNESS) {
+                listed.push((FileId::WITNESS, 0));
+            }
+            Ok(DiskDone::Listed(listed))
+        }
+        (DiskOpKind::Read { file: FileId::WITNESS, .. }, done) => {
+            let witnessed = match done {
+                Ok(DiskDone::Data(data)) => LogEnd::from_witness(&data),
+                _ => LogEnd::default(),
+            };
+            Ok(DiskDone::Data(witnessed.max(recorded).to_witness().into()))
+        }
+        (_, done) => done,
     }
 }
 

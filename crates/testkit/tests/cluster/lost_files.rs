@@ -44,6 +44,8 @@ fn an_older_journal_is_refused_after_a_crash_too() {
         node.kill()?;
         shell.run("rm -r $D/journal; cp -r older $D/journal")?;
         shell.fails("muster log inspect $D", "damaged")?;
+        shell.run("rm $D/journal/end-*")?;
+        shell.fails("muster log inspect $D", "damaged")?;
         let ended = node.start_again(&Start::Up)?;
         ensure!(!ended.status.success() && ended.text().contains("muster node remove"), "{}", ended.text());
         Ok(())
