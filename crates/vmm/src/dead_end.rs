@@ -59,7 +59,9 @@ impl ConsoleTail {
         } else if let Some(at) = line.find(KERNEL_PANIC) {
             (printable(line[at..].trim_end().trim_end_matches(" ]---")), HALTED_AFTER)
         } else {
-            let (_, meaning) = PROMPTS.iter().find(|(prompt, _)| line.contains(prompt))?;
+            // A line that has ended was a command, which may have booted the system.
+            let open_line = text.rsplit('\n').next()?;
+            let (_, meaning) = PROMPTS.iter().find(|(prompt, _)| open_line.contains(prompt))?;
             (format!("{meaning}; see `muster vm logs`"), ABANDONED_AFTER)
         };
         Some(DeadEnd { cause, give_up: self.written? + patience })
@@ -79,6 +81,7 @@ mod tests {
             (panic, Some(("not syncing: VFS: Unable to mount root fs", 10))),
             ("ALERT!  Dropping to a shell!\r\n(initramfs) \x1b[6n", Some(("see `muster vm logs`", 120))),
             ("error: no such partition.\r\ngrub rescue> ", Some(("files; see `muster vm logs`", 120))),
+            ("grub> boot\n\r", None),
             (&quoted, None),
             ("", None),
         ] {
