@@ -81,12 +81,20 @@ impl Store {
         Ok(digest)
     }
 
+    /// Reads a file, and tells whether its content matches its digest.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn is_sound(&self, digest: &str) -> Result<bool> {
+        Ok(digest_of(&self.path(digest)?)? == digest)
+    }
+
     /// Reads a file, and removes it if its content does not match its digest.
     ///
     /// # Errors
     /// If it cannot be read or removed.
     pub fn remove_if_damaged(&self, digest: &str) -> Result<()> {
-        if digest_of(&self.path(digest)?)? == digest {
+        if self.is_sound(digest)? {
             return Ok(());
         }
         tracing::warn!(digest, "this node's copy of an image is damaged and is removed");

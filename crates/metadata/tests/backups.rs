@@ -139,3 +139,18 @@ fn a_first_backup_is_put_off_by_a_user_but_not_by_a_clock() {
         assert_eq!(state.backups.schedule.as_ref().unwrap().due, if is_due { Wall(3 * HOUR) } else { first });
     }
 }
+
+#[test]
+fn a_schedule_that_is_set_during_a_backup_keeps_its_time() {
+    let mut state = cluster();
+    let hourly = |first| {
+        let schedule = BackupSchedule { every: Millis(HOUR as u64), first, due: first, ..BackupSchedule::default() };
+        Schedule(Some(Box::new(schedule)))
+    };
+    assert!(accepts(&mut state, hourly(Wall(0))) && accepts(&mut state, Begin(ScheduledBackup, NODE)));
+    let end = End(state.applied, BackupOutcome::Done("1".into()));
+    for change in [hourly(Wall(9 * HOUR)), end] {
+        assert!(accepts_at(&mut state, HOUR / 2, Command::ChangeBackups { change }));
+    }
+    assert_eq!(state.backups.schedule.as_ref().unwrap().due, Wall(9 * HOUR));
+}

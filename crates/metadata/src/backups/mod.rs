@@ -271,12 +271,14 @@ impl Metadata {
             return;
         }
         // A schedule that was set meanwhile keeps its own time.
-        let was_due = job.kind == BackupJobKind::ScheduledBackup && self.is_backup_due(job.began);
-        let was_misdated = self.backups.is_misdated(job.began);
+        let is_misdated = self.cluster_version >= ClusterVersion::V4 && self.backups.is_misdated(context.now);
+        let was_due = |schedule: &&mut BackupSchedule| {
+            job.kind == BackupJobKind::ScheduledBackup && (schedule.due <= job.began || is_misdated)
+        };
         let backups = Arc::make_mut(&mut self.backups);
-        if let Some(schedule) = backups.schedule.as_mut().filter(|_| was_due) {
-            if was_misdated {
-                schedule.begin_by(job.began);
+        if let Some(schedule) = backups.schedule.as_mut().filter(was_due) {
+            if is_misdated {
+                schedule.begin_by(context.now);
             }
             schedule.due = match outcome {
                 BackupOutcome::Done(_) | BackupOutcome::Flawed { .. } => schedule.next_after(context.now),

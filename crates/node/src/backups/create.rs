@@ -18,7 +18,7 @@ use super::contents::{Contents, SavedFile, SavedPartition, SavedTopic};
 use super::files::{Source, Transfer};
 use super::job::Progress;
 use super::requests::view;
-use super::{Backups, Failure, Result, gaps, verify};
+use super::{Backups, Failure, Result, gaps, patiently, verify};
 
 /// One call for a backup.
 #[derive(Clone, Copy)]
@@ -230,14 +230,14 @@ impl Backups {
             let named = metadata.images.iter().find(|(_, record)| record.image.digest == digest);
             let name = named.map_or(digest, |(name, _)| name);
             progress.begin(format!("saving image {name}"));
-            let now = self.latest().await?;
-            match self.open_image(&now, image).await {
+            match patiently(|| self.open_image(image)).await {
                 Ok(transfer) => {
                     let file = transfer.save(writer, progress).await;
                     images.insert(digest.to_owned(), file.map_err(|it| it.during(&format!("save image {name}")))?);
                 }
-                Err(reason) => {
-                    let sentence = format!("image {name} is not saved: {reason}");
+                Err(Failure(error)) => {
+                    let sentence = format!("image {name} is not saved: {}", error.message);
+                    let now = self.latest().await?;
                     // It may have been deleted meanwhile, or be kept only for a rollback.
                     let named = now.images.values().map(|record| &record.image);
                     let booted = now.vms.values().filter_map(|vm| vm.spec.imported_image());
@@ -252,18 +252,25 @@ impl Backups {
         Ok(images)
     }
 
-    /// Asks each node that has the image for it, this one first. The error says why none has sent it.
-    async fn open_image(&self, metadata: &Metadata, image: &ImageRef) -> std::result::Result<Transfer, String> {
-        let mut holders: Vec<_> = metadata.image_holders(&image.digest).collect();
+    /// Asks each node that has the image for it, this one first. The failure is a passing one if a node may yet answer.
+    async fn open_image(&self, image: &ImageRef) -> Result<Transfer> {
+        let mut holders: Vec<_> = self.handle.metadata().image_holders(&image.digest).collect();
         holders.sort_by_key(|node| (!self.handle.views.is_up(*node), *node != self.handle.me()));
+        let mut code = ErrorCode::NotFound;
         let mut reasons = Vec::new();
         for node in holders {
             match self.open_file(node, Source::Image(image.clone())).await {
                 Ok(transfer) => return Ok(transfer),
-                Err(Failure(error)) => reasons.push(format!("on {}, {}", self.name_of(node), error.message)),
+                Err(failure) => {
+                    if failure.is_passing() {
+                        code = failure.0.code;
+                    }
+                    reasons.push(format!("on {}, {}", self.name_of(node), failure.0.message));
+                }
             }
         }
-        Err(if reasons.is_empty() { "no node has it any more".to_owned() } else { reasons.join(", and ") })
+        let message = if reasons.is_empty() { "no node has it any more".to_owned() } else { reasons.join(", and ") };
+        Err(Failure::new(code, message))
     }
 }
 

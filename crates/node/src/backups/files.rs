@@ -147,15 +147,13 @@ impl Backups {
         Ok(Transfer { stream, bytes })
     }
 
-    /// The file of an image, if it matches its digest. A restore would refuse any other.
+    /// The file of an image, if it matches its digest: a restore would refuse any other. A damaged file stays, because it may
+    /// be the last copy, and kept roots need it.
     async fn sound_image(&self, image: ImageRef) -> Result<PathBuf> {
         let store = self.images.clone();
-        let check = move || {
-            if store.find(&image.digest, image.bytes).is_some() {
-                store.remove_if_damaged(&image.digest)?;
-            }
-            let unusable = || Failure::new(ErrorCode::Corrupt, "its file is damaged or missing");
-            store.find(&image.digest, image.bytes).ok_or_else(unusable)
+        let check = move || match store.find(&image.digest, image.bytes) {
+            Some(path) if store.is_sound(&image.digest)? => Ok(path),
+            _ => Err(Failure::new(ErrorCode::Corrupt, "its file is damaged or missing")),
         };
         blocking(check).await?
     }

@@ -125,10 +125,14 @@ impl Backups {
                 let flaws = ops::human::shorten(&progress.flaws().join("; "), REASON_COLUMNS_MAX);
                 if flaws.is_empty() {
                     BackupOutcome::Done(name)
-                } else if self.handle.metadata().cluster_version < ClusterVersion::V4 {
-                    BackupOutcome::Failed(format!("{name} was made, but {flaws}"))
-                } else {
+                } else if self.handle.metadata().cluster_version >= ClusterVersion::V4 {
                     BackupOutcome::Flawed { name, flaws }
+                } else if done.backup.as_ref().is_some_and(|backup| backup.complete == Some(true)) {
+                    // A failure is retried soon, and each complete retry would push an older backup out.
+                    tracing::warn!("backup {name} was made, but {flaws}");
+                    BackupOutcome::Done(name)
+                } else {
+                    BackupOutcome::Failed(format!("{name} was made, but {flaws}"))
                 }
             }
             Err(_) if progress.cancel.is_cancelled() => BackupOutcome::Cancelled,

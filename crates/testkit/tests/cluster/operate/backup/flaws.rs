@@ -142,6 +142,26 @@ fn a_damaged_image_is_named_and_its_backups_are_kept() {
         )?;
         shell.says("muster backup create $S --full --keep 1", "image app is not saved")?;
         shell.says("muster status", "image app is not saved")?;
+        shell.run("grep -r -q altered $D/vm-images")?;
         shell.says(&format!("muster backup verify {whole} $S"), "is intact")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
+fn a_held_cluster_does_not_repeat_a_complete_backup() {
+    Folder::scenario("backup-held", |folder| {
+        let mut cluster = Cluster::prepare(folder, 1)?;
+        cluster.nodes[0].program = Some(crate::released::RELEASE_0_2.unpack(folder)?);
+        cluster.form()?;
+        let node = &mut cluster.nodes[0];
+        let shell = shell(folder, node).with("S=\"--store $PWD/store\"");
+        shell.run("muster cluster hold; muster backup create $S; truncate -s 0 store/backups/*")?;
+        node.stop()?;
+        node.program = None;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        shell.run("muster backup schedule $S")?;
+        shell.soon_says("muster backup status", "every 1d0h, next in 23h")
     });
 }
