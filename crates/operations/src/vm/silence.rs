@@ -61,7 +61,7 @@ impl SilentNodes {
         let silent = answers.iter().filter(|one| one.answer.is_err()).map(|one| one.record.member.node);
         SilentNodes {
             nodes: silent.map(|node| (node, heard(node))).collect(),
-            lacks_majority: answers.iter().filter_map(|one| one.answer.as_ref().ok()).all(|it| lacks_majority(it)),
+            lacks_majority: answers.iter().filter_map(|one| one.answer.as_ref().ok()).all(lacks_majority),
         }
     }
 
