@@ -1,4 +1,4 @@
-//! Error codes: the stable, documented names under which every door reports a failure.
+//! Error codes: the stable, documented names under which every frontend reports a failure.
 
 use std::fmt;
 

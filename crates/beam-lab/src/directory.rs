@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 
 use crate::cannot;
 

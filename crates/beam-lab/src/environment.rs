@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use ops::OpError;
+use rpc::OpError;
 
 use crate::directory::Private;
 use crate::{Settings, cannot, random_token};

@@ -22,7 +22,7 @@ pub use lab::{Lab, Settings};
 pub use process::{guard, start_detached};
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 
 /// A failure whose cause is on this machine.
 fn failure(message: impl Into<String>) -> OpError {

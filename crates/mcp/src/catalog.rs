@@ -2,8 +2,8 @@
 //! to the model, and several clients refuse long lists.
 
 use base::ErrorCode;
-use ops::OpError;
 use rmcp::model::ToolAnnotations;
+use rpc::OpError;
 use serde_json::{Value, json};
 
 use crate::{Tool, Tools};
@@ -47,7 +47,7 @@ impl Tools {
         }
         // The tool's own schema judges its arguments.
         let arguments = input.as_object_mut().and_then(|fields| fields.remove("arguments")).unwrap_or_default();
-        ops::validate(&schema(name), &mut input)?;
+        rpc::validate(&schema(name), &mut input)?;
         let wanted = input["name"].as_str().unwrap_or_default();
         let of_subject: Vec<_> = self.offered().filter(|tool| tool.subject() == wanted).map(Tool::row).collect();
         if name == FIND && !of_subject.is_empty() {

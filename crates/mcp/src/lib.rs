@@ -11,7 +11,7 @@ mod tools;
 
 use std::time::Duration;
 
-use ops::{OpError, Spec};
+use rpc::{OpError, Spec};
 use serde_json::Value;
 
 pub use server::serve;

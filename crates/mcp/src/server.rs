@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::ErrorCode;
-use ops::OpError;
 use rmcp::model::{
     CacheScope, CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig,
 };
 use rmcp::service::{RequestContext, ServerInitializeError};
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
+use rpc::OpError;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
@@ -99,7 +99,7 @@ impl ServerHandler for Server {
 }
 
 fn call(backend: &dyn Backend, tool: &Tool, mut input: Value, is_cancelled: impl Fn() -> bool) -> Result<Value, Value> {
-    ops::validate(&tool.input_schema(), &mut input).map_err(failure)?;
+    rpc::validate(&tool.input_schema(), &mut input).map_err(failure)?;
     if tool.spec.streams {
         let bounds = Bounds::take_from(&mut input, tool.is_read_only());
         let began = Instant::now();
@@ -110,7 +110,7 @@ fn call(backend: &dyn Backend, tool: &Tool, mut input: Value, is_cancelled: impl
     let bytes = value.to_string().len();
     if bytes > RESULT_BYTES_MAX {
         let message =
-            format!("{} was carried out, but its result of {} is too large", tool.name, ops::human::bytes(bytes));
+            format!("{} was carried out, but its result of {} is too large", tool.name, rpc::human::bytes(bytes));
         return Err(failure(OpError::new(ErrorCode::TooLarge, message).hint("ask for less at once")));
     }
     Ok(if value.is_object() { value } else { json!({ "result": value }) })

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 use serde_json::{Value, json};
 
 use crate::Items;
@@ -79,7 +79,7 @@ impl Bounds {
 fn bounded(item: Value) -> Result<Value, OpError> {
     let bytes = item.to_string().len();
     if bytes > RESULT_BYTES_MAX {
-        let message = format!("the next item is too large for a result: it has {}", ops::human::bytes(bytes));
+        let message = format!("the next item is too large for a result: it has {}", rpc::human::bytes(bytes));
         return Err(OpError::new(ErrorCode::TooLarge, message).hint("continue behind it; the command line can show it"));
     }
     Ok(item)

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::ErrorCode;
-use ops::{Idempotency, OpError, Spec};
 use rmcp::model::ToolAnnotations;
+use rpc::{Idempotency, OpError, Spec};
 use serde_json::{Value, json};
 
 use crate::limits::LISTED_MAX;
@@ -122,7 +122,7 @@ impl Tools {
                     .hint(format!("the user can allow it with `muster mcp --allow {name}`")))
             }
             None => {
-                let name = ops::human::shorten(name, 80);
+                let name = rpc::human::shorten(name, 80);
                 let hint = suggestion(&name, self.offered().map(|tool| tool.name.as_str()));
                 Err(OpError::new(ErrorCode::NotFound, format!("there is no tool {name:?}")).hint(hint))
             }
@@ -197,7 +197,7 @@ fn tool_name(operation: &str) -> String {
 }
 
 fn suggestion<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> String {
-    ops::nearest(wrong, names).map_or_else(
+    rpc::nearest(wrong, names).map_or_else(
         || "`muster mcp --allow all --list` shows the tools and subjects".into(),
         |name| format!("did you mean {name}?"),
     )

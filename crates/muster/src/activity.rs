@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use ops::human;
+use rpc::human;
 
 /// Shorter work shows nothing.
 const REDRAW_EVERY: Duration = Duration::from_secs(1);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use base::Millis;
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use mcp::{Backend, Items, Selection, Tools};
 use operations::Ports;
-use ops::{Column, OpError, Registry, Spec};
+use rpc::{Column, OpError, Registry, Spec};
 use serde_json::{Value, json};
 
 use crate::client::{Answer, Client};
@@ -62,9 +62,9 @@ fn list(tools: &Tools, format: Format) -> anyhow::Result<()> {
         if format != Format::Csv {
             document["listed"] = listed;
         }
-        return terminal::print(doors::render::document(&document, format));
+        return terminal::print(frontends::render::document(&document, format));
     }
-    terminal::print(ops::human::json_table(COLUMNS, &tools.rows()))?;
+    terminal::print(rpc::human::json_table(COLUMNS, &tools.rows()))?;
     if tools.rows().is_empty() {
         terminal::complain("no tool is offered; tools that change something also need `--allow`");
     }

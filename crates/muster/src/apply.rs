@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use base::ErrorCode;
 use clap::ArgMatches;
-use doors::render::{self, Format};
+use frontends::render::{self, Format};
 use operations::Ports;
-use ops::{OpError, Registry, Spec, human};
+use rpc::{OpError, Registry, Spec, human};
 use serde_json::Value;
 
 use crate::activity::during;
@@ -30,7 +30,7 @@ pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let format = remote::format(args);
     let applier = Applier { registry, client, format };
     let spec = applier.spec(PLAN)?;
-    let mut input = doors::cli::fields(spec, args).map_err(|error| doors::cli::as_typed(spec, error))?;
+    let mut input = frontends::cli::fields(spec, args).map_err(|error| frontends::cli::as_typed(spec, error))?;
     input["steps"] = true.into();
     let mut plan = applier.call(PLAN, &input)?;
     let shown = without_steps(&plan);

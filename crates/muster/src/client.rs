@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use base::{ErrorCode, Millis};
 use data_encoding::HEXLOWER;
-use doors::http::{HttpCall, request_for};
-use doors::limits::ANSWER_BYTES_MAX;
-use doors::rest::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
-use ops::{Idempotency, OpError, Spec};
+use frontends::http::{HttpCall, request_for};
+use frontends::limits::ANSWER_BYTES_MAX;
+use frontends::rest::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
+use rpc::{Idempotency, OpError, Spec};
 use serde_json::Value;
 use tls::{ConnectError, Trust};
 use ureq::unversioned::resolver::DefaultResolver;
@@ -104,7 +104,7 @@ impl Client {
         if self.deadline.is_some_and(|asked| asked > allowed) {
             // A node refuses a longer deadline, but scripts for release 0.2.0 rely on it being shortened.
             static WARNING: std::sync::Once = std::sync::Once::new();
-            let limit = ops::human::duration(allowed.0);
+            let limit = rpc::human::duration(allowed.0);
             let warning = format!("warning: --deadline is shortened to {limit}, the limit for {}", spec.name);
             WARNING.call_once(|| crate::terminal::complain(&warning));
         }
@@ -200,7 +200,7 @@ impl Client {
             _ => "check the address, this machine's clock, and `muster tls status` on a node",
         };
         let message = format!("cannot connect securely to {}: {error}", self.route.address);
-        OpError::new(ErrorCode::Unreachable, ops::human::one_line(&message)).hint(hint)
+        OpError::new(ErrorCode::Unreachable, rpc::human::one_line(&message)).hint(hint)
     }
 
     pub(crate) fn no_answer(&self, error: &ureq::Error) -> OpError {
@@ -284,7 +284,7 @@ impl Iterator for Items {
 }
 
 fn answer_too_large() -> OpError {
-    let limit = ops::human::bytes(ANSWER_BYTES_MAX as usize);
+    let limit = rpc::human::bytes(ANSWER_BYTES_MAX as usize);
     OpError::new(ErrorCode::TooLarge, format!("the node's answer is too large: the command line reads up to {limit}"))
         .hint("ask for less at once")
 }

@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use base::ErrorCode;
-use doors::render::{self, Format};
-use ops::{OpError, Spec};
+use frontends::render::{self, Format};
+use rpc::{OpError, Spec};
 use serde_json::Value;
 
 use crate::client::Client;
@@ -48,7 +48,9 @@ fn save(directory: &Path, stem: &str, pem: &str, mode: u32) -> io::Result<PathBu
         match OpenOptions::new().write(true).create_new(true).mode(mode).open(&path) {
             Ok(mut file) => return file.write_all(pem.as_bytes()).map(|()| path),
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            Err(_) if path.is_file() && doors::files::read_small(&path).is_ok_and(|there| there == pem.as_bytes()) => {
+            Err(_)
+                if path.is_file() && frontends::files::read_small(&path).is_ok_and(|there| there == pem.as_bytes()) =>
+            {
                 return Ok(path);
             }
             Err(_) => {}

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use doors::rest::ConsoleFiles;
+use frontends::rest::ConsoleFiles;
 
 pub(crate) static FILES: ConsoleFiles = ConsoleFiles(include!(concat!(env!("OUT_DIR"), "/console.rs")));
 

@@ -13,7 +13,7 @@ use tracing_subscriber::registry::LookupSpan;
 pub(crate) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
-        if ops::human::moves_cursor(c) && !matches!(c, '\n' | '\t') && !text[at..].starts_with("\r\n") {
+        if rpc::human::moves_cursor(c) && !matches!(c, '\n' | '\t') && !text[at..].starts_with("\r\n") {
             out += &format!("\\u{:04x}", u32::from(c));
         } else {
             out.push(c);

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use anyhow::bail;
 use base::{ErrorCode, GroupId};
 use clap::ArgMatches;
-use doors::render::{self, Format, Items};
+use frontends::render::{self, Format, Items};
 use node::inspect::{LogInspection, LogReport, RecordKind, RecordReport, ReplicaReport};
-use ops::OpError;
-use ops::human::{self, table};
+use rpc::OpError;
+use rpc::human::{self, table};
 use serde_json::{Value, json};
 
 use crate::{remote, terminal};

@@ -1,6 +1,6 @@
 //! The `muster` command: starts nodes, and asks them for things.
 //!
-//! Verbs that are operations come from the registry ([`operations`]) by way of [`doors::cli`] and travel to a node's
+//! Verbs that are operations come from the registry ([`operations`]) by way of [`frontends::cli`] and travel to a node's
 //! API; only what starts processes is written here. Exit codes: 0 done, 1 failed, 2 misused.
 
 mod activity;
@@ -36,7 +36,7 @@ mod vm_state;
 
 use std::process::ExitCode;
 
-use doors::render::Format;
+use frontends::render::Format;
 
 /// Reserves memory lazily: the Kafka decoder believes element counts before it has seen the elements
 /// (docs/contribute/design/kafka.md).

@@ -2,8 +2,8 @@
 
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use doors::render::{self, Format, Items};
-use ops::Spec;
+use frontends::render::{self, Format, Items};
+use rpc::Spec;
 use serde_json::Value;
 
 use crate::terminal;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use node::recover::{Comparison, MemberReport, PartitionReport, Recovered, Report, compare, inspect};
 use serde_json::json;
 
@@ -105,9 +105,9 @@ fn earlier(report: &Report) -> String {
 /// Another survivor's report, as `--output json` prints it.
 pub(crate) fn read(path: &PathBuf) -> anyhow::Result<Report> {
     let bytes = std::fs::File::open(path)
-        .and_then(|file| doors::files::read_at_most(file, doors::limits::RECOVERY_REPORT_BYTES_MAX));
+        .and_then(|file| frontends::files::read_at_most(file, frontends::limits::RECOVERY_REPORT_BYTES_MAX));
     let text = bytes
-        .and_then(|bytes| doors::files::text(&bytes))
+        .and_then(|bytes| frontends::files::text(&bytes))
         .with_context(|| format!("cannot read {}", path.display()))?;
     let what = "is not a report: make one on the other survivor with `muster recover --data-dir DIR --output json`";
     serde_json::from_str(&text).with_context(|| format!("{} {what}", path.display()))

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use base::ErrorCode;
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use operations::Ports;
-use ops::{Human, OpError, Registry, Spec};
+use rpc::{Human, OpError, Registry, Spec};
 use serde_json::Value;
 
 use crate::client::{Answer, Client};
@@ -18,7 +18,7 @@ use crate::{image, output};
 /// Carries out what the command line asks for.
 pub(crate) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> ExitCode {
     let format = format(matches);
-    let wanted = match doors::cli::wanted(registry, matches) {
+    let wanted = match frontends::cli::wanted(registry, matches) {
         Ok(Some(wanted)) => wanted,
         Ok(None) => {
             return failed(&OpError::new(ErrorCode::Internal, "this command has no operation"), format);
@@ -37,7 +37,7 @@ pub(crate) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> ExitCode 
             .or_else(|| crate::client_config::run(&client, spec, input, format))
             .or_else(|| crate::vm_state::wait_after_update(&client, wanted.spec, spec, input, format));
         if let Err(error) = with_files.unwrap_or_else(|| show(&client, spec, input, format)) {
-            return failed(&doors::cli::as_typed(spec, error), format);
+            return failed(&frontends::cli::as_typed(spec, error), format);
         }
     }
     ExitCode::SUCCESS
@@ -74,8 +74,10 @@ fn implied_api() -> Option<String> {
 fn own_node() -> Option<String> {
     let elsewhere =
         |api: &SocketAddr| api.port() == node::API_PORT && !api.ip().is_loopback() && !api.ip().is_unspecified();
-    let api =
-        doors::socket::local_apis().into_iter().filter(elsewhere).find(|api| doors::socket::connect(*api).is_some())?;
+    let api = frontends::socket::local_apis()
+        .into_iter()
+        .filter(elsewhere)
+        .find(|api| frontends::socket::connect(*api).is_some())?;
     TcpStream::connect(API_DEFAULT).is_err().then(|| api.to_string())
 }
 
@@ -99,14 +101,14 @@ pub(crate) fn show(client: &Client, spec: &Spec, input: &Value, format: Format) 
     };
     match client.call(spec, input)? {
         Answer::Value(first) => {
-            let value = doors::pages::whole(spec, input, first, |input| client.value(spec, input))?;
+            let value = frontends::pages::whole(spec, input, first, |input| client.value(spec, input))?;
             match spec.human {
                 Human::Bytes { bytes, .. } if format == Format::Human && !terminal::is_read_by_a_person() => {
                     terminal::write(&bytes(&value)).map_err(cannot_print)?;
                 }
                 _ => print(&value)?,
             }
-            if let Some(rest) = doors::pages::rest(spec, &value).filter(|_| format == Format::Human) {
+            if let Some(rest) = frontends::pages::rest(spec, &value).filter(|_| format == Format::Human) {
                 terminal::complain(&rest);
             }
             Ok(())

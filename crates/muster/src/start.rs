@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::ArgMatches;
-use doors::render::{self, Format};
+use frontends::render::{self, Format};
 use node::{Config, ConfigError, Node, SETTINGS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
@@ -214,7 +214,7 @@ fn log_filter(told: &str) -> Result<EnvFilter, String> {
         let level = directive.rsplit_once('=').map_or(*directive, |(_, level)| level);
         if level.parse::<LevelFilter>().is_err() {
             let begins = |known: &&str| level.len() > 2 && (level.starts_with(*known) || known.starts_with(level));
-            let near = ops::nearest(level, LEVELS).or(LEVELS.into_iter().find(begins));
+            let near = rpc::nearest(level, LEVELS).or(LEVELS.into_iter().find(begins));
             let meant = near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
             return Err(format!(
                 "{level:?} is not a log level{meant}: write one of {}, or PART=LEVEL for one part, such as info,transport=debug",

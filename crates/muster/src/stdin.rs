@@ -8,8 +8,8 @@ use std::io::{self, BufRead, ErrorKind, Read};
 use base::ErrorCode;
 use base::limits::{KV_VALUE_BYTES_MAX, LARGE_BATCH_BYTES_MAX};
 use data_encoding::BASE64;
-use doors::files;
-use ops::{OpError, Spec, human};
+use frontends::files;
+use rpc::{OpError, Spec, human};
 use serde_json::Value;
 
 /// Size of a token, a password or a URL.

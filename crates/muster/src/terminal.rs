@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use base::ErrorCode;
-use doors::render::{self, Format};
-use ops::OpError;
+use frontends::render::{self, Format};
+use rpc::OpError;
 use rustix::event::{PollFd, PollFlags, poll};
 use serde_json::Value;
 
@@ -114,7 +114,7 @@ pub(crate) fn exit_status(code: ErrorCode) -> u8 {
 /// Help and version print to stdout and end with 0; misuse ends with 2, told as the words of the command line want it.
 pub(crate) fn misused(error: &clap::Error, words: &[OsString]) -> ExitCode {
     // clap repeats the words that it refuses.
-    let has_controls = words.iter().any(|word| word.to_string_lossy().contains(ops::human::moves_cursor));
+    let has_controls = words.iter().any(|word| word.to_string_lossy().contains(rpc::human::moves_cursor));
     if error.use_stderr() && has_controls && !wants_json(words) {
         complain(error.render().to_string().trim_end());
         return ExitCode::from(2);

@@ -1,8 +1,8 @@
 //! The state of VMs on the command line, also against nodes of an older release.
 
 use base::ErrorCode;
-use doors::render::Format;
-use ops::{OpError, Spec};
+use frontends::render::Format;
+use rpc::{OpError, Spec};
 use serde_json::{Value, json};
 
 use crate::client::Client;

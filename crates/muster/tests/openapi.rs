@@ -5,7 +5,7 @@ use std::path::Path;
 #[test]
 fn the_committed_document_is_that_of_the_registry() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/openapi.json");
-    let document = doors::openapi::text(&operations::registry().unwrap(), env!("CARGO_PKG_VERSION"));
+    let document = frontends::openapi::text(&operations::registry().unwrap(), env!("CARGO_PKG_VERSION"));
     if std::env::var_os("UPDATE").is_some() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, &document).unwrap();

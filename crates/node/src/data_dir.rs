@@ -353,7 +353,7 @@ impl DataDir {
     /// The same of another directory of a journal.
     pub fn store_in(&self, dir: &Path) -> Result<u64, NodeError> {
         let path = dir.join("STORE");
-        match doors::files::read_small(&path) {
+        match frontends::files::read_small(&path) {
             Ok(bytes) => {
                 let damaged = || NodeError::State { path, dir: self.path.clone(), reason: "not a number".into() };
                 return u64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).map_err(|_| damaged());
@@ -396,7 +396,7 @@ impl DataDir {
     /// The record, if the node has one.
     pub fn load(&self) -> Result<Option<ClusterRecord>, NodeError> {
         let path = self.record_path();
-        let bytes = match doors::files::read_small(&path) {
+        let bytes = match frontends::files::read_small(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(NodeError::file("read", &path)(error)),

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::Millis;
-use doors::rest::{self, Probes, RestDoor, Served, ServerLimits, serve, serve_service};
 use engine::{Reply, Request, Target};
+use frontends::rest::{self, Probes, RestFrontend, Served, ServerLimits, serve, serve_service};
 use futures::future::{BoxFuture, join_all};
 use kafka::{Listener, ListenerConfig, check_overcommit};
 use operations::Ports;
-use ops::Pipeline;
+use rpc::Pipeline;
 use runtime::{CancellationToken, Registry, Supervisor};
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
 
@@ -144,7 +144,7 @@ impl Listeners {
         );
         scraper.serve();
         let schemas = schema_registry::service(handle.clone());
-        let door = RestDoor {
+        let frontend = RestFrontend {
             pipeline: Arc::new(pipeline),
             probes: Arc::new(NodeProbes { handle: handle.clone(), scraper }),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -172,7 +172,7 @@ impl Listeners {
         let gone = CancellationToken::new();
         let (last, stopped) = (gone.clone().drop_guard(), stop.clone());
         tasks::start(tree, "listeners/api", async move {
-            serve_api(api, Arc::new(door), handle, &stopped).await;
+            serve_api(api, Arc::new(frontend), handle, &stopped).await;
             drop(last);
             unless_stopped(&stopped).await
         })?;
@@ -189,21 +189,21 @@ fn bind_tcp(address: SocketAddr) -> std::io::Result<TcpListener> {
 
 fn bind_sockets(config: &Config, api: SocketAddr) -> Result<Vec<UnixListener>, NodeError> {
     let file = config.api_socket.iter().map(|path| {
-        doors::socket::bind_file(path)
+        frontends::socket::bind_file(path)
             .map_err(|error| format!("{} {}: {error}", config.named("api_socket"), path.display()))
     });
-    let all = file.chain([doors::socket::bind(api).map_err(|error| error.to_string())]);
+    let all = file.chain([frontends::socket::bind(api).map_err(|error| error.to_string())]);
     all.collect::<Result<_, _>>().map_err(|reason| NodeError::Start { what: "the API's Unix socket", reason })
 }
 
 /// Each listener has its own limits, so that nothing from the network keeps the host's administrators out.
 async fn serve_api(
     listeners: Vec<rest::Listener>,
-    door: Arc<RestDoor<Ports>>,
+    frontend: Arc<RestFrontend<Ports>>,
     handle: NodeHandle,
     stop: &CancellationToken,
 ) {
-    let one = |listener| serve(listener, door.clone(), ServerLimits::default(), stop.cancelled());
+    let one = |listener| serve(listener, frontend.clone(), ServerLimits::default(), stop.cancelled());
     let served = join_all(listeners.into_iter().map(one)).await;
     let sum = |count: fn(&Served) -> u64| served.iter().map(count).sum::<u64>();
     let (connections, refused) = (sum(|it| it.connections), sum(|it| it.refused));

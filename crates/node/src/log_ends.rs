@@ -71,7 +71,7 @@ fn advance(journals: &Journals, record: &mut ClusterRecord) -> Result<(), NodeEr
 }
 
 fn read(path: &Path) -> Result<LogEnd, NodeError> {
-    match doors::files::read_small(path) {
+    match frontends::files::read_small(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(LogEnd::default()),
         read => Ok(LogEnd::from_witness(&read.map_err(NodeError::file("read", path))?)),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use auth::{AuditEntry, AuditPartition};
 use base::{ErrorCode, Mono, Now};
 use futures::future::BoxFuture;
-use ops::{Ended, Observer, Record, Stage};
+use rpc::{Ended, Observer, Record, Stage};
 use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
 
 use crate::audit::Audit;
@@ -29,7 +29,7 @@ const DATA_OPERATIONS: &[&str] = &[
 
 pub(crate) struct Clock;
 
-impl ops::Clock for Clock {
+impl rpc::Clock for Clock {
     fn now(&self) -> Now {
         runtime::Clock.now()
     }
@@ -57,7 +57,7 @@ impl Observer for Watcher {
             self.audit.record_in(AuditPartition::of(&entry, data), entry);
         }
         let principal = record.principal.as_deref().unwrap_or("-");
-        let (operation, door, ended) = (&record.operation, record.door, record.ended.as_str());
+        let (operation, door, ended) = (&record.operation, record.frontend, record.ended.as_str());
         let took_ms = record.took.0;
         if record.panicked || record.undeclared {
             let message = record.message.as_deref().unwrap_or_default();
@@ -89,7 +89,7 @@ fn entry(record: &Record) -> Option<AuditEntry> {
     let entry = || AuditEntry {
         from: Some(record.source.clone()),
         objects: record.input.iter().map(object).collect(),
-        ..AuditEntry::new(record.door, &record.operation, record.principal.as_deref(), None)
+        ..AuditEntry::new(record.frontend, &record.operation, record.principal.as_deref(), None)
     };
     let refusal = |code| {
         record.stage == Stage::Authenticate || matches!(code, ErrorCode::Unauthenticated | ErrorCode::PermissionDenied)

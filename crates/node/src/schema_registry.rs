@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use auth::{AuditEntry, Principal};
 use base::{ErrorCode, GroupId, Millis};
-use doors::rest::{Service, ServiceRequest};
 use engine::{Reply, Request, RequestError, Target};
+use frontends::rest::{Service, ServiceRequest};
 use futures::future::BoxFuture;
 use metadata::{Command, CommandResult, Metadata};
-use ops::{Authenticator, Credentials, OpError};
+use rpc::{Authenticator, Credentials, OpError};
 use schemas::{Cluster, Code, Error, MEDIA_TYPES, Registry};
 
 use crate::handle::NodeHandle;
@@ -84,7 +84,7 @@ impl Service for OverHttp {
             let caller = match self.caller(&credentials).await {
                 Ok(caller) => caller,
                 Err(error) => {
-                    let status = doors::rest::status_of(error.code);
+                    let status = frontends::rest::status_of(error.code);
                     return (status, self.refusal(status, &error.message));
                 }
             };

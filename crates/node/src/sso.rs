@@ -8,7 +8,7 @@ use auth::sso::{Callback, Challenge, Provider, Subject};
 use base::ErrorCode;
 use futures::future::BoxFuture;
 use operations::{Issuers, SsoClient};
-use ops::OpError;
+use rpc::OpError;
 use runtime::Clock;
 use sso::limits::SSO_KEYS_REFRESH;
 use sso::{Issuer, SsoError};

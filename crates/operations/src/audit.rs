@@ -10,7 +10,7 @@ use futures::future::{ready, try_join_all};
 use futures::stream::{iter, once, select_all, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use ops::{Call, Example, Human, Local, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Human, Local, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -178,13 +178,13 @@ fn decode(record: RecordView) -> Result<AuditRecord, OpError> {
 
 fn text(item: &Value) -> String {
     let Ok(AuditRecord { time_ms, entry, count, .. }) = AuditRecord::deserialize(item) else {
-        return ops::human::text(item);
+        return rpc::human::text(item);
     };
     let time = Timestamp::from_second(time_ms / 1_000).unwrap_or_default();
-    let (outcome, who) = (ops::human::text(&item["outcome"]), entry.who.as_deref().unwrap_or("-"));
+    let (outcome, who) = (rpc::human::text(&item["outcome"]), entry.who.as_deref().unwrap_or("-"));
     let from = entry.from.as_deref().unwrap_or("-");
     let what = format!("{} {}", entry.action, entry.objects.join(", "));
     let reason = entry.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
     let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
-    ops::human::one_line(&format!("{time}  {outcome:7}  {who:16}  {from:15}  {}{reason}{times}", what.trim_end()))
+    rpc::human::one_line(&format!("{time}  {outcome:7}  {who:16}  {from:15}  {}{reason}{times}", what.trim_end()))
 }

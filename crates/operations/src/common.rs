@@ -7,7 +7,7 @@ use engine::{NodeStatus, Reply, Request, RequestError, Target};
 use futures::FutureExt;
 use futures::future::{Either, join_all, select};
 use metadata::{Command, CommandResult, Metadata, NodeRecord, OnceKey};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 use crate::limits::API_LIST_BYTES_MAX;
@@ -72,7 +72,7 @@ pub(crate) fn failure(error: RequestError) -> OpError {
             | ErrorCode::Unreachable
     );
     let failed = OpError::new(error.code, error.message);
-    if general { failed.hint(ops::remedy(error.code)) } else { failed }
+    if general { failed.hint(rpc::remedy(error.code)) } else { failed }
 }
 
 /// Has a command applied, and returns its result with the cluster's state of then or later. Durable on return: a
@@ -208,7 +208,7 @@ pub(crate) fn find_node(metadata: &Metadata, wanted: &str) -> Result<NodeId, OpE
         [] => {
             let names: Vec<&str> = metadata.nodes.values().map(|node| node.member.name.as_str()).collect();
             let error = OpError::new(ErrorCode::NotFound, format!("there is no node with the name or id {wanted:?}"));
-            Err(match ops::nearest(wanted, names.iter().copied()) {
+            Err(match rpc::nearest(wanted, names.iter().copied()) {
                 Some(near) => error.hint(format!("did you mean `{near}`?")),
                 None => error.hint(format!("the nodes are {}", names.join(", "))),
             })
@@ -234,7 +234,7 @@ pub(crate) fn age_ms(call: &Call<Ports>, then: Wall) -> u64 {
 
 /// The time in `field`, which may be given as an age, in milliseconds since 1970.
 pub(crate) fn moment(field: &str, text: &str, now: Wall) -> Result<i64, OpError> {
-    let ago = ops::parse_time(text.trim_end_matches("ago").trim()).map(|age| now.0.saturating_sub_unsigned(age));
+    let ago = rpc::parse_time(text.trim_end_matches("ago").trim()).map(|age| now.0.saturating_sub_unsigned(age));
     ago.or_else(|| text.parse().ok().map(jiff::Timestamp::as_millisecond)).ok_or_else(|| {
         OpError::field(field, format!("is {text:?}, which is not a time"))
             .hint("use `2h ago` or 2026-01-31T03:12:00Z; on the command line also 03:12 or `2026-01-31 03:12`")
@@ -244,7 +244,7 @@ pub(crate) fn moment(field: &str, text: &str, now: Wall) -> Result<i64, OpError>
 /// Milliseconds since 1970 as a time in UTC.
 pub(crate) fn time_text(time_ms: &serde_json::Value) -> String {
     let time = time_ms.as_i64().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    time.map_or_else(|| ops::human::text(time_ms), |time| format!("{time:.3}"))
+    time.map_or_else(|| rpc::human::text(time_ms), |time| format!("{time:.3}"))
 }
 
 pub(crate) fn unexpected() -> OpError {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, CommandResult, KeyLife};
-use ops::Output;
+use rpc::Output;
 use serde_json::{Value, json};
 
 use crate::Core;
@@ -179,19 +179,19 @@ fn who_takes_over_an_earlier_calls_place_goes_on_when_that_one_hangs_up() {
     assert_eq!(world.value("lock.list", json!({})).unwrap()["locks"][0]["lease"], held["lease"]);
 }
 
-fn waits_for_backup() -> ops::Invocation {
+fn waits_for_backup() -> rpc::Invocation {
     let input = json!({ "name": "backup", "ttl_s": 600, "timeout_s": 600 });
-    ops::Invocation { idempotency_key: Some("k".into()), ..call("lock.acquire", input) }
+    rpc::Invocation { idempotency_key: Some("k".into()), ..call("lock.acquire", input) }
 }
 
 /// Such a call, through a node that was not asked before.
-fn elsewhere(world: &Arc<World>) -> LocalBoxFuture<'static, Result<Output, ops::OpError>> {
+fn elsewhere(world: &Arc<World>) -> LocalBoxFuture<'static, Result<Output, rpc::OpError>> {
     let pipeline = world.pipeline();
     async move { pipeline.invoke(waits_for_backup()).await }.boxed_local()
 }
 
 /// Somebody holds the lock, and such a call waits for it.
-fn one_holds_and_one_waits() -> (Arc<World>, Value, LocalBoxFuture<'static, Result<Output, ops::OpError>>) {
+fn one_holds_and_one_waits() -> (Arc<World>, Value, LocalBoxFuture<'static, Result<Output, rpc::OpError>>) {
     let world = World::new(3);
     let held = world.value("lock.acquire", json!({ "name": "backup" })).unwrap();
     world.patient();
@@ -202,10 +202,10 @@ fn one_holds_and_one_waits() -> (Arc<World>, Value, LocalBoxFuture<'static, Resu
 }
 
 /// What a call has answered by now.
-fn answered(call: impl Future<Output = Result<ops::Output, ops::OpError>>) -> Value {
+fn answered(call: impl Future<Output = Result<rpc::Output, rpc::OpError>>) -> Value {
     match call.now_or_never().expect("it ends").unwrap() {
-        ops::Output::Value(value) => value,
-        ops::Output::Stream(_) => panic!("it streams"),
+        rpc::Output::Value(value) => value,
+        rpc::Output::Stream(_) => panic!("it streams"),
     }
 }
 
@@ -305,7 +305,7 @@ fn text_that_json_would_bloat_or_a_terminal_obey_comes_in_base64() {
         let got = world.value("kv.get", json!({ "key": "a" })).unwrap();
         assert_eq!(got["encoding"], encoding, "{got}");
         let registry = crate::registry().unwrap();
-        let ops::Human::Bytes { text, bytes: exact } = registry.get("kv.get").unwrap().spec().human else {
+        let rpc::Human::Bytes { text, bytes: exact } = registry.get("kv.get").unwrap().spec().human else {
             panic!("it is not shown as bytes");
         };
         assert_eq!(exact(&got), bytes);

@@ -3,7 +3,7 @@
 //! [`operations`] is the one table of them all; REST routes, OpenAPI, the command line and its help are drawn from it.
 //! What handlers need of a node they ask for through [`Ports`].
 //!
-//! Invariants: this crate knows no door, and decides nothing that the cluster's state machines decide. An operation
+//! Invariants: this crate knows no frontend, and decides nothing that the cluster's state machines decide. An operation
 //! over every node lists each member, and one that did not answer with the reason: never left out, never invented.
 
 mod access;
@@ -86,7 +86,7 @@ pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
 pub use vm::metrics::{GetVmSamples, VmSample};
 pub use volume::calls::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
 
-use ops::{Operation, Registry, RegistryError};
+use rpc::{Operation, Registry, RegistryError};
 
 /// All operations.
 #[must_use]

@@ -3,7 +3,7 @@
 use base::{ErrorCode, GroupId, Millis};
 use futures::StreamExt;
 use metadata::Metadata;
-use ops::{Call, OpError, Typed, human};
+use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

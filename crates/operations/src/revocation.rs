@@ -3,7 +3,7 @@
 
 use auth::{AccessMode, Identity, Principal};
 use metadata::{Command, Metadata};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 
@@ -17,7 +17,7 @@ pub(crate) fn check(call: &Call<Ports>, metadata: &Metadata) -> Result<(), OpErr
     if metadata.access.mode == AccessMode::Off || !is_revocable(caller) {
         return Ok(());
     }
-    ops::require_still(caller, metadata.principal(&caller.identity, call.clock.now().wall).as_ref())
+    rpc::require_still(caller, metadata.principal(&caller.identity, call.clock.now().wall).as_ref())
 }
 
 /// Whether the command could give the caller lasting access. Only that is worth an extra round trip to the leader.
@@ -42,7 +42,7 @@ mod tests {
     use futures::executor::block_on;
     use futures::future::BoxFuture;
     use metadata::AccessChange;
-    use ops::{Authenticator, Credentials};
+    use rpc::{Authenticator, Credentials};
     use serde_json::json;
 
     use super::*;
@@ -65,7 +65,7 @@ mod tests {
             world.pipeline_of(registry.clone(), Arc::new(Outdated(caller)))
         };
         let role = json!({ "name": "ann", "role": "admin" });
-        let refusals = |node: &ops::Pipeline<Ports>| {
+        let refusals = |node: &rpc::Pipeline<Ports>| {
             [call("user.grant", role.clone()), call("token.create", json!({})), call("secret.list", json!({}))]
                 .map(|call| block_on(node.invoke(call)).err().map(|error| error.code))
         };

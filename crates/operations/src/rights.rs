@@ -2,7 +2,7 @@
 
 use base::{ErrorCode, LeaseId};
 use metadata::{Metadata, topic_right};
-use ops::{Call, OpError, Role, require};
+use rpc::{Call, OpError, Role, require};
 
 use crate::common::latest;
 use crate::{Ports, lock};

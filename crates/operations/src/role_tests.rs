@@ -7,7 +7,7 @@ use base::{ErrorCode, NodeId, Wall};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, ImageChange, ImageRecord};
-use ops::{Authenticator, Credentials, Guard, Idempotency, OpError, Output, Registry, Spec};
+use rpc::{Authenticator, Credentials, Guard, Idempotency, OpError, Output, Registry, Spec};
 use serde_json::{Value, json};
 
 use crate::testing::{World, call};
@@ -117,7 +117,7 @@ fn example(field: &str, schema: &Value, team: &str) -> Value {
 fn changes_need_more_than_a_viewer() {
     for spec in REGISTRY.specs().filter(|spec| !among(WITHOUT_ROLE, spec.name)) {
         assert!(!matches!(spec.guard, Guard::Login | Guard::Public), "{} needs no role", spec.name);
-        if spec.idempotency != Idempotency::Read || spec.route.method != ops::Method::Get {
+        if spec.idempotency != Idempotency::Read || spec.route.method != rpc::Method::Get {
             let administers = among(ADMINISTRATION, spec.name.split('.').next().unwrap());
             let least = if administers { Role::Admin } else { Role::Operator };
             assert!(spec.permission.role() >= least, "{} must require {least}", spec.name);

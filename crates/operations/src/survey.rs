@@ -4,7 +4,7 @@ use base::{ClusterVersion, Millis, Mono, NodeId};
 use engine::{NodeStatus, Reply, Request, Target};
 use futures::future::join_all;
 use metadata::{Metadata, NodeRecord};
-use ops::{Call, OpError, human};
+use rpc::{Call, OpError, human};
 
 use crate::Ports;
 use crate::common::{fan_out_deadline, find_node, node_name, unexpected, within};

@@ -16,7 +16,7 @@ use futures::executor::block_on;
 use futures::future::{BoxFuture, pending, ready};
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, CommandEnvelope, Metadata};
-use ops::{Clock, Ended, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record};
+use rpc::{Clock, Ended, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record};
 use serde_json::Value;
 use wire::{Capabilities, Member, NodeAddress, RaftTiming};
 
@@ -175,8 +175,8 @@ impl World {
 
     pub fn pipeline_of(
         self: &Arc<Self>,
-        registry: Arc<ops::Registry<Ports>>,
-        authenticator: Arc<dyn ops::Authenticator>,
+        registry: Arc<rpc::Registry<Ports>>,
+        authenticator: Arc<dyn rpc::Authenticator>,
     ) -> Pipeline<Ports> {
         let ports = Ports {
             core: Arc::clone(self) as Arc<dyn Core>,
@@ -240,11 +240,11 @@ impl World {
         let value = self.value(operation, input).unwrap();
         let registry = crate::registry().unwrap();
         match registry.get(operation).unwrap().spec().human {
-            ops::Human::Fields => ops::human::fields(&value),
-            ops::Human::Record(columns) => ops::human::record(columns, &value),
-            ops::Human::Text(text) | ops::Human::Bytes { text, .. } => text(&value),
-            ops::Human::Table { rows, columns, empty } => match value.pointer(rows).and_then(Value::as_array) {
-                Some(rows) if !rows.is_empty() => ops::human::json_table(columns, rows),
+            rpc::Human::Fields => rpc::human::fields(&value),
+            rpc::Human::Record(columns) => rpc::human::record(columns, &value),
+            rpc::Human::Text(text) | rpc::Human::Bytes { text, .. } => text(&value),
+            rpc::Human::Table { rows, columns, empty } => match value.pointer(rows).and_then(Value::as_array) {
+                Some(rows) if !rows.is_empty() => rpc::human::json_table(columns, rows),
                 _ => empty.into(),
             },
         }
@@ -253,7 +253,7 @@ impl World {
 
 /// A call as a test makes it.
 pub(crate) fn call(operation: &str, input: Value) -> Invocation {
-    Invocation { door: "test", operation: operation.into(), input, ..Default::default() }
+    Invocation { frontend: "test", operation: operation.into(), input, ..Default::default() }
 }
 
 fn member(node: u64) -> Member {

@@ -8,7 +8,7 @@ use wire::RaftTiming;
 
 use crate::testing::{Mood, World};
 
-fn code(result: Result<Value, ops::OpError>) -> ErrorCode {
+fn code(result: Result<Value, rpc::OpError>) -> ErrorCode {
     result.unwrap_err().code
 }
 

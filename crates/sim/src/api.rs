@@ -13,7 +13,7 @@ use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt};
 use metadata::Metadata;
 use operations::{ConsoleFrom, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
-use ops::{Clock, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record, Registry};
+use rpc::{Clock, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record, Registry};
 use serde_json::Value;
 
 /// Where the core's answer is awaited.
@@ -67,7 +67,8 @@ impl Api {
     pub fn call(&self, operation: &str, input: Value, idempotency_key: Option<String>) -> Calling {
         let pipeline = Arc::clone(&self.pipeline);
         let operation = operation.to_owned();
-        let invocation = Invocation { door: "simulated", operation, input, idempotency_key, ..Invocation::default() };
+        let invocation =
+            Invocation { frontend: "simulated", operation, input, idempotency_key, ..Invocation::default() };
         async move {
             match pipeline.invoke(invocation).await? {
                 Output::Value(value) => Ok(value),

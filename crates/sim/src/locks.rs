@@ -12,7 +12,7 @@ use base::{ErrorCode, LeaseId, SplitMix64, hash64};
 use engine::{Reply, Request, RequestError};
 use metadata::{Command, CommandResult, KeyExpect};
 use operations::Ports;
-use ops::{OpError, Registry};
+use rpc::{OpError, Registry};
 use serde_json::{Value, json};
 
 use crate::api::{Answer, Api, Calling};

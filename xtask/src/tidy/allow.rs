@@ -101,7 +101,7 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
-        path: "crates/doors/tests/rest.rs",
+        path: "crates/frontends/tests/rest.rs",
         item: "sleep_until(",
         reason: "it implements the trait `Clock` with the real clock; no test waits there",
     },

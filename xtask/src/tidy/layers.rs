@@ -16,7 +16,7 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("journal", 1),
     ("multiraft", 1),
     ("auth", 1),
-    ("ops", 1),
+    ("rpc", 1),
     ("linear", 1),
     ("coordinator", 1),
     ("stream", 2),
@@ -38,7 +38,7 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("kafka", 6),
     ("schemas", 6),
     ("operations", 6),
-    ("doors", 6),
+    ("frontends", 6),
     ("beam-lab", 6),
     ("mcp", 6),
     ("node", 7),
@@ -60,7 +60,7 @@ pub const LAST_PURE: u8 = 4;
 const WITHIN_LAYER: &[(&str, &str, &str)] = &[
     ("journal", "wire", "the journal stores payloads in the encodings of `wire`"),
     ("multiraft", "wire", "Raft messages and entries have their shapes in `wire`"),
-    ("ops", "auth", "callers of operations and Kafka clients have the same identities"),
+    ("rpc", "auth", "callers of operations and Kafka clients have the same identities"),
     ("coordinator", "auth", "what a pattern matches depends on who has subscribed to it"),
     ("coordinator", "wire", "its commands and requests are encoded as `wire` does it"),
 ];
@@ -78,7 +78,7 @@ const SOLE_USERS: &[(&str, &[&str])] = &[
     ("kafka-protocol", &["kafka"]),
     ("kvm-ioctls", &["vmm"]),
     ("kvm-bindings", &["vmm"]),
-    ("axum", &["doors"]),
+    ("axum", &["frontends"]),
     ("apache-avro", &["schemas"]),
     ("protox", &["schemas"]),
 ];

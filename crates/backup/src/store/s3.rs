@@ -155,7 +155,7 @@ impl PacedClient {
             let is_absent = !self.pace().has_answered && self.opened.elapsed() >= STORE_CONTACT_MAX;
             if is_absent { HttpError::new(HttpErrorKind::Unknown, error) } else { error }
         })?;
-        let asked = ops::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
+        let asked = rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
         let mut pace = self.pace();
         pace.has_answered = true;
         pace.not_before = pace.not_before.max(asked.map(|pause| Instant::now() + pause.min(STORE_RETRY_AFTER_MAX)));

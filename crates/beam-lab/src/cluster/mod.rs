@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 use rustix::process::Signal;
 
 use self::node::Node;
@@ -92,7 +92,7 @@ impl Cluster {
             for node in &nodes {
                 problem = format!("node {} is still connecting", node.name);
                 while let Some(missing) = node.ping(&self.reachable(node, &nodes)).await? {
-                    problem = format!("node {} cannot connect to {}", node.name, ops::human::one_line(&missing));
+                    problem = format!("node {} cannot connect to {}", node.name, rpc::human::one_line(&missing));
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
             }

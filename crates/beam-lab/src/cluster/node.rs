@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, PipeReader, PipeWriter, Read, Write};
 use std::path::PathBuf;
 use std::process::Command;
 
-use ops::OpError;
+use rpc::OpError;
 use rustix::process::Signal;
 use tokio::sync::{Mutex, watch};
 
@@ -73,7 +73,7 @@ impl Node {
             return Ok(Some(output.missing.clone()).filter(|missing| !missing.is_empty()));
         }
         let status = self.process.ended().await;
-        let said = ops::human::many_lines(self.output.borrow().beginning.trim());
+        let said = rpc::human::many_lines(self.output.borrow().beginning.trim());
         Err(failure(format!("node {} has ended ({status}): {said}", self.name))
             .hint(format!("its log is {:?}", self.log)))
     }

@@ -12,7 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ops::OpError;
+use rpc::OpError;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::net::TcpStream;
@@ -142,7 +142,7 @@ impl Control {
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, OpError> {
-    serde_json::from_str(&ops::decode_text(body)).map_err(|error| {
+    serde_json::from_str(&rpc::decode_text(body)).map_err(|error| {
         OpError::new(ErrorCode::InvalidArgument, format!("the body is not the expected JSON: {error}"))
     })
 }

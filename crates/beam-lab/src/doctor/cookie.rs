@@ -22,7 +22,7 @@ pub(super) fn find(given: Option<&Path>, needed: bool) -> Result<(Option<Cookie>
     let bytes = read_file(&path)
         .map_err(|error| (Cause::NoCookieFile, format!("cannot read the cookie file {path:?}: {error}")))?;
     let bad = |why: &str| (Cause::BadCookieFile, format!("Erlang refuses the cookie file {path:?}: {why}"));
-    let cookie = Cookie::new(&ops::decode_text(&bytes)).map_err(|error| bad(&error.to_string()))?;
+    let cookie = Cookie::new(&rpc::decode_text(&bytes)).map_err(|error| bad(&error.to_string()))?;
     // Erlang is stricter about its own file than muster is about one that it is given.
     if given.is_none() && path.metadata().is_ok_and(|file| file.mode() & 0o077 != 0) {
         return Err(bad("other users have access to it; run `chmod 400` on it"));

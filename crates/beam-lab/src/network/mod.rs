@@ -14,7 +14,7 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ops::OpError;
+use rpc::OpError;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -67,7 +67,7 @@ impl Network {
 
     pub fn delay(&self, mut delay: Delay) -> Result<(), OpError> {
         if delay.delay_ms > DELAY_MS_MAX {
-            let message = format!("the longest delay is {}", ops::human::duration(DELAY_MS_MAX));
+            let message = format!("the longest delay is {}", rpc::human::duration(DELAY_MS_MAX));
             return Err(OpError::new(base::ErrorCode::InvalidArgument, message));
         }
         if !delay.groups.is_empty() {

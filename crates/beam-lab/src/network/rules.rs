@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 
 use crate::control::{Delay, Groups, Partition};
 
@@ -93,7 +93,7 @@ pub(crate) fn unknown_node<'a>(name: &str, known: impl IntoIterator<Item = &'a S
     let known: Vec<&str> = known.into_iter().map(String::as_str).collect();
     let hint =
         if known.is_empty() { "no node has started yet".into() } else { format!("the nodes are {}", known.join(", ")) };
-    OpError::new(ErrorCode::NotFound, format!("there is no node {name:?}")).hint(ops::human::shorten(&hint, 400))
+    OpError::new(ErrorCode::NotFound, format!("there is no node {name:?}")).hint(rpc::human::shorten(&hint, 400))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
 
-use ops::OpError;
+use rpc::OpError;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 

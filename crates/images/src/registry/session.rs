@@ -105,7 +105,7 @@ impl<'a> Session<'a> {
                 outcome => return outcome.map_err(|failure| failure.error),
             };
             let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
-            let Some(pause) = ops::retry::pause(failing_for, patience, retry_after) else { return Err(error) };
+            let Some(pause) = rpc::retry::pause(failing_for, patience, retry_after) else { return Err(error) };
             tracing::warn!(%error, ?pause, "a request to a registry failed and is repeated");
             let began = Instant::now();
             while let Some(left) = pause.checked_sub(began.elapsed()) {
@@ -165,7 +165,7 @@ impl<'a> Session<'a> {
         if !matches!(status.as_u16(), 408 | 429 | 500 | 502..) {
             return Ok(response);
         }
-        let retry_after = ops::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
+        let retry_after = rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
         let when = retry_after.map_or("later".to_owned(), |pause| format!("in {} s", pause.as_secs()));
         let (_, said) = self.complaint(response);
         let what = format!("{subject}answers with HTTP status {status}{said}; try again {when}");

@@ -43,7 +43,7 @@ impl Route {
         match &self.channel {
             Channel::SocketFile(path) => plain(UnixStream::connect(path)?),
             Channel::Plain => {
-                if let Some(stream) = targets.iter().copied().find_map(doors::socket::connect) {
+                if let Some(stream) = targets.iter().copied().find_map(frontends::socket::connect) {
                     return plain(stream);
                 }
                 let stream = dial(targets)?;

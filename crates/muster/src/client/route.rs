@@ -4,7 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 use tls::Trust;
 
 use crate::login::store::{self, Login};
@@ -99,7 +99,7 @@ pub(crate) fn resolve(address: &str) -> Vec<SocketAddr> {
 }
 
 fn is_local(address: &str) -> bool {
-    resolve(address).into_iter().any(|target| target.ip().is_loopback() || doors::socket::connect(target).is_some())
+    resolve(address).into_iter().any(|target| target.ip().is_loopback() || frontends::socket::connect(target).is_some())
 }
 
 /// An environment variable without the white space around it. It is empty after `NAME=$(cat missing-file)`.

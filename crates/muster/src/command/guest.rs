@@ -1,9 +1,9 @@
 //! The arguments of `run`, `vm exec`, `vm cp`, `vm console` and `image fetch-kernel`.
 
 use clap::{Arg, ArgAction, Command};
-use doors::cli::Detail;
+use frontends::cli::Detail;
 use operations::Ports;
-use ops::Registry;
+use rpc::Registry;
 
 use super::examples;
 
@@ -13,7 +13,7 @@ const SET_BY_RUN: [&str; 6] = ["name", "image", "attached", "owner", "restart", 
 pub(super) fn add(all: Command, registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
     let arguments = |verb, operation| {
         let operation = registry.get(operation).filter(|_| detail.includes(verb));
-        operation.map(|operation| doors::cli::arguments(operation.spec())).unwrap_or_default()
+        operation.map(|operation| frontends::cli::arguments(operation.spec())).unwrap_or_default()
     };
     let exec = |command: Command| {
         let is_for_http = |arg: &Arg| arg.get_id() == "stdin" || arg.get_id() == "encoding";

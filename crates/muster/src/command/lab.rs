@@ -112,7 +112,7 @@ fn partition() -> Command {
 
 fn delay() -> Command {
     let parse = |text: &str| {
-        ops::parse_time(text).or((text == "0").then_some(0)).ok_or("it must be a duration with its unit, such as 200ms")
+        rpc::parse_time(text).or((text == "0").then_some(0)).ok_or("it must be a duration with its unit, such as 200ms")
     };
     verb("delay", "Add latency between test nodes")
         .arg(

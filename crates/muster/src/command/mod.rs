@@ -15,10 +15,10 @@ pub(crate) use help::details;
 use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use doors::cli::Detail;
+use frontends::cli::Detail;
 use node::{Group, SETTINGS, Setting};
 use operations::Ports;
-use ops::Registry;
+use rpc::Registry;
 
 /// Where the API is, if nothing else is said.
 pub(crate) const API_DEFAULT: &str = "127.0.0.1:7400";
@@ -36,7 +36,7 @@ pub(crate) fn tree(registry: &Registry<Ports>) -> Command {
 }
 
 fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
-    let mut remote = doors::cli::commands(registry, detail);
+    let mut remote = frontends::cli::commands(registry, detail);
     let node = match remote.iter().position(|command| command.get_name() == "node") {
         Some(at) => remote.remove(at),
         None => Command::new("node"),
@@ -102,7 +102,7 @@ pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) ->
     let mut parser = new_parser();
     let matches = parser.try_get_matches_from_mut(words);
     let matches =
-        matches.or_else(|error| doors::cli::with_dashes(&new_parser(), words, error)).map_err(|mut error| {
+        matches.or_else(|error| frontends::cli::with_dashes(&new_parser(), words, error)).map_err(|mut error| {
             // clap's own measure misses short words: "vn" for "vm".
             let suggested = error.get(ContextKind::SuggestedSubcommand).is_some();
             let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand) else { return error };
@@ -111,7 +111,7 @@ pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) ->
             let command = new_parser();
             let group = before.fold(&command, |at, word| at.find_subcommand(word).unwrap_or(at));
             let names = group.get_subcommands().flat_map(|verb| verb.get_all_aliases().chain([verb.get_name()]));
-            let near = ops::nearest(wrong, names.collect::<Vec<_>>()).map(str::to_owned);
+            let near = rpc::nearest(wrong, names.collect::<Vec<_>>()).map(str::to_owned);
             if let (false, Some(near)) = (suggested, near) {
                 error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![near]));
             }
@@ -399,7 +399,7 @@ mod tests {
             assert!(!spec.docs.is_empty(), "{} has no docs", spec.name);
             for example in spec.examples {
                 let matches = parse(example.command).unwrap_or_else(|error| panic!("{}: {error}", example.command));
-                match doors::cli::wanted(&registry, &matches) {
+                match frontends::cli::wanted(&registry, &matches) {
                     Ok(wanted) => assert_eq!(wanted.unwrap().spec.name, spec.name, "{}", example.command),
                     // The reader's files do not exist here.
                     Err(error) => assert!(error.message.contains("cannot read"), "{}: {error}", example.command),

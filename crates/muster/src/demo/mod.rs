@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use clap::ArgMatches;
-use doors::render::{self, Format};
+use frontends::render::{self, Format};
 use operations::Ports;
-use ops::{OpError, Registry, Spec};
+use rpc::{OpError, Registry, Spec};
 use serde_json::{Value, json};
 
 use crate::client::Answer;
@@ -156,8 +156,8 @@ impl Demo<'_> {
                 },
             };
             let place = vm["node"].as_str().map(|node| format!(" on {node}")).unwrap_or_default();
-            let reason = ops::human::text(&vm["reason"]);
-            let phase = ops::human::text(&vm["phase"]);
+            let reason = rpc::human::text(&vm["reason"]);
+            let phase = rpc::human::text(&vm["phase"]);
             let shown = if reason.is_empty() { String::new() } else { format!(": {reason}") };
             let fields = json!({ "vm": name, "phase": phase, "node": vm["node"], "reason": reason });
             self.told.step("vm", fields, &format!("VM {name} is {phase}{place}{shown}"))?;
@@ -192,7 +192,7 @@ impl Demo<'_> {
                     Answer::Items(items) => items,
                     Answer::Value(_) => bail!("vm.logs answered with one value"),
                 };
-                self.find_greeting(items.map_while(Result::ok).map(|item| ops::human::text(&item["line"])))
+                self.find_greeting(items.map_while(Result::ok).map(|item| rpc::human::text(&item["line"])))
             }
             Err(error) => Err(error).context("cannot run kcat"),
         }
@@ -206,7 +206,7 @@ impl Demo<'_> {
         std::thread::Builder::new().name("console".into()).spawn({
             let greeting = greeting.clone();
             move || {
-                let line = lines.map(|line| ops::human::one_line(&line)).find(|line| line.contains(&greeting));
+                let line = lines.map(|line| rpc::human::one_line(&line)).find(|line| line.contains(&greeting));
                 let _ = sender.send(line);
             }
         })?;

@@ -104,5 +104,5 @@ fn published_address(vm: &Value) -> Option<SocketAddr> {
 
 fn get(address: SocketAddr) -> Result<String, ureq::Error> {
     let request = ureq::get(format!("http://{address}/")).config().proxy(None).timeout_global(Some(PAGE_WAIT / 4));
-    Ok(ops::human::one_line(request.build().call()?.body_mut().read_to_string()?.trim()))
+    Ok(rpc::human::one_line(request.build().call()?.body_mut().read_to_string()?.trim()))
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use operations::Ports;
-use ops::Registry;
+use rpc::Registry;
 use serde_json::{Value, json};
 
 use super::child::NodeProcess;
@@ -195,7 +195,7 @@ fn ready(status: &Value) -> usize {
 fn states(status: &Value) -> String {
     let nodes = status["nodes"].as_array().into_iter().flatten();
     let one = |node: &Value| {
-        let text = |name: &str| ops::human::text(&node[name]);
+        let text = |name: &str| rpc::human::text(&node[name]);
         format!("{} {} {}", text("name"), text("state"), text("reason")).trim_end().to_owned()
     };
     nodes.map(one).collect::<Vec<_>>().join(", ")

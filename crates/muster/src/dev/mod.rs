@@ -85,7 +85,7 @@ fn welcome(plan: &Plan<'_>) -> String {
         .iter()
         .map(|node| vec![node.name.clone(), node.kafka.to_string(), node.api.to_string(), node.peer.to_string()])
         .collect();
-    let table = ops::human::table(&["NODE", "KAFKA", "API", "PEERS"], &rows);
+    let table = rpc::human::table(&["NODE", "KAFKA", "API", "PEERS"], &rows);
     let (api, kafka, console) = match plan.layout.nodes.first() {
         Some(first) => (api_flag(first.api), first.kafka.to_string(), crate::console::url(first.api)),
         None => Default::default(),

@@ -12,7 +12,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use operations::limits::{BUNDLE_EVENTS_MAX, RECENT_LOG_BYTES_MAX};
 use operations::{Diagnosis, Ports, redact};
-use ops::{OpError, Registry, human};
+use rpc::{OpError, Registry, human};
 use serde_json::{Value, json};
 
 use super::{doctor, host_config, names_a_host, spec};
@@ -184,7 +184,7 @@ fn ask(registry: &Registry<Ports>, client: &Client, operation: &str, mut input: 
     if spec.fields().any(|(field, _)| field == "stale") {
         input["stale"] = true.into();
     }
-    doors::pages::whole(spec, &input, client.value(spec, &input)?, |input| client.value(spec, input))
+    frontends::pages::whole(spec, &input, client.value(spec, &input)?, |input| client.value(spec, input))
 }
 
 fn redact_texts(value: &mut Value) {
@@ -212,6 +212,6 @@ fn end_of(path: &Path) -> anyhow::Result<String> {
     let skipped = about.len().saturating_sub(RECENT_LOG_BYTES_MAX as u64).next_multiple_of(2);
     file.seek(SeekFrom::Start(skipped + 2))?;
     file.take(RECENT_LOG_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    let text = ops::decode_text(&bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let text = rpc::decode_text(&bytes).replace("\r\n", "\n").replace('\r', "\n");
     Ok(if skipped == 0 { &text } else { text.split_once('\n').map_or("", |(_, whole)| whole) }.to_owned())
 }

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use node::Config;
 use operations::{Diagnosis, Finding, Ports};
-use ops::{OpError, Registry};
+use rpc::{OpError, Registry};
 use serde_json::json;
 
 use super::{client, host_config, is_silence, names_a_host, spec};

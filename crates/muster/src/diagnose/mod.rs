@@ -11,7 +11,7 @@ use base::{ErrorCode, Millis};
 use clap::ArgMatches;
 use node::{Config, SETTINGS};
 use operations::Ports;
-use ops::{OpError, Registry, Spec};
+use rpc::{OpError, Registry, Spec};
 
 use crate::client::Client;
 use crate::{remote, service, start, terminal};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::ArgMatches;
-use doors::render::{self, Format};
+use frontends::render::{self, Format};
 use operations::Ports;
-use ops::{OpError, Registry, Spec, human};
+use rpc::{OpError, Registry, Spec, human};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use serde_json::Value;
@@ -39,7 +39,7 @@ pub(super) fn refreshes(args: &ArgMatches) -> bool {
 }
 
 pub(super) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> anyhow::Result<()> {
-    let wanted = doors::cli::wanted(registry, matches)?.context("`top` is an operation")?;
+    let wanted = frontends::cli::wanted(registry, matches)?.context("`top` is an operation")?;
     let (spec, mut input, client) = (wanted.spec, wanted.input, super::client(matches));
     let fills_screen = input["limit"].is_null();
     let fitted = |input: &Value| {
@@ -50,7 +50,7 @@ pub(super) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> anyhow::R
         input
     };
     // A mistake or a node that is not there ends the command. Later failures are shown, and it keeps trying.
-    let mut shown = client.value(spec, &fitted(&input)).map_err(|error| doors::cli::as_typed(spec, error))?;
+    let mut shown = client.value(spec, &fitted(&input)).map_err(|error| frontends::cli::as_typed(spec, error))?;
     let (signals, mut screen, mut problem) = (Signals::catch()?, Screen::open()?, None::<OpError>);
     let (ask, answers) = asker(client, spec.clone());
     ask.send(fitted(&input))?;

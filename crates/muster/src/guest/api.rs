@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use base::ErrorCode::{Busy, DeadlineExceeded, LeaderChanged, NoLeader, NotLeader, ShuttingDown, Unreachable};
 use clap::ArgMatches;
-use doors::cli::as_typed;
+use frontends::cli::as_typed;
 use operations::Ports;
-use ops::{OpError, Registry, Spec};
+use rpc::{OpError, Registry, Spec};
 use serde_json::Value;
 
 use crate::client::Client;
@@ -39,7 +39,7 @@ impl Api {
 
     /// The fields of an operation that the command line has.
     pub fn input(&self, operation: &str, args: &ArgMatches) -> Result<Value, OpError> {
-        doors::cli::fields(self.spec(operation), args).map_err(|error| as_typed(self.spec(operation), error))
+        frontends::cli::fields(self.spec(operation), args).map_err(|error| as_typed(self.spec(operation), error))
     }
 
     pub fn once(&self, operation: &str, input: &Value) -> Result<Value, OpError> {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use base::Millis;
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

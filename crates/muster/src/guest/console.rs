@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::ErrorCode;
 use clap::ArgMatches;
 use data_encoding::BASE64;
-use doors::render::Format;
+use frontends::render::Format;
 use serde_json::{Value, json};
 
 use super::api::{Api, bytes};

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, ensure};
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use guest_protocol::AGENT_COMMAND;
 use guest_protocol::limits::CHUNK_BYTES_MAX;
-use ops::human::one_line;
+use rpc::human::one_line;
 use serde_json::json;
 
 use super::api::Api;

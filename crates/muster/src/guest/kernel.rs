@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::ArgMatches;
-use doors::render::{self, Format};
+use frontends::render::{self, Format};
 use serde_json::json;
 
 use crate::activity::during;

@@ -17,7 +17,7 @@ use anyhow::anyhow;
 use base::ErrorCode;
 use clap::ArgMatches;
 use operations::Ports;
-use ops::{OpError, Registry};
+use rpc::{OpError, Registry};
 
 use self::api::Api;
 use self::events::Events;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 
 use anyhow::Context;
-use doors::render::Format;
+use frontends::render::Format;
 use serde_json::Value;
 
 use crate::terminal;

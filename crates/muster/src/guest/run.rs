@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use base::ErrorCode;
 use clap::ArgMatches;
 use operations::Ports;
-use ops::Registry;
+use rpc::Registry;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -81,7 +81,7 @@ fn write_out(api: Api, lease: Value, name: &Value, events: &Events) -> anyhow::R
         Err(error) if error.code != ErrorCode::NotFound => Err(error),
         _ => api.retrying("vm.wait", &gone).map(drop),
     });
-    let name = ops::human::text(name);
+    let name = rpc::human::text(name);
     let unfinished =
         format!("the volumes may not have all data yet; `muster vm wait {name} --until gone` waits for that");
     while !deleting.is_finished() {
@@ -119,7 +119,7 @@ fn wait_until_running(api: &Api, vm: &Value) -> anyhow::Result<()> {
             }
             "Starting" | "Booting" => placed = Instant::now(),
             "Pending" if placed.elapsed() < PENDING_MAX => {}
-            phase => bail!("the VM did not start ({phase}): {}", ops::human::text(&state["reason"])),
+            phase => bail!("the VM did not start ({phase}): {}", rpc::human::text(&state["reason"])),
         }
         std::thread::sleep(LOOK_EVERY);
     }

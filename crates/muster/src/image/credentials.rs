@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use base::ErrorCode;
-use doors::files;
+use frontends::files;
 use images::IDENTITY_TOKEN_USER;
-use ops::{OpError, human};
+use rpc::{OpError, human};
 use serde_json::Value;
 
 const HELPER_ANSWER_BYTES_MAX: u64 = 1 << 20;
@@ -92,7 +92,7 @@ fn paths(variable: impl Fn(&str) -> Option<PathBuf>, user_id: u32) -> Vec<PathBu
 }
 
 fn read(path: &Path) -> io::Result<Value> {
-    Ok(serde_json::from_str(&ops::decode_text(&files::read_small(path)?))?)
+    Ok(serde_json::from_str(&rpc::decode_text(&files::read_small(path)?))?)
 }
 
 /// Where one file says that the login for `REGISTRY/NAME` is, best first.
@@ -145,7 +145,7 @@ fn ask(mut helper: Command, server: &str) -> io::Result<Option<Login>> {
     let _ = child.stdin.take().expect("it is piped").write_all(server.as_bytes());
     let answer = files::read_at_most(child.stdout.take().expect("it is piped"), HELPER_ANSWER_BYTES_MAX);
     let status = child.wait()?;
-    let answer = ops::decode_text(&answer?);
+    let answer = rpc::decode_text(&answer?);
     if answer.starts_with(HELPER_HAS_NONE) {
         return Ok(None);
     }

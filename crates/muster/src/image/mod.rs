@@ -8,9 +8,9 @@ mod upload;
 use std::path::Path;
 
 use base::ErrorCode;
-use doors::render::{self, Format};
+use frontends::render::{self, Format};
 use operations::Ports;
-use ops::{OpError, Registry, Spec};
+use rpc::{OpError, Registry, Spec};
 use serde_json::{Value, json};
 
 use self::progress::Progress;

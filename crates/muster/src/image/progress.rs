@@ -2,8 +2,8 @@
 
 use std::io::{IsTerminal, Write};
 
-use doors::render::{self, Format};
-use ops::Spec;
+use frontends::render::{self, Format};
+use rpc::Spec;
 use serde_json::Value;
 
 use crate::terminal;
@@ -29,7 +29,7 @@ impl Progress<'_> {
         match self.format {
             Format::Human if std::io::stderr().is_terminal() => self.overwrite(&text),
             Format::Human if self.explicit && self.step != item["step"] => {
-                terminal::complain(&ops::human::text(&item["step"]))
+                terminal::complain(&rpc::human::text(&item["step"]))
             }
             // If stdout fails, printing the result reports it.
             Format::Json | Format::Yaml if self.explicit => drop(terminal::print(text)),

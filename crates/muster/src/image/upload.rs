@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::ErrorCode;
 use data_encoding::{BASE64, HEXLOWER};
 use images::limits::IMAGE_BYTES_MAX;
-use ops::{OpError, Spec};
+use rpc::{OpError, Spec};
 use serde_json::json;
 
 use super::progress::Progress;
@@ -49,7 +49,7 @@ pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Prog
             match client.value(spec, &input) {
                 Err(error) if offset > 0 && is_passing(&error) => {
                     let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
-                    std::thread::sleep(ops::retry::pause(failing_for, RETRY_MAX, None).ok_or(error)?);
+                    std::thread::sleep(rpc::retry::pause(failing_for, RETRY_MAX, None).ok_or(error)?);
                 }
                 outcome => return outcome.map(drop),
             }

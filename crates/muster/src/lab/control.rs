@@ -7,8 +7,8 @@ use base::ErrorCode;
 use beam_lab::control::{Delay, Groups, NodeStatus, Partition, Status};
 use beam_lab::{RunDirectory, URL_VARIABLE};
 use clap::ArgMatches;
-use doors::render::Format;
-use ops::{OpError, human};
+use frontends::render::Format;
+use rpc::{OpError, human};
 use serde_json::{Value, json};
 
 use super::{directory, users_command, values};
@@ -94,7 +94,7 @@ fn call(args: &ArgMatches, route: &str, body: Option<Value>) -> anyhow::Result<S
 fn show(args: &ArgMatches, status: &Status, describe: fn(&Status) -> String) -> anyhow::Result<u8> {
     terminal::print(match remote::format(args) {
         Format::Human => describe(status),
-        format => doors::render::document(&json!(status), format),
+        format => frontends::render::document(&json!(status), format),
     })?;
     Ok(0)
 }

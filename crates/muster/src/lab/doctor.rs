@@ -6,7 +6,7 @@ use anyhow::Context;
 use beam::Tls;
 use beam_lab::doctor::{Checks, OwnName, read_file};
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 
 use super::{block_on, timeout, values};
 use crate::{remote, terminal};
@@ -28,7 +28,7 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
     } else {
         for finding in findings {
             let verdict = if finding.cause.is_some() { "error:" } else { "ok:" };
-            terminal::print(ops::human::one_line(&format!("{verdict:<6} {}: {}", finding.check, finding.message)))?;
+            terminal::print(rpc::human::one_line(&format!("{verdict:<6} {}: {}", finding.check, finding.message)))?;
         }
     }
     Ok(u8::from(!ok))
@@ -47,7 +47,7 @@ fn epmd_port(args: &ArgMatches) -> anyhow::Result<u16> {
 fn tls(args: &ArgMatches) -> anyhow::Result<Option<Tls>> {
     let read = |flag: &str| -> anyhow::Result<Option<String>> {
         let Some(path) = args.get_one::<PathBuf>(flag) else { return Ok(None) };
-        Ok(Some(ops::decode_text(&read_file(path).with_context(|| format!("cannot read --{flag} {path:?}"))?)))
+        Ok(Some(rpc::decode_text(&read_file(path).with_context(|| format!("cannot read --{flag} {path:?}"))?)))
     };
     let Some(authority) = read("tls-ca")? else { return Ok(None) };
     let (certificate, key) = (read("tls-cert")?, read("tls-key")?);

@@ -14,7 +14,7 @@ use anyhow::Context;
 use beam_lab::control::Status;
 use beam_lab::{ClusterPlan, Lab, RunDirectory, Settings};
 use clap::ArgMatches;
-use doors::render::{Format, Items};
+use frontends::render::{Format, Items};
 use serde_json::{Value, json};
 
 use super::{block_on, control, directory, timeout, users_command, values};
@@ -30,7 +30,7 @@ pub(super) fn test(args: &ArgMatches) -> anyhow::Result<u8> {
     let logs = directory.0.display().to_string();
     // Standard output belongs to the command.
     terminal::complain(&match remote::format(args) {
-        Format::Human => format!("muster: logs are in {}", ops::human::one_line(&logs)),
+        Format::Human => format!("muster: logs are in {}", rpc::human::one_line(&logs)),
         format => item(json!({ "event": "finished", "exit_code": code, "logs": logs }), format),
     });
     Ok(code)

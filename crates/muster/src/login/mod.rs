@@ -7,9 +7,9 @@ pub(crate) mod store;
 use anyhow::Context;
 use base::ErrorCode;
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use operations::Ports;
-use ops::{OpError, Registry};
+use rpc::{OpError, Registry};
 use serde_json::{Value, json};
 use tls::{Fingerprint, Trust};
 
@@ -85,7 +85,7 @@ fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Tru
     let targets = route::resolve(address);
     let given = args.get_one::<Fingerprint>("fingerprint").map(|pin| Trust::Pinned(vec![*pin]));
     // Nobody can be between this process and a node on the same host.
-    let own_node = targets.iter().find(|target| doors::socket::connect(**target).is_some());
+    let own_node = targets.iter().find(|target| frontends::socket::connect(**target).is_some());
     let (trust, targets) = match (given.or(route::trust_from_environment()?).or(known.map(Login::trust)), own_node) {
         (Some(trust), _) => (trust, targets),
         (None, Some(target)) => (Trust::Unverified, vec![*target]),
@@ -132,7 +132,7 @@ fn call(client: &Client, registry: &Registry<Ports>, operation: &str, input: Val
 
 fn report(args: &ArgMatches, value: Value, text: &str) -> anyhow::Result<()> {
     terminal::print(match remote::format(args) {
-        Format::Human => ops::human::one_line(text),
-        format => doors::render::document(&value, format),
+        Format::Human => rpc::human::one_line(text),
+        format => frontends::render::document(&value, format),
     })
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin};
 
-use doors::files;
+use frontends::files;
 
 use crate::guest::tty::RawMode;
 use crate::terminal::misuse;

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use base::ErrorCode;
-use ops::OpError;
+use rpc::OpError;
 use serde::{Deserialize, Serialize};
 use tls::{Fingerprint, Trust};
 
@@ -65,7 +65,7 @@ pub(crate) fn load() -> Result<Vec<Login>, OpError> {
         OpError::new(ErrorCode::FailedPrecondition, format!("cannot read {}: {reason}", path.display()))
             .hint("delete the file, and run `muster login` again")
     };
-    let text = ops::decode_text(&doors::files::read_small(&path).map_err(|error| failed(error.to_string()))?);
+    let text = rpc::decode_text(&frontends::files::read_small(&path).map_err(|error| failed(error.to_string()))?);
     // serde's own message may quote a token.
     serde_json::from_str(&text).map_err(|error| failed(format!("it is damaged in line {}", error.line())))
 }

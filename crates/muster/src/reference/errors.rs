@@ -1,14 +1,14 @@
 //! docs/reference/errors.md
 
 use base::ErrorCode;
-use doors::rest::status_of;
+use frontends::rest::status_of;
 
 use crate::terminal::exit_status;
 
 #[test]
 fn codes() {
     let row = |code: &ErrorCode| {
-        let (http, exit, remedy) = (status_of(*code), exit_status(*code), super::sentence(ops::remedy(*code)));
+        let (http, exit, remedy) = (status_of(*code), exit_status(*code), super::sentence(rpc::remedy(*code)));
         format!("| `{code}` | {http} | {exit} | {} | {remedy} |", code.meaning())
     };
     let mut codes = ErrorCode::ALL.to_vec();
@@ -20,7 +20,7 @@ fn codes() {
 
 #[test]
 fn statuses() {
-    let rows = doors::rest::refusals().map(|(status, code, when)| match code {
+    let rows = frontends::rest::refusals().map(|(status, code, when)| match code {
         Some(code) => format!("| {status} | `{code}` | {} |", super::sentence(&when)),
         None => format!("| {status} | | {} |", super::sentence(&when)),
     });

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use ops::{Idempotency, Scope, Spec};
+use rpc::{Idempotency, Scope, Spec};
 
 /// One table for each kind of thing, in the order of their names.
 #[test]

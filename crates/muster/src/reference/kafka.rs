@@ -32,7 +32,7 @@ fn effective_topic_settings() {
         let default = match default.parse() {
             Ok(i64::MAX) => "no bound".to_owned(),
             Ok(ms) if setting.key.ends_with(".ms") => {
-                let time = ops::human::duration(ms.unsigned_abs());
+                let time = rpc::human::duration(ms.unsigned_abs());
                 format!("`{default}` ({})", time.trim_end_matches("0h").trim_end_matches("0m"))
             }
             Ok(bytes @ 1..) if bytes % MIB == 0 => format!("`{default}` ({} MiB)", bytes / MIB),

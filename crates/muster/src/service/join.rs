@@ -7,8 +7,8 @@ use anyhow::{Context, bail, ensure};
 use clap::ArgMatches;
 use node::Config;
 use operations::{Ports, is_loopback};
-use ops::Registry;
-use ops::human::text;
+use rpc::Registry;
+use rpc::human::text;
 use serde_json::{Value, json};
 
 use super::settings::{FILE, Settings};
@@ -160,7 +160,7 @@ fn address_towards(seeds: &[String]) -> anyhow::Result<IpAddr> {
         "the token's cluster listens on loopback only: run `sudo muster service configure --peer-listen ADDRESS:7401` there, \
          and create a new token"
     );
-    let source = |seed: &String| doors::socket::source_towards(seed.parse().ok()?);
+    let source = |seed: &String| frontends::socket::source_towards(seed.parse().ok()?);
     let found = seeds.iter().filter_map(source).find(|source| !source.is_loopback());
     found.with_context(|| format!("there is no route to {}: check the network, or set --peer-listen", seeds.join(", ")))
 }

@@ -12,9 +12,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use base::Millis;
 use clap::ArgMatches;
-use doors::render::Format;
+use frontends::render::Format;
 use operations::Ports;
-use ops::Registry;
+use rpc::Registry;
 use serde_json::{Value, json};
 
 pub(crate) use self::join::{as_if_joining, join, takes_join};
@@ -54,7 +54,7 @@ pub(crate) fn config(args: &ArgMatches) -> anyhow::Result<node::Config> {
 
 fn status(service: &Service<'_>) -> anyhow::Result<()> {
     let pid = unit::main_pid()?.context("the node is not running: see `systemctl status muster`")?;
-    let (name, outdated) = (ops::human::text(&service.ready()?["answered_by"]), unit::is_outdated(pid));
+    let (name, outdated) = (rpc::human::text(&service.ready()?["answered_by"]), unit::is_outdated(pid));
     let release = if outdated {
         "still runs the previous release: see `journalctl -u muster-upgrade`"
     } else {
@@ -79,7 +79,7 @@ impl<'a> Service<'a> {
     /// Calls the service's own process over its Unix socket, where root needs no login. The configuration file, the
     /// environment and stored logins may all name another node.
     fn call(&self, operation: &str) -> anyhow::Result<Value> {
-        let api = unit::main_pid()?.and_then(doors::socket::api_of).context("the node does not answer yet")?;
+        let api = unit::main_pid()?.and_then(frontends::socket::api_of).context("the node does not answer yet")?;
         let client = Client::along(Route::anonymous(&api.to_string())).with_deadline(Some(CALL_DEADLINE));
         Ok(client.value(self.spec(operation), &json!({}))?)
     }
@@ -89,11 +89,11 @@ impl<'a> Service<'a> {
         let status = self.call("cluster.status")?;
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
         let own = nodes.find(|node| node["name"] == status["answered_by"]).context("the node is joining")?;
-        ensure!(own["state"] == "ready", "{}", ops::human::text(&own["reason"]));
+        ensure!(own["state"] == "ready", "{}", rpc::human::text(&own["reason"]));
         Ok(status)
     }
 
-    fn spec(&self, operation: &str) -> &ops::Spec {
+    fn spec(&self, operation: &str) -> &rpc::Spec {
         self.registry.get(operation).expect("the service calls operations that exist").spec()
     }
 

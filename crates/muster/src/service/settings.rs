@@ -27,8 +27,8 @@ impl Settings {
     }
 
     pub fn read() -> anyhow::Result<Settings> {
-        let bytes = doors::files::read_small(FILE).with_context(|| format!("cannot read {FILE}"))?;
-        Ok(Settings(ops::decode_text(&bytes).to_string()))
+        let bytes = frontends::files::read_small(FILE).with_context(|| format!("cannot read {FILE}"))?;
+        Ok(Settings(rpc::decode_text(&bytes).to_string()))
     }
 
     pub fn config(&self) -> anyhow::Result<Config> {

@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use ops::Local;
+use rpc::Local;
 use serde_json::json;
 
 use super::*;
@@ -83,12 +83,12 @@ fn of_flag<'a>(spec: &'a Spec, field: &'a str, how: Local) -> Option<Reader<'a>>
             ("env_file", "", "# note\nA=x  # note\n  \nB=\"ü #\" # note\nC=3 \n\n", Some(r#"["A=x","B=ü #","C=3"]"#))
         }
     };
-    let argument = doors::cli::arguments(spec).into_iter().find(|argument| argument.get_id() == id).unwrap();
+    let argument = frontends::cli::arguments(spec).into_iter().find(|argument| argument.get_id() == id).unwrap();
     Some(reader(&format!("{} {id}", spec.name), sample, meaning, move |path| {
         let flag = argument.get_long().map(|flag| format!("--{flag}=")).unwrap_or_default();
         let words = ["muster".to_owned(), format!("{flag}{}{suffix}", path.display())].map(OsString::from);
         let matches = clap::Command::new("muster").arg(argument.clone()).try_get_matches_from(words)?;
-        Ok(match &doors::cli::fields(spec, &matches)?[field] {
+        Ok(match &frontends::cli::fields(spec, &matches)?[field] {
             Value::String(text) => text.trim_end_matches('\n').into(),
             files if matches!(how, Local::Files) => received(&files[0], "content"),
             variables => variables.to_string().into(),

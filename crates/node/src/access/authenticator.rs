@@ -7,7 +7,7 @@ use std::time::Duration;
 use auth::{AccessMode, AnonymousConnection, Identity, Principal, TokenHash};
 use base::ErrorCode;
 use futures::future::BoxFuture;
-use ops::{Authenticator, Credentials, LoopbackOnly, OpError, Proof};
+use rpc::{Authenticator, Credentials, LoopbackOnly, OpError, Proof};
 use runtime::Clock;
 
 use crate::handle::NodeHandle;
@@ -57,7 +57,7 @@ impl Authenticator for NodeHandle {
             let _while_the_call_lasts = &listed;
             while timer.poll_tick(context).is_ready() {}
             let now = handle.principal(&before.identity);
-            ops::require_still(&before, now.as_ref()).err().map_or(Poll::Pending, Poll::Ready)
+            rpc::require_still(&before, now.as_ref()).err().map_or(Poll::Pending, Poll::Ready)
         }))
     }
 }

@@ -12,7 +12,7 @@ use auth::Identity;
 use auth::limits::PASSWORD_CHECKS_MAX;
 use auth::scram::ScramRecord;
 use base::{ErrorCode, Millis};
-use ops::OpError;
+use rpc::OpError;
 use runtime::Clock;
 use tokio::sync::{Mutex, Semaphore};
 

@@ -122,7 +122,7 @@ impl Backups {
             Ok(done) => {
                 tracing::info!(notes = done.notes.join("; "), "{}", done.step);
                 let name = done.backup.as_ref().map(|backup| backup.name.clone()).unwrap_or_default();
-                let flaws = ops::human::shorten(&progress.flaws().join("; "), REASON_COLUMNS_MAX);
+                let flaws = rpc::human::shorten(&progress.flaws().join("; "), REASON_COLUMNS_MAX);
                 if flaws.is_empty() {
                     BackupOutcome::Done(name)
                 } else if self.handle.metadata().cluster_version >= ClusterVersion::V4 {
@@ -138,7 +138,7 @@ impl Backups {
             Err(_) if progress.cancel.is_cancelled() => BackupOutcome::Cancelled,
             Err(Failure(error)) => {
                 tracing::warn!(reason = error.message, "a {} failed", kind.as_str());
-                BackupOutcome::Failed(ops::human::shorten(&error.message, REASON_COLUMNS_MAX))
+                BackupOutcome::Failed(rpc::human::shorten(&error.message, REASON_COLUMNS_MAX))
             }
         };
         if let Err(Failure(error)) = self.change(BackupChange::End(id, ended)).await {

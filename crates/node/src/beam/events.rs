@@ -26,7 +26,7 @@ pub(super) fn to_publish(events: Vec<Event>, version: ClusterVersion) -> Vec<Bea
 }
 
 fn convert(event: Event) -> BeamEvent {
-    let short = |text: String| ops::human::shorten(&text, TEXT_COLUMNS_MAX);
+    let short = |text: String| rpc::human::shorten(&text, TEXT_COLUMNS_MAX);
     let reason = short(event.to_string());
     let new =
         |name: &str, erlang_node| BeamEvent { name: name.to_owned(), reason, erlang_node, ..BeamEvent::default() };

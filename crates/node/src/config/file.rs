@@ -41,7 +41,7 @@ impl Config {
         if length as u64 > FILE_BYTES_MAX {
             return Err(unreadable("it is larger than 1 MiB, and no configuration".to_owned()));
         }
-        Config::parse(&ops::decode_text(&bytes), path)
+        Config::parse(&rpc::decode_text(&bytes), path)
     }
 
     /// Parses the text of a configuration file that stands at `path`.
@@ -154,7 +154,7 @@ fn unknown(name: &str, value: &DeValue<'_>) -> String {
     {
         return format!("there is no part [{name}]: settings stand at the top, so remove this line");
     }
-    match ops::nearest(name, keys()) {
+    match rpc::nearest(name, keys()) {
         Some(near) => format!("unknown key \"{name}\": did you mean \"{near}\"?"),
         None => format!("unknown key \"{name}\": the keys are {}", keys().collect::<Vec<_>>().join(", ")),
     }

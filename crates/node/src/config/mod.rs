@@ -102,7 +102,7 @@ pub struct Config {
     /// Whether it comes from a file: errors then name its keys, and otherwise flags.
     pub in_file: bool,
     /// What the API serves to browsers. The program sets it, not the user.
-    pub console: doors::rest::ConsoleFiles,
+    pub console: frontends::rest::ConsoleFiles,
 }
 
 impl Config {

@@ -43,7 +43,7 @@ impl Ticks {
     /// A number of milliseconds, or a duration with its unit.
     pub fn parse(self, told: &str, text: &str) -> Result<Millis, String> {
         let fits = |ms: &u64| ms.is_multiple_of(limits::TICK.0) && (self.least.0..=self.most.0).contains(ms);
-        let ms = text.parse::<u64>().ok().or_else(|| ops::parse_time(text)).filter(fits);
+        let ms = text.parse::<u64>().ok().or_else(|| rpc::parse_time(text)).filter(fits);
         ms.map(Millis)
             .ok_or_else(|| format!("{told} must be a number of milliseconds, {}; it is {text:?}", self.range()))
     }
@@ -72,7 +72,7 @@ pub(super) fn valid_name<'a>(told: &str, name: &'a str) -> Result<&'a str, Strin
 /// # Errors
 /// With a sentence that begins with `told`, the flag or key that it was given with.
 pub fn parse_duration(told: &str, text: &str) -> Result<Millis, String> {
-    match ops::parse_time(text) {
+    match rpc::parse_time(text) {
         Some(ms) if ms > 0 => Ok(Millis(ms)),
         _ => Err(format!("{told} must be a duration with its unit, such as 30s, 10m or 2h; it is {text:?}")),
     }

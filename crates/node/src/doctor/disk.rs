@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::limits::WAL_SEGMENT_BYTES;
 use operations::Finding;
 use operations::limits::{DISK_ALERT_PERCENT, DISK_SYNC_WARNING, DOCTOR_DISK_TIMEOUT};
-use ops::human;
+use rpc::human;
 use tokio::sync::Mutex;
 
 const SYNCS: usize = 15;

@@ -75,7 +75,7 @@ fn source(config: &Config, token: &JoinToken) -> (SocketAddr, Vec<Finding>) {
     let (mut listen, mut findings, setting) = (config.peer_listen, Vec::new(), config.named("peer_listen"));
     let members: Vec<SocketAddr> = token.seeds.iter().flat_map(|seed| &seed.direct).flat_map(|it| it.parse()).collect();
     let remote = members.iter().find(|member| !member.ip().is_loopback());
-    if let Some(own) = remote.and_then(|member| doors::socket::source_towards(*member))
+    if let Some(own) = remote.and_then(|member| frontends::socket::source_towards(*member))
         && listen.ip().is_loopback()
         && config.relay.is_none()
     {

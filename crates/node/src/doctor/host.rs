@@ -2,7 +2,7 @@
 
 use base::limits::{KAFKA_CONNECTIONS_MAX, KAFKA_SPARED_FILES};
 use operations::Finding;
-use ops::human;
+use rpc::human;
 use vmm::{Accelerator, Hypervisor};
 
 use crate::config::Config;

@@ -76,7 +76,7 @@ pub fn read_pem(path: &Path) -> Result<String, String> {
     let failed = |error| format!("cannot read {}: {error}", path.display());
     let file = path.metadata().map_err(failed)?;
     if !file.is_file() || file.len() > PEM_BYTES_MAX as u64 {
-        return Err(format!("{} must be a PEM file of at most {}", path.display(), ops::human::bytes(PEM_BYTES_MAX)));
+        return Err(format!("{} must be a PEM file of at most {}", path.display(), rpc::human::bytes(PEM_BYTES_MAX)));
     }
-    Ok(ops::plain_pem(&ops::decode_text(&std::fs::read(path).map_err(failed)?)))
+    Ok(rpc::plain_pem(&rpc::decode_text(&std::fs::read(path).map_err(failed)?)))
 }

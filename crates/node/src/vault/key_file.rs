@@ -14,7 +14,7 @@ pub(super) fn read(path: &Path) -> Result<String, NodeError> {
     std::fs::File::open(path)
         .and_then(|file| file.take(4 * *BYTES.end() as u64).read_to_end(&mut bytes))
         .map_err(|error| refused(error.to_string()))?;
-    let text: String = ops::decode_text(&bytes).split_whitespace().collect();
+    let text: String = rpc::decode_text(&bytes).split_whitespace().collect();
     if !BYTES.contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         let (least, most) = BYTES.into_inner();
         return Err(refused(format!(

@@ -82,7 +82,7 @@ impl Vault {
 
     /// The same as text, without the byte order mark and last line ending that `echo` and editors add.
     pub async fn secret_text(&self, name: &str) -> Result<String, String> {
-        let text = ops::decode_text(&self.secret(name).await?);
+        let text = rpc::decode_text(&self.secret(name).await?);
         match text.contains(['\0', char::REPLACEMENT_CHARACTER]) {
             true => Err(format!("the secret {name} is not text, so it can only be used as a file in a VM")),
             false => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),

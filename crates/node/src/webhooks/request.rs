@@ -70,7 +70,7 @@ pub(super) async fn post(vault: &Vault, target: &WebhookTarget, event: &Value) -
         400 if target.format.is_none() => "; for a chat service, create the webhook with `--format text`",
         _ => "",
     };
-    let retry_after = ops::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
+    let retry_after = rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
     Err(Failure { reason: format!("the receiver answered {status}{remedy}"), retry_after })
 }
 

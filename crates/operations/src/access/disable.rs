@@ -2,7 +2,7 @@
 
 use auth::AccessMode;
 use metadata::AccessChange;
-use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::report::{self, survey_all};
 use super::status::Output;

@@ -2,12 +2,12 @@
 
 use base::{Millis, Wall};
 use jiff::Timestamp;
-use ops::OpError;
+use rpc::OpError;
 
 /// Reads the input field `expires`: a duration, a date (its start in UTC), or a time with an offset.
 pub(crate) fn parse(text: &str, now: Wall, longest: Millis) -> Result<Wall, OpError> {
     let at = |text: &str| text.parse::<Timestamp>().ok().map(|time| Wall(time.as_millisecond()));
-    let after = ops::parse_time(text).map(|ms| now.plus(Millis(ms)));
+    let after = rpc::parse_time(text).map(|ms| now.plus(Millis(ms)));
     let problem = match after.or_else(|| at(text)).or_else(|| at(&format!("{text}T00:00:00Z"))) {
         None => "must be a duration such as 12h or 90d, or a date such as 2030-12-31".to_owned(),
         Some(expires) if expires <= now => "must be in the future".to_owned(),

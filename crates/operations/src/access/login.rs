@@ -3,7 +3,7 @@
 use auth::Identity;
 use base::ErrorCode;
 use metadata::TokenHolder;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

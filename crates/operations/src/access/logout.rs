@@ -2,7 +2,7 @@
 
 use auth::Identity;
 use metadata::AccessChange;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use auth::{AccessMode, Grant, Role, TokenHash};
 use base::{ErrorCode, Wall};
 use metadata::{AccessChange, Command, Metadata, TokenHolder};
-use ops::{Call, OpError, Operation, human, require};
+use rpc::{Call, OpError, Operation, human, require};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use auth::TokenHash;
 use metadata::AccessChange;
-use ops::{Call, Example, Guard, Human, Idempotency, Limits, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Limits, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

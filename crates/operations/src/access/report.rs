@@ -5,7 +5,7 @@ use base::{ClusterVersion, NodeId};
 use futures::future::join_all;
 use metadata::Metadata;
 use minicbor::{Decode, Encode};
-use ops::{Call, Column, human};
+use rpc::{Call, Column, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

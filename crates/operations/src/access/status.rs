@@ -1,7 +1,7 @@
 //! `access.status`: whether logins are required, and who has none yet.
 
 use auth::AccessMode;
-use ops::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 

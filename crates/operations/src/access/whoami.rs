@@ -1,7 +1,7 @@
 //! `access.whoami`: the caller, as the cluster sees them.
 
 use auth::{AccessMode, Identity, Principal};
-use ops::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, human};
+use rpc::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

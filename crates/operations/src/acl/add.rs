@@ -2,7 +2,7 @@
 
 use auth::acl::{Acl, AclOperation, PatternType, WILDCARD};
 use metadata::Command;
-use ops::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{AclList, Rules, invalid};
 use crate::Ports;

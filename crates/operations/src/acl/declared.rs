@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use auth::acl::{Acl, AclOperation, AclPermission, PatternType, ResourceType};
 use metadata::{Command, Metadata};
-use ops::{Call, OpError, Role, require};
+use rpc::{Call, OpError, Role, require};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use crate::Ports;
 use crate::manifest::{Change, Kind, Planner, concise, typed};
 
 pub(crate) const KIND: Kind =
-    Kind { list: "acls", noun: "acl", schema: ops::schema_of::<Entry>, present, absent, export };
+    Kind { list: "acls", noun: "acl", schema: rpc::schema_of::<Entry>, present, absent, export };
 
 #[derive(Deserialize, JsonSchema)]
 struct Entry {

@@ -1,7 +1,7 @@
 //! `acl.list`: the ACLs, or those that apply to a user or a resource.
 
 use auth::acl::{Acl, AclFilter, PatternFilter, ResourceType, WILDCARD};
-use ops::{Call, Example, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -7,7 +7,7 @@ mod remove;
 
 use auth::acl::{Acl, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD, parse_host};
 use metadata::Metadata;
-use ops::{Call, Column, Human, OpError, Operation};
+use rpc::{Call, Column, Human, OpError, Operation};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer;
 use serde::{Deserialize, Serialize};
@@ -100,7 +100,7 @@ pub(crate) fn require_manager(call: &Call<Ports>, metadata: &Metadata, name: &st
         return Ok(());
     }
     let hint = format!("{name} has ACLs, so only an admin of everything can manage it");
-    ops::require(&call.principal, auth::Role::Admin, "").map_err(|error| error.hint(hint))
+    rpc::require(&call.principal, auth::Role::Admin, "").map_err(|error| error.hint(hint))
 }
 
 /// Kafka's tools write `User:NAME`.

@@ -6,7 +6,7 @@
 
 use metadata::AlertSeverity::{Critical, Warning};
 use metadata::{Alert, AlertKey, AlertSeverity, NodeLifecycle};
-use ops::human;
+use rpc::human;
 use tls::Description;
 
 use super::{Facts, HealthReport, workloads};

@@ -19,7 +19,7 @@ use base::{ClusterVersion, GroupId, Mono, NodeId, Wall};
 use futures::future::join_all;
 use metadata::{Alert, Metadata};
 use minicbor::{Decode, Encode};
-use ops::{Call, human};
+use rpc::{Call, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `api-token.create`: creates a token for a program.
 
 use metadata::TokenHolder;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

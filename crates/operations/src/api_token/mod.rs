@@ -6,7 +6,7 @@ mod revoke;
 
 use auth::Role;
 use metadata::{Metadata, TokenHolder};
-use ops::{Call, Operation};
+use rpc::{Call, Operation};
 
 use crate::Ports;
 use crate::access;

@@ -1,6 +1,6 @@
 //! `backup.create`: saves the cluster while it runs.
 
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;

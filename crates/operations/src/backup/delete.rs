@@ -1,6 +1,6 @@
 //! `backup.delete`: removes a backup from its store.
 
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

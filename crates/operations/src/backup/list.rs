@@ -1,6 +1,6 @@
 //! `backup.list`: the backups in a store.
 
-use ops::{Call, Example, Human, Method, OpError, Operation, human};
+use rpc::{Call, Example, Human, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

@@ -15,7 +15,7 @@ mod verify;
 use base::ErrorCode;
 use metadata::SealedFor;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         create::operation(),
         delete::operation(),

@@ -1,6 +1,6 @@
 //! Backups and their progress as text.
 
-use ops::human;
+use rpc::human;
 use serde_json::Value;
 
 use crate::common::count;

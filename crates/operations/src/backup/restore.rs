@@ -1,6 +1,6 @@
 //! `backup.restore`: brings back a cluster, or one part of it.
 
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

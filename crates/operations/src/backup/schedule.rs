@@ -3,7 +3,7 @@
 use base::{Millis, Wall};
 use metadata::limits::BACKUP_EVERY_MIN;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupSchedule, Command};
-use ops::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, human};
+use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

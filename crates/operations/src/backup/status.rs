@@ -1,7 +1,7 @@
 //! `backup.status`: the schedule, what runs, and how the last backup ended.
 
 use metadata::Metadata;
-use ops::{Call, Example, Human, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -89,7 +89,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Status, OpError> {
     let metadata = latest(&call).await?;
     let mut status = view(&call, &metadata);
     if input.with_access {
-        ops::require(&call.principal, Role::Admin, "")?;
+        rpc::require(&call.principal, Role::Admin, "")?;
         if let Some((shown, schedule)) = status.schedule.as_mut().zip(metadata.backups.schedule.as_ref()) {
             let access = super::store::access_of(&call, schedule)?;
             shown.access = Some(Access {

@@ -3,7 +3,7 @@
 use base::{ClusterVersion, ErrorCode, NodeId};
 use futures::{StreamExt, stream};
 use metadata::{BACKUP_STORE_PURPOSE, BackupSchedule, Metadata};
-use ops::{Call, Local, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Local, OpError, Operation, Permission, Scope, Typed};
 
 use super::calls::{BackupAction, BackupRequest, BackupStep, RunBackup, StoreAccess};
 use crate::Ports;
@@ -114,6 +114,6 @@ pub(super) fn backup_name(given: String) -> Option<String> {
 
 /// A duration in `field`, in milliseconds.
 pub(super) fn duration_ms(field: &str, text: &str) -> Result<u64, OpError> {
-    let ms = ops::parse_time(text).filter(|ms| (1..=crate::limits::BACKUP_DURATION_MAX.0).contains(ms));
+    let ms = rpc::parse_time(text).filter(|ms| (1..=crate::limits::BACKUP_DURATION_MAX.0).contains(ms));
     ms.ok_or_else(|| OpError::field(field, "must be a duration such as 6h or 30d, of at most 100 years"))
 }

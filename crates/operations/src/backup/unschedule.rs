@@ -1,7 +1,7 @@
 //! `backup.unschedule`: ends the schedule.
 
 use metadata::{BackupChange, Command};
-use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::status::{Status, text, view};
 use crate::Ports;

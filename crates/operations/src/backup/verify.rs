@@ -1,6 +1,6 @@
 //! `backup.verify`: reads all of a backup.
 
-use ops::{Call, Example, Human, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -4,7 +4,7 @@ use base::{ErrorCode, Millis};
 use beam::{Cookie, NodeName, Sample, Seed, Silent, Tls};
 use metadata::limits::{ATTACHMENT_PEM_BYTES_MAX, SAMPLE_INTERVAL_DEFAULT};
 use metadata::{BeamChange, BeamSettings, BeamTls, Command};
-use ops::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! `beam.call`: calls a function on a node.
 
 use beam::Returned;
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Limits, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

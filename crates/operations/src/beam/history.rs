@@ -6,7 +6,7 @@
 use base::{ErrorCode, GroupId, Mono, Wall};
 use beam::Sample;
 use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
-use ops::OpError;
+use rpc::OpError;
 use serde_json::{Value, json};
 use stream::Record;
 

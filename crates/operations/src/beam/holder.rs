@@ -8,7 +8,7 @@ use engine::{Request, Target};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, select};
 use metadata::{Attachment, Metadata};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -54,14 +54,14 @@ impl<'a> Attached<'a> {
             }
         };
         call.resolved("cluster", name);
-        ops::require(&call.principal, role, name)?;
+        rpc::require(&call.principal, role, name)?;
         Ok(Attached { call, name: name.to_owned() })
     }
 
     /// Follows a change of holder. A request that changes something is repeated only if it is known not to have begun.
     pub async fn ask<T: DeserializeOwned>(&self, request: BeamRequest) -> Result<T, OpError> {
         let call = self.call;
-        let once = call.once.as_ref().map(ops::Once::next_command);
+        let once = call.once.as_ref().map(rpc::Once::next_command);
         loop {
             let (holder, ask) = self.address(&request)?;
             let moved = self.moved(ask.epoch);
@@ -79,7 +79,7 @@ impl<'a> Attached<'a> {
                 ErrorCode::Unreachable if !request.only_reads() => {
                     // Clients and the audit trail know this code as "may have been done".
                     let code = ErrorCode::LeaderChanged;
-                    return Err(OpError::new(code, error.message).hint(ops::remedy(code)));
+                    return Err(OpError::new(code, error.message).hint(rpc::remedy(code)));
                 }
                 ErrorCode::Unreachable | ErrorCode::StaleEpoch if time_left(call) > RETRY_PAUSE => {}
                 _ => return Err(error),
@@ -127,13 +127,13 @@ pub(super) fn decode<T: DeserializeOwned>(outcome: BeamOutcome) -> Result<T, OpE
     })?;
     serde_json::from_str(&json).map_err(|_| {
         let code = ErrorCode::UnsupportedVersion;
-        OpError::new(code, "the answer of another muster node cannot be read").hint(ops::remedy(code))
+        OpError::new(code, "the answer of another muster node cannot be read").hint(rpc::remedy(code))
     })
 }
 
 pub(super) fn find<'m>(call: &Call<Ports>, metadata: &'m Metadata, name: &str) -> Result<&'m Attachment, OpError> {
     metadata.attachments.get(name).ok_or_else(|| {
-        let message = format!("no Erlang cluster is attached as `{}`", ops::human::shorten(name, 64));
+        let message = format!("no Erlang cluster is attached as `{}`", rpc::human::shorten(name, 64));
         let error = OpError::new(ErrorCode::NotFound, message);
         match visible(call, metadata).as_slice() {
             [] => error.hint(HOW_TO_ATTACH),

@@ -1,7 +1,7 @@
 //! `beam.inspect` and `beam.state`: one process, without and with the application's data.
 
 use beam::{Inspection, ProcessState, Target};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! `beam.kill`: sends an exit signal.
 
 use beam::Affected;
-use ops::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,7 +1,7 @@
 //! `beam.list`: the attached Erlang clusters.
 
 use metadata::{Attachment, Metadata, samples_topic};
-use ops::{Call, Example, Guard, Human, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -20,7 +20,7 @@ pub(crate) mod tree;
 
 use base::{ErrorCode, Millis};
 use beam::Affected;
-use ops::{Call, Guard, Idempotency, Limits, OpError, Operation, Permission, Scope};
+use rpc::{Call, Guard, Idempotency, Limits, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

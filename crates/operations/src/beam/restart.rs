@@ -1,7 +1,7 @@
 //! `beam.restart`: has a supervisor restart a child.
 
 use beam::Restarted;
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Limits, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,7 +1,7 @@
 //! `beam.send`: sends a message to a process.
 
 use beam::Affected;
-use ops::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -7,7 +7,7 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use metadata::limits::SAMPLE_INTERVAL_DEFAULT;
 use metadata::samples_topic;
-use ops::{Call, Example, Human, Local, Method, OpError, Operation, human};
+use rpc::{Call, Example, Human, Local, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! `beam.suspend` and its inverse, `beam.resume`.
 
-use ops::{Call, Example, Human, Method, Operation};
+use rpc::{Call, Example, Human, Method, Operation};
 
 use super::calls::BeamRequest;
 use super::{ProcessInput, act, text};

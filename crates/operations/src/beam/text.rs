@@ -1,7 +1,7 @@
 //! What the outputs for people share.
 
 use beam::{Affected, Silent};
-use ops::human;
+use rpc::human;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use beam::{Process, SortBy, Top, TopOptions};
-use ops::{Call, Example, Human, Method, OpError, Operation, human};
+use rpc::{Call, Example, Human, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

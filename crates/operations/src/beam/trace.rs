@@ -7,7 +7,7 @@ use beam::{TraceEvent, TraceKind, TraceOptions};
 use futures::future::ready;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use ops::{Call, Example, Human, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

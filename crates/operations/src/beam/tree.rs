@@ -1,7 +1,7 @@
 //! `beam.tree`: supervision trees.
 
 use beam::{Tree, TreeEntry, TreeOptions};
-use ops::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

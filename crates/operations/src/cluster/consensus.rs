@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::{Distribution, GroupId, Millis};
 use engine::{ConsensusStats, GroupConsensus, Reply, Request};
 use metadata::Metadata;
-use ops::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -362,17 +362,17 @@ fn text(output: &Value) -> String {
 }
 
 fn cell(value: &Value) -> String {
-    if value.is_null() { "-".to_owned() } else { ops::human::text(value) }
+    if value.is_null() { "-".to_owned() } else { rpc::human::text(value) }
 }
 
 fn section(header: &[&str], rows: &[Vec<String>]) -> String {
-    if rows.is_empty() { String::new() } else { format!("\n{}\n", ops::human::table(header, rows)) }
+    if rows.is_empty() { String::new() } else { format!("\n{}\n", rpc::human::table(header, rows)) }
 }
 
 fn elections_table(nodes: &[&Value]) -> String {
     let row = |node: &&Value| {
         let says = &node["consensus"];
-        let since = ops::human::duration(says["counted_ms"].as_u64().unwrap_or(0));
+        let since = rpc::human::duration(says["counted_ms"].as_u64().unwrap_or(0));
         let mut row = vec![cell(&node["node"]), since];
         row.extend(["all", "led", "without_leader", "term_max"].map(|name| cell(&says["groups"][name])));
         let elections = ["started", "won", "pre_votes", "term_changes", "leader_changes", "step_downs"];

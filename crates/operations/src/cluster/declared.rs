@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata::{Command, Metadata};
-use ops::{Call, OpError, Role};
+use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use crate::topic::configure::DEFAULT;
 
 /// The entry has no `state`, so it is never absent.
 pub(crate) const KIND: Kind =
-    Kind { list: "cluster", noun: "cluster", schema: ops::schema_of::<Entry>, present, absent: present, export };
+    Kind { list: "cluster", noun: "cluster", schema: rpc::schema_of::<Entry>, present, absent: present, export };
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Entry {
@@ -27,14 +27,14 @@ fn entry_of(metadata: &Metadata) -> Value {
 }
 
 fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
-    let is_shown = !metadata.cluster_settings.is_empty() && ops::require(&call.principal, Role::Viewer, "").is_ok();
+    let is_shown = !metadata.cluster_settings.is_empty() && rpc::require(&call.principal, Role::Viewer, "").is_ok();
     if is_shown { vec![entry_of(metadata)] } else { Vec::new() }
 }
 
 /// As with a topic, the settings that the file does not name go back to their defaults.
 fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Result<(), OpError> {
     let Entry { config } = typed(entry)?;
-    ops::require(&planner.call.principal, Role::Viewer, "")?;
+    rpc::require(&planner.call.principal, Role::Viewer, "")?;
     // One by one first, so that an error names the line.
     for (key, value) in config.clone() {
         checked(&format!("config.{key}"), [(key, value)])?;
@@ -46,7 +46,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     if changes.is_empty() {
         return Ok(());
     }
-    ops::require(&planner.call.principal, Role::Admin, "")?;
+    rpc::require(&planner.call.principal, Role::Admin, "")?;
     let config: Value = changes.iter().map(|(key, value)| (key, value.as_deref().unwrap_or(DEFAULT))).collect();
     planner.rehearse(Command::ConfigureCluster { changes: changes.into_iter().collect() })?;
     crate::topic::declared::hold_defaults(planner, change, &before)?;

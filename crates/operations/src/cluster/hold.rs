@@ -1,7 +1,7 @@
 //! `cluster.hold`: keeps the cluster version from rising.
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 use serde_json::Value;
 
 use super::{Held, held};

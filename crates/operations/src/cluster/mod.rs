@@ -1,7 +1,7 @@
 //! The cluster as a whole.
 
 use metadata::Command;
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -18,7 +18,7 @@ pub(crate) mod status;
 mod tolerance;
 pub(crate) mod version;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         configure::operation(),
         consensus::operation(),

@@ -1,7 +1,7 @@
 //! `cluster.settings`: the settings of the whole cluster.
 
 use metadata::cluster_settings::{self, ClusterSetting};
-use ops::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

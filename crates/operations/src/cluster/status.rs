@@ -6,7 +6,7 @@ use base::{GroupId, NodeId};
 use engine::Request;
 use futures::future::join;
 use metadata::Metadata;
-use ops::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -254,7 +254,7 @@ const NODE_COLUMNS: &[Column] = &[
     Column::plain("KAFKA", "/kafka"),
     Column::plain("API", "/api"),
     Column::plain("CORES", "/cores"),
-    Column { title: "MEMORY", pointer: "/memory_mib", cell: ops::Cell::Mebibytes },
+    Column { title: "MEMORY", pointer: "/memory_mib", cell: rpc::Cell::Mebibytes },
     Column::plain("RUNNING VMS", "/vms_running"),
     Column::plain("VERSION", "/version"),
     Column::plain("REASON", "/reason"),
@@ -272,10 +272,10 @@ const TOPIC_COLUMNS: &[Column] = &[
 fn text(output: &Value) -> String {
     let rows = |name: &str| output[name].as_array().cloned().unwrap_or_default();
     let (nodes, vms) = (rows("nodes"), rows("vms"));
-    let cluster: String = ops::human::text(&output["cluster"]).chars().take(8).collect();
+    let cluster: String = rpc::human::text(&output["cluster"]).chars().take(8).collect();
     let meta = |name: &str| match &output["meta"][name] {
         Value::Null => "unknown".into(),
-        value => ops::human::text(value),
+        value => rpc::human::text(value),
     };
     let recovered = match output["incarnation"].as_u64() {
         None | Some(0) => String::new(),
@@ -284,7 +284,7 @@ fn text(output: &Value) -> String {
     let mut text = format!(
         "cluster {cluster}{recovered}: {}, {}\n{}\n__meta: leader {}, term {}, commit {}\n",
         count(nodes.len(), "node"),
-        ops::human::text(&output["fault_tolerance"]),
+        rpc::human::text(&output["fault_tolerance"]),
         version::text(&output["version"]),
         meta("leader"),
         meta("term"),
@@ -296,7 +296,7 @@ fn text(output: &Value) -> String {
         text.push_str(&format!("... and {} more: `muster status --output yaml`\n", alerts.len() - ROWS_SHOWN_MAX));
     }
     for warning in rows("warnings") {
-        text.push_str(&format!("warning: {}\n", ops::human::text(&warning)));
+        text.push_str(&format!("warning: {}\n", rpc::human::text(&warning)));
     }
     // Nodes that are not well come first, so that they are never among the rows left out.
     let (well, unwell): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| node["state"] == "ready");
@@ -337,7 +337,7 @@ fn section(columns: &[Column], rows: &[Value], all: &str) -> String {
         return String::new();
     }
     let shown = &rows[..rows.len().min(ROWS_SHOWN_MAX)];
-    let mut text = format!("\n{}\n", ops::human::json_table(columns, shown));
+    let mut text = format!("\n{}\n", rpc::human::json_table(columns, shown));
     if rows.len() > shown.len() {
         text.push_str(&format!("... and {} more: `{all}`\n", rows.len() - shown.len()));
     }

@@ -1,7 +1,7 @@
 //! `cluster.version`: shows the cluster version, and what keeps it from rising.
 
 use metadata::Metadata;
-use ops::{Call, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -74,7 +74,7 @@ pub(super) fn view(metadata: &Metadata) -> VersionView {
 /// `cluster version: 2`, and why it does not rise.
 pub(crate) fn text(version: &Value) -> String {
     let (active, held_at) = (&version["active"], &version["held_at"]);
-    let waits: Vec<_> = version["waits_for"].as_array().into_iter().flatten().map(ops::human::text).collect();
+    let waits: Vec<_> = version["waits_for"].as_array().into_iter().flatten().map(rpc::human::text).collect();
     let waits = waits.join(", ");
     let why = match (waits.is_empty(), held_at.is_null()) {
         (false, true) => format!(" (rises once {waits} support a newer one: upgrade muster there)"),

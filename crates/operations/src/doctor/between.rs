@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use base::limits::NODE_UNREACHABLE_AFTER;
-use ops::human;
+use rpc::human;
 
 use super::{Examined, Finding, Link};
 use crate::common::count;

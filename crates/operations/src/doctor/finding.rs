@@ -1,7 +1,7 @@
 //! What the doctor finds, on a host or between hosts, and how it is shown.
 
 use minicbor::{Decode, Encode};
-use ops::human;
+use rpc::human;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ mod finding;
 use base::{Millis, Mono, NodeId, Wall};
 use engine::RequestError;
 use minicbor::{Decode, Encode};
-use ops::{Call, Example, Human, Limits, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Limits, Method, NoInput, OpError, Operation, Permission, Scope};
 
 pub use self::between::is_loopback;
 pub use self::finding::{Diagnosis, Finding, Severity, clock_lead_ms};

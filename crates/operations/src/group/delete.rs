@@ -1,7 +1,7 @@
 //! `group.delete`: deletes a consumer group.
 
 use coordinator::GroupsRequest;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,5 +47,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    format!("consumer group {} is deleted", ops::human::text(&output["name"]))
+    format!("consumer group {} is deleted", rpc::human::text(&output["name"]))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::{GroupsReply, GroupsRequest, TopicOffsets};
 use metadata::CoordinatorKind;
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -149,7 +149,7 @@ fn partitions(
 fn text(output: &Value) -> String {
     let cell = |value: &Value| match value {
         Value::Null => "-".to_owned(),
-        value => ops::human::text(value),
+        value => rpc::human::text(value),
     };
     let members = output["members"].as_array().map_or(0, Vec::len);
     let mut text = format!(
@@ -163,7 +163,7 @@ fn text(output: &Value) -> String {
     let table = |rows: &Value, header: &[&str], fields: &[&str]| {
         let row = |row: &Value| fields.iter().map(|field| cell(&row[*field])).collect::<Vec<_>>();
         let rows: Vec<_> = rows.as_array().into_iter().flatten().map(row).collect();
-        if rows.is_empty() { String::new() } else { format!("\n\n{}", ops::human::table(header, &rows)) }
+        if rows.is_empty() { String::new() } else { format!("\n\n{}", rpc::human::table(header, &rows)) }
     };
     text += &table(
         &output["partitions"],

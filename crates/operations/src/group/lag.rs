@@ -2,7 +2,7 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use futures::future::join_all;
-use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

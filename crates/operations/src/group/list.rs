@@ -2,7 +2,7 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use metadata::CoordinatorKind;
-use ops::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -74,17 +74,17 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 fn text(output: &Value) -> String {
     let row = |group: &Value| {
         ["name", "state", "protocol_type", "group_protocol", "coordinator"]
-            .map(|field| ops::human::text(&group[field]))
+            .map(|field| rpc::human::text(&group[field]))
             .to_vec()
     };
     let rows: Vec<_> = output["groups"].as_array().into_iter().flatten().map(row).collect();
     let mut text = match rows.is_empty() {
         true => "there are no consumer groups (Raft groups are listed by `muster replica list`)".to_owned(),
-        false => ops::human::table(&["NAME", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], &rows),
+        false => rpc::human::table(&["NAME", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], &rows),
     };
     for reason in output["unreachable"].as_array().into_iter().flatten() {
         text.push_str("\nsome groups may be missing: ");
-        text.push_str(&ops::human::text(reason));
+        text.push_str(&rpc::human::text(reason));
     }
     text
 }

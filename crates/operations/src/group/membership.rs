@@ -7,7 +7,7 @@ use coordinator::{
     ConsumerDescribed, Described, GroupKind, GroupState, GroupsReply, GroupsRequest, assigned_partitions,
 };
 use metadata::Metadata;
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 use crate::common::unexpected;

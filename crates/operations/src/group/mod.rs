@@ -5,7 +5,7 @@ use coordinator::{GroupError, GroupsReply, GroupsRequest};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
 use metadata::{CoordinatorKind, Metadata};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 use crate::common::{failure, unexpected};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use coordinator::{Commit, CommittedOffset, GroupsReply, GroupsRequest, Member, TopicCommit};
 use metadata::{Command, CoordinatorKind, Metadata, TopicRecord};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 use crate::common::{command_again, unexpected};

@@ -2,7 +2,7 @@
 
 use base::GroupId;
 use metadata::Metadata;
-use ops::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -104,13 +104,13 @@ pub fn group_name(metadata: &Metadata, group: GroupId) -> String {
 fn text(output: &Value) -> String {
     let mut rows = Vec::new();
     for node in output["nodes"].as_array().into_iter().flatten() {
-        let name = ops::human::text(&node["node"]);
+        let name = rpc::human::text(&node["node"]);
         if node["reachable"] == false {
-            let reason = format!("unreachable: {}", ops::human::text(&node["reason"]));
+            let reason = format!("unreachable: {}", rpc::human::text(&node["reason"]));
             rows.push(vec!["-".into(), name.clone(), reason]);
         }
         for group in node["groups"].as_array().into_iter().flatten() {
-            let cell = |field: &str| ops::human::text(&group[field]);
+            let cell = |field: &str| rpc::human::text(&group[field]);
             let mut row = vec![cell("name"), name.clone()];
             row.extend(["role", "term", "leader", "commit", "applied", "last_index", "high_watermark"].map(cell));
             rows.push(row);
@@ -118,5 +118,5 @@ fn text(output: &Value) -> String {
     }
     rows.sort();
     let header = ["GROUP", "NODE", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "LAST", "HIGH WATERMARK"];
-    ops::human::table(&header, &rows)
+    rpc::human::table(&header, &rows)
 }

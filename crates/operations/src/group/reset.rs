@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -86,10 +86,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    let (name, topic) = (ops::human::text(&output["name"]), ops::human::text(&output["topic"]));
+    let (name, topic) = (rpc::human::text(&output["name"]), rpc::human::text(&output["topic"]));
     let verb = if output["dry_run"] == true { "would continue" } else { "continues" };
     let rows = output["offsets"].as_object().into_iter().flatten();
     let mut rows: Vec<_> = rows.map(|(partition, offset)| vec![partition.clone(), offset.to_string()]).collect();
     rows.sort_by_key(|row| row[0].parse::<u32>().unwrap_or(u32::MAX));
-    format!("{name} {verb} in {topic} at\n\n{}", ops::human::table(&["PARTITION", "OFFSET"], &rows))
+    format!("{name} {verb} in {topic} at\n\n{}", rpc::human::table(&["PARTITION", "OFFSET"], &rows))
 }

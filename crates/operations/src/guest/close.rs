@@ -1,7 +1,7 @@
 //! `command.close`: end a command and discard its output.
 
 use guest_protocol::Action;
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,6 +1,6 @@
 //! `console.write`: type on a serial console.
 
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use base::ErrorCode;
 use futures::future::{Either, select};
 use guest_protocol::limits::{COLLECTED_BYTES_MAX, WAIT_MS_MAX};
 use guest_protocol::{Action, Chunk};
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -59,7 +59,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .positional(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])
-        .local(&[("env", ops::Local::Environment)])
+        .local(&[("env", rpc::Local::Environment)])
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,7 +1,7 @@
 //! `command.input`: write to the input of a command.
 
 use guest_protocol::Chunk;
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -16,7 +16,7 @@ use compute::{VmPhase, VmRecord};
 use data_encoding::{BASE64, HEXLOWER};
 use guest_protocol::limits::{CHUNK_BYTES_MAX, WAIT_MS_MAX};
 use guest_protocol::{Action, Answer, Chunk, Process};
-use ops::{Call, Limits, OpError, Operation, Permission, Scope};
+use rpc::{Call, Limits, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -147,7 +147,7 @@ fn process(
     }
     let process = Process { arguments, env, user: user.unwrap_or_default(), workdir: workdir.unwrap_or_default() };
     if wire::encode(&process).len() > CHUNK_BYTES_MAX {
-        let problem = format!("may have {} with its environment", ops::human::bytes(CHUNK_BYTES_MAX));
+        let problem = format!("may have {} with its environment", rpc::human::bytes(CHUNK_BYTES_MAX));
         return Err(OpError::field("command", problem));
     }
     Ok(process)

@@ -1,7 +1,7 @@
 //! `command.resize`: resize the terminal of a command.
 
 use guest_protocol::{Action, TerminalSize};
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

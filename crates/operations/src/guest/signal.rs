@@ -1,7 +1,7 @@
 //! `command.signal`: send a signal to a command.
 
 use guest_protocol::{Action, signal_number};
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,7 +1,7 @@
 //! `command.start`: start a command in a virtual machine.
 
 use guest_protocol::{Action, TerminalSize};
-use ops::{Call, Example, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -52,7 +52,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .positional(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])
-        .local(&[("env", ops::Local::Environment)])
+        .local(&[("env", rpc::Local::Environment)])
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<super::CommandId, OpError> {

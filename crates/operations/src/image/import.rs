@@ -1,6 +1,6 @@
 //! `image.import`: makes an image of an upload.
 
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Typed};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,7 +1,7 @@
 //! `image.inspect`: one image, with the defaults that it gives to VMs.
 
 use compute::ImageConfig;
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

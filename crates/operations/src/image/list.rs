@@ -1,6 +1,6 @@
 //! `image.list`: all imported images.
 
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -11,14 +11,14 @@ pub(crate) mod upload;
 
 use compute::{ImageKind, ImageRef};
 use metadata::{IMAGE_BUILT_IN, ImageRecord, Metadata};
-use ops::{Call, OpError, Role};
+use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Ports;
 use crate::common::{age_ms, node_name};
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         delete::operation(),
         import::operation(),
@@ -92,12 +92,12 @@ pub(crate) fn resolve(metadata: &Metadata, name: &str) -> Result<Option<ImageRef
     let known = || std::iter::once(IMAGE_BUILT_IN).chain(metadata.images.keys().map(String::as_str));
     let more = known().nth(NAMES_SHOWN_MAX).map(|_| "...");
     let shown: Vec<&str> = known().take(NAMES_SHOWN_MAX).chain(more).collect();
-    let hint = match ops::nearest(name, known()) {
+    let hint = match rpc::nearest(name, known()) {
         Some(near) => format!("did you mean `{near}`?"),
         None if name.starts_with(['.', '/']) => {
             "give an image by name, not by path; import it with `muster image import NAME PATH`".into()
         }
-        None => format!("to get it from a registry, run `muster image pull {}`", ops::human::one_line(name)),
+        None => format!("to get it from a registry, run `muster image pull {}`", rpc::human::one_line(name)),
     };
     Err(OpError::field("image", format!("is refused: there is no image {name:?}; available: {}", shown.join(", ")))
         .hint(hint))
@@ -108,7 +108,7 @@ pub(crate) fn authorize(call: &Call<Ports>, metadata: &Metadata, name: &str) -> 
     if name == IMAGE_BUILT_IN || call.principal.may_everywhere(Role::Viewer) {
         return Ok(());
     }
-    ops::require(&call.principal, Role::Viewer, name)?;
+    rpc::require(&call.principal, Role::Viewer, name)?;
     find(metadata, name).map(drop)
 }
 
@@ -117,7 +117,7 @@ fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a ImageRecord, OpErr
 }
 
 fn not_found(metadata: &Metadata, name: &str) -> OpError {
-    let hint = match ops::nearest(name, metadata.images.keys().map(String::as_str)) {
+    let hint = match rpc::nearest(name, metadata.images.keys().map(String::as_str)) {
         _ if name == IMAGE_BUILT_IN => format!("`{name}` is built in"),
         Some(near) => format!("did you mean `{near}`?"),
         None => "see all images with `muster image list`".into(),

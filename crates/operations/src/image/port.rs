@@ -3,7 +3,7 @@
 use base::ErrorCode;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
-use ops::OpError;
+use rpc::OpError;
 
 /// Where an image comes from. Not `Debug`, because of the password.
 pub enum ImageOrigin {

@@ -2,7 +2,7 @@
 
 use base::{ClusterVersion, ErrorCode};
 use futures::StreamExt;
-use ops::{Call, OpError, Typed, human};
+use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -31,7 +31,7 @@ pub(super) async fn check_version(call: &Call<Ports>) -> Result<(), OpError> {
     let (active, code) = (latest(call).await?.cluster_version, ErrorCode::UnsupportedVersion);
     if active < ClusterVersion::V3 {
         return Err(OpError::new(code, format!("images need cluster version 3, and the cluster is at {active}"))
-            .hint(ops::remedy(code)));
+            .hint(rpc::remedy(code)));
     }
     Ok(())
 }

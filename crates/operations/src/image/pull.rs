@@ -1,6 +1,6 @@
 //! `image.pull`: imports an image from a registry.
 
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Typed};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -48,7 +48,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     let (field, name) = input.name.map_or(("reference", input.reference.clone()), |name| ("name", name));
-    ops::require(&call.principal, Role::Operator, &name)
+    rpc::require(&call.principal, Role::Operator, &name)
         .map_err(|error| error.hint("give it a name within your prefix: `muster image pull REFERENCE --name NAME`"))?;
     check_name(field, &name)?;
     call.resolved("name", &name);

@@ -1,7 +1,7 @@
 //! `image.upload`: sends a part of a file that is to be imported.
 
 use data_encoding::BASE64;
-use ops::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

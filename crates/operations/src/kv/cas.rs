@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::KeyExpect;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,7 +1,7 @@
 //! `kv.delete`: deletes a key, or all keys with a prefix.
 
 use metadata::{Command, CommandResult, KeyExpect};
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

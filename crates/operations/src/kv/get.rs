@@ -1,6 +1,6 @@
 //! `kv.get`: reads a key.
 
-use ops::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,6 +1,6 @@
 //! `kv.list`: keys in order.
 
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

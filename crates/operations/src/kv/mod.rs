@@ -12,7 +12,7 @@ use base::{ErrorCode, LeaseId};
 use bytes::Bytes;
 use data_encoding::BASE64;
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord};
-use ops::{Call, Limits, OpError, Role};
+use rpc::{Call, Limits, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -21,7 +21,7 @@ use crate::Ports;
 use crate::common::{command_result, unexpected};
 use crate::rights;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         cas::operation(),
         delete::operation(),
@@ -108,14 +108,14 @@ pub(crate) fn bytes_of(field: &str, text: String, encoding: Encoding) -> Result<
     };
     match bytes.len() {
         0..=KV_VALUE_BYTES_MAX => Ok(bytes.into()),
-        size => Err(value_too_large(field, &ops::human::bytes(size))),
+        size => Err(value_too_large(field, &rpc::human::bytes(size))),
     }
 }
 
 /// A value of this `size` is refused.
 #[must_use]
 pub fn value_too_large(field: &str, size: &str) -> OpError {
-    let limit = ops::human::bytes(KV_VALUE_BYTES_MAX);
+    let limit = rpc::human::bytes(KV_VALUE_BYTES_MAX);
     let message = format!("`{field}` has {size}, but a value has at most {limit}");
     let refused = OpError { field: Some(field.to_owned()), ..OpError::new(ErrorCode::TooLarge, message) };
     refused.hint("split it over several keys, or write it to a topic: every node keeps all keys in memory")
@@ -171,7 +171,7 @@ pub(crate) async fn put(
 }
 
 pub(crate) fn put_text(output: &Value) -> String {
-    let key = ops::human::text(&output["key"]);
+    let key = rpc::human::text(&output["key"]);
     match output["lease"].as_u64() {
         Some(lease) => format!("{key} is at revision {}, under lease {lease}", output["revision"]),
         None => format!("{key} is at revision {}", output["revision"]),
@@ -188,7 +188,7 @@ pub(crate) fn bytes_in(view: &Value) -> Vec<u8> {
 /// The value that a [`KeyView`] in JSON holds, for people.
 pub(crate) fn value_text(view: &Value) -> String {
     let value = view["value"].as_str().unwrap_or_default();
-    if view["encoding"] == "base64" { format!("(base64) {value}") } else { ops::human::many_lines(value) }
+    if view["encoding"] == "base64" { format!("(base64) {value}") } else { rpc::human::many_lines(value) }
 }
 
 pub(crate) fn missing(key: &str) -> OpError {

@@ -1,6 +1,6 @@
 //! `kv.put`: sets a key.
 
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

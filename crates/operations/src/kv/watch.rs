@@ -6,7 +6,7 @@ use base::ErrorCode;
 use base::limits::{API_WAITS_MAX, KV_VALUE_BYTES_MAX};
 use futures::StreamExt;
 use metadata::{KeyChange, KeyChanged, Metadata};
-use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -199,11 +199,11 @@ fn item(change: &KeyChange) -> Result<Item, OpError> {
 }
 
 fn shown(now: &Value) -> String {
-    ops::human::shorten(&value_text(now), VALUE_COLUMNS_MAX)
+    rpc::human::shorten(&value_text(now), VALUE_COLUMNS_MAX)
 }
 
 fn text(item: &Value) -> String {
-    let key = ops::human::text(&item["key"]);
+    let key = rpc::human::text(&item["key"]);
     match item["what"].as_str() {
         Some("watching") => String::new(),
         Some("put") => format!("{} put {key} {}", item["revision"], shown(&item["now"])),

@@ -1,7 +1,7 @@
 //! `lease.grant`: creates a lease.
 
 use metadata::{Command, CommandResult};
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

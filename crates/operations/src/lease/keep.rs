@@ -3,7 +3,7 @@
 use base::limits::API_CONNECTIONS_MAX;
 use base::{LeaseId, Millis, Mono};
 use futures::StreamExt;
-use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -45,7 +45,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .permission(Permission::Operate)
         .guard(Guard::Handler)
         .scope(Scope::Leader)
-        .idempotency(ops::Idempotency::Idempotent)
+        .idempotency(rpc::Idempotency::Idempotent)
         .errors(KEEP_ERRORS)
         // Those who renew once find room beside as many as may listen.
         .limits(Limits { concurrent: API_CONNECTIONS_MAX as u32, ..Limits::default() })

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use base::LeaseId;
-use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +54,7 @@ const COLUMNS: &[Column] = &[
     Column::duration("TTL", "/ttl_ms"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("KEYS", "/key_count"),
-    Column { title: "FIRST KEYS", pointer: "/keys", cell: ops::Cell::List },
+    Column { title: "FIRST KEYS", pointer: "/keys", cell: rpc::Cell::List },
 ];
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -7,12 +7,12 @@ pub(crate) mod revoke;
 
 use base::{ErrorCode, GroupId, LeaseId};
 use engine::{Reply, Request, Target};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 use crate::common::{failure, unexpected};
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![grant::operation(), keep::operation(), list::operation(), revoke::operation()]
 }
 

@@ -9,7 +9,7 @@ use data_encoding::HEXLOWER;
 use engine::{Reply, Request, RequestError, Target};
 use futures::future::{BoxFuture, Either, select};
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord, Metadata};
-use ops::{Call, Example, Human, Idempotency, Limits, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Limits, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -117,7 +117,7 @@ async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
                 Some(lease) => error.hint(format!(
                     "an earlier call with this Idempotency-Key keeps its place in the queue until lease {lease} ends; \
                      to give it up, run `muster lock release {} {lease}`",
-                    ops::human::text(&Value::from(input.name.as_str()))
+                    rpc::human::text(&Value::from(input.name.as_str()))
                 )),
                 None => error,
             })
@@ -312,8 +312,8 @@ fn text(output: &Value) -> String {
     format!(
         "lock {} is yours: lease {lease}, fencing token {}\nrenew it with `muster lease keep {lease}`, free it with `muster \
          lock release {} {lease}`",
-        ops::human::text(&output["name"]),
+        rpc::human::text(&output["name"]),
         output["token"],
-        ops::human::text(&output["name"])
+        rpc::human::text(&output["name"])
     )
 }

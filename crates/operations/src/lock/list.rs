@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use metadata::Metadata;
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

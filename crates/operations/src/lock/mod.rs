@@ -12,9 +12,9 @@ pub(crate) mod release;
 use base::LeaseId;
 use bytes::Bytes;
 use metadata::{KeyRecord, Metadata};
-use ops::OpError;
+use rpc::OpError;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![acquire::operation(), list::operation(), release::operation()]
 }
 

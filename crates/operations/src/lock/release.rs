@@ -2,7 +2,7 @@
 
 use base::{ErrorCode, LeaseId};
 use metadata::{Command, OnceKey};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -65,5 +65,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    format!("lock {} is released", ops::human::text(&output["name"]))
+    format!("lock {} is released", rpc::human::text(&output["name"]))
 }

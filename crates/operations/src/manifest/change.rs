@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ops::human;
+use rpc::human;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

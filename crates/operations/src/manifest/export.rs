@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ops::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -60,7 +60,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<&'static str, V
     }
     for vm in manifest.get_mut("vms").and_then(Value::as_array_mut).into_iter().flatten() {
         match input.with_values {
-            true => ops::require(&call.principal, Role::Operator, name_of(vm))?,
+            true => rpc::require(&call.principal, Role::Operator, name_of(vm))?,
             false => crate::vm::entry::hide_values(vm),
         }
     }

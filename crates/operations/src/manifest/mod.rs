@@ -13,7 +13,7 @@ mod yaml;
 
 use base::ErrorCode;
 use metadata::Metadata;
-use ops::{Call, OpError, Operation};
+use rpc::{Call, OpError, Operation};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

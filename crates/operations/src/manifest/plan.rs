@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use metadata::Metadata;
-use ops::{Call, Example, Guard, Human, Limits, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Human, Limits, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -91,7 +91,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 pub(super) fn read(text: &str) -> Result<(Node, Value), OpError> {
     let file = yaml::read(text)?;
     let mut manifest = typing::value(&file, &SCHEMA, "")?;
-    ops::validate(&SCHEMA, &mut manifest).map_err(|error| {
+    rpc::validate(&SCHEMA, &mut manifest).map_err(|error| {
         let line = file.line_of(error.field.as_deref().unwrap_or_default());
         OpError { hint: error.hint, ..at_line(line, error.message) }
     })?;
@@ -99,7 +99,7 @@ pub(super) fn read(text: &str) -> Result<(Node, Value), OpError> {
 }
 
 fn text(output: &Value) -> String {
-    let notes = items(&output["notes"]).map(|note| format!("note: {}\n", ops::human::text(note)));
+    let notes = items(&output["notes"]).map(|note| format!("note: {}\n", rpc::human::text(note)));
     notes.chain([changes_text(output)]).collect()
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use auth::acl::Acl;
 use base::{ErrorCode, NodeId};
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata};
-use ops::{Call, OpError, human};
+use rpc::{Call, OpError, human};
 use serde_json::Value;
 
 use super::yaml::Node;

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use futures::executor::block_on;
 use metadata::{Command, ImageChange, ImageRecord};
-use ops::{LoopbackOnly, OpError, Output, Registry};
+use rpc::{LoopbackOnly, OpError, Output, Registry};
 use serde_json::{Value, json};
 
 use super::{items, plan};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use ops::{Measure, OpError, human};
+use rpc::{Measure, OpError, human};
 use serde_json::Value;
 
 use super::items;
 use super::yaml::{Content, Node, at_line};
 
-/// The value of `field`, which is empty for the whole file. Bounds and required fields are left to `ops::validate()`.
+/// The value of `field`, which is empty for the whole file. Bounds and required fields are left to `rpc::validate()`.
 pub(super) fn value(node: &Node, schema: &Value, field: &str) -> Result<Value, OpError> {
     let must_be = |what: &str| match field {
         "" => {
@@ -56,7 +56,7 @@ fn unknown(name: &str, line: usize, schema: &Value) -> OpError {
     let known: Vec<&str> = schema["properties"].as_object().into_iter().flatten().map(|(name, _)| &**name).collect();
     // `NAME=VALUE` outside of its list is taken for a key.
     let name = human::shorten(name.split('=').next().unwrap_or_default(), 64);
-    let hint = match ops::nearest(&name, known.iter().copied()) {
+    let hint = match rpc::nearest(&name, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("the fields here are {}", known.join(", ")),
     };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::ErrorCode;
-use ops::{OpError, human};
+use rpc::{OpError, human};
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
 use crate::limits::{MANIFEST_DEPTH_MAX, MANIFEST_EXPANDED_BYTES_MAX};

@@ -1,7 +1,7 @@
 //! `node.drain`: moves a node's work to other nodes for a while.
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use serde_json::Value;
 
 use super::{ByNode, Going, change, left, name};
@@ -38,6 +38,6 @@ async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
 
 fn text(output: &Value) -> String {
     let first = format!("{} is draining: {}; follow its progress with `muster node list`", name(output), left(output));
-    let unmovable = output["unmovable"].as_array().into_iter().flatten().map(ops::human::text);
+    let unmovable = output["unmovable"].as_array().into_iter().flatten().map(rpc::human::text);
     [first].into_iter().chain(unmovable).collect::<Vec<_>>().join("\n")
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use engine::NodeStatus;
 use metadata::Metadata;
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -135,7 +135,7 @@ fn view(metadata: &Metadata, asked: &NodeAnswer, best: Option<&NodeStatus>, hear
         Err(error) => (
             "unreachable",
             match heard {
-                Some(ms) => format!("{}; last heard from {} ago", error.message, ops::human::duration(ms)),
+                Some(ms) => format!("{}; last heard from {} ago", error.message, rpc::human::duration(ms)),
                 None => error.message.clone(),
             },
         ),

@@ -4,7 +4,7 @@ use base::{ErrorCode, Millis, NodeId};
 use compute::{Placement, VmDesired, place};
 use engine::{Reply, Request, Target};
 use metadata::{Command, Metadata, NodeLifecycle};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(crate) mod report;
 pub(crate) mod resume;
 mod wait;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         drain::operation(),
         leave::operation(),
@@ -217,5 +217,5 @@ fn left(output: &Value) -> String {
 }
 
 fn name(output: &Value) -> String {
-    ops::human::text(&output["name"])
+    rpc::human::text(&output["name"])
 }

@@ -6,7 +6,7 @@ use base::{ClusterVersion, GroupId, NodeId};
 use futures::future::{join, join_all};
 use metadata::{Metadata, NodeRecord};
 use minicbor::{Decode, Encode};
-use ops::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;

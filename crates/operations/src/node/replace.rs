@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -67,7 +67,7 @@ fn text(output: &Value) -> String {
         _ => format!(
             "{} is {}: {}; follow its progress with `muster node list`",
             name(output),
-            ops::human::text(&output["lifecycle"]),
+            rpc::human::text(&output["lifecycle"]),
             left(output)
         ),
     }

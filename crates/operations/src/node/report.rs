@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{ErrorCode, Millis};
 use minicbor::{Decode, Encode};
-use ops::{Call, Example, Human, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

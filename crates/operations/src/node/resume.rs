@@ -1,7 +1,7 @@
 //! `node.resume`: lets a drained node take work again.
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use serde_json::Value;
 
 use super::{ByNode, Going, change, name};
@@ -28,5 +28,5 @@ async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    format!("{} is {}", name(output), ops::human::text(&output["lifecycle"]))
+    format!("{} is {}", name(output), rpc::human::text(&output["lifecycle"]))
 }

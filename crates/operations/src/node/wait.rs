@@ -3,7 +3,7 @@
 use base::{ErrorCode, NodeId};
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
-use ops::{Call, Example, FollowUp, Human, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, FollowUp, Human, Method, OpError, Operation, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -7,7 +7,7 @@ mod top;
 mod tree;
 
 use base::Millis;
-use ops::{Call, Limits, OpError, Operation, Scope};
+use rpc::{Call, Limits, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

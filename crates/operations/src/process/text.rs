@@ -1,6 +1,6 @@
 //! Processes as text for people.
 
-use ops::human;
+use rpc::human;
 use serde_json::Value;
 
 use super::{Listing, NodeLoad, Process, Silent};

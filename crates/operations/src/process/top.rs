@@ -1,6 +1,6 @@
 //! `process.top`: the busiest processes of all nodes.
 
-use ops::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

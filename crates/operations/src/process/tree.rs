@@ -1,6 +1,6 @@
 //! `process.tree`: the processes of all nodes, grouped by node, kind and the parts of their names.
 
-use ops::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -79,11 +79,11 @@ fn render(output: Output) -> String {
 }
 
 fn label(entry: &Entry) -> String {
-    let Some(process) = &entry.process else { return ops::human::one_line(&entry.label) };
+    let Some(process) = &entry.process else { return rpc::human::one_line(&entry.label) };
     let counts = [("queue", process.queue), ("restarts", process.restarts)].into_iter();
     let counts = counts.filter_map(|(what, count)| Some(format!("{what} {}", count.filter(|count| *count > 0)?)));
     let facts = [process.state.clone()].into_iter().chain(counts).chain(text::note(process));
-    ops::human::one_line(&format!("{}  {}", entry.label, facts.collect::<Vec<_>>().join(", ")))
+    rpc::human::one_line(&format!("{}  {}", entry.label, facts.collect::<Vec<_>>().join(", ")))
 }
 
 #[cfg(test)]

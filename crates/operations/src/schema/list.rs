@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! `schema.show`: one version of a subject.
 
 use base::ErrorCode;
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

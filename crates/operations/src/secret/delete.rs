@@ -1,7 +1,7 @@
 //! `secret.delete`: removes a secret.
 
 use metadata::{Command, SecretChange};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! `secret.list`: the secrets, without their values.
 
-use ops::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -5,7 +5,7 @@ mod list;
 mod put;
 mod rotate_key;
 
-use ops::{OpError, Operation};
+use rpc::{OpError, Operation};
 
 use crate::Ports;
 

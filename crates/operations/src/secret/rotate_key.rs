@@ -1,6 +1,6 @@
 //! `secret.rotate_key`: starts a new key for secrets.
 
-use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 use auth::sso::Provider;
 use base::Millis;
 use metadata::{SsoChange, SsoSettings};
-use ops::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -90,7 +90,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {
         scopes: scopes.map(str::to_owned).collect(),
         name_claim: input.name_claim,
         groups_claim: input.groups_claim,
-        ca: input.ca.as_deref().map(ops::plain_pem),
+        ca: input.ca.as_deref().map(rpc::plain_pem),
     };
     call.context.issuers.check(&provider).await?;
     // Only now is it known to contain no password.

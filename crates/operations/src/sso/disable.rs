@@ -1,7 +1,7 @@
 //! `sso.disable`: removes the identity provider.
 
 use metadata::SsoChange;
-use ops::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::show::{SsoView, text};
 use crate::Ports;

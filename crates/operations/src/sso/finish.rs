@@ -3,7 +3,7 @@
 use auth::sso::{Callback, Subject};
 use base::ErrorCode;
 use metadata::TokenHolder;
-use ops::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

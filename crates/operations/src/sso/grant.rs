@@ -2,7 +2,7 @@
 
 use auth::Grant;
 use metadata::SsoChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

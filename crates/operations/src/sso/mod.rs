@@ -16,7 +16,7 @@ use std::sync::Arc;
 use auth::sso::Subject;
 use base::ErrorCode;
 use metadata::{Command, Sso, SsoChange};
-use ops::{Call, Limits, OpError, Operation};
+use rpc::{Call, Limits, OpError, Operation};
 
 use self::port::SsoClient;
 use self::show::SsoView;

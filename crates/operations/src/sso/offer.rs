@@ -1,7 +1,7 @@
 //! `sso.offer`: what a login page has to know.
 
 use auth::AccessMode;
-use ops::{Call, Example, Guard, Method, NoInput, OpError, Operation};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 use auth::sso::{Callback, Challenge, Provider, Subject};
 use base::ErrorCode;
 use futures::future::BoxFuture;
-use ops::OpError;
+use rpc::OpError;
 
 /// muster as the client of a provider.
 pub struct SsoClient {

@@ -1,7 +1,7 @@
 //! `sso.revoke`: takes a role from a group of the issuer.
 
 use metadata::SsoChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::grant::Input;
 use super::show::{SsoView, roles};

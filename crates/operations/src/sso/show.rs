@@ -6,7 +6,7 @@ use auth::Grant;
 use auth::sso::{BROWSER_CALLBACK_PATH, TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
 use base::Wall;
 use metadata::{Metadata, SSO_PREFIX, SsoSettings};
-use ops::{Call, Cell, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Cell, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `sso.start`: begins a login at the issuer.
 
 use auth::sso::Challenge;
-use ops::{Call, Example, Guard, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use metadata::NodeRecord;
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -68,16 +68,16 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 fn text(output: &Value) -> String {
     let mut rows = Vec::new();
     for node in output["nodes"].as_array().into_iter().flatten() {
-        let name = ops::human::text(&node["node"]);
+        let name = rpc::human::text(&node["node"]);
         if node["reachable"] == false {
-            let reason = ops::human::text(&node["reason"]);
+            let reason = rpc::human::text(&node["reason"]);
             rows.push(vec![name.clone(), "-".into(), "unreachable".into(), String::new(), String::new(), reason]);
         }
         for task in node["tasks"].as_array().into_iter().flatten() {
-            let cell = |field: &str| ops::human::text(&task[field]);
-            let since = ops::human::duration(task["since_ms"].as_u64().unwrap_or(0));
+            let cell = |field: &str| rpc::human::text(&task[field]);
+            let since = rpc::human::duration(task["since_ms"].as_u64().unwrap_or(0));
             rows.push(vec![name.clone(), cell("path"), cell("state"), since, cell("restarts"), cell("cause")]);
         }
     }
-    ops::human::table(&["NODE", "TASK", "STATE", "SINCE", "RESTARTS", "CAUSE"], &rows)
+    rpc::human::table(&["NODE", "TASK", "STATE", "SINCE", "RESTARTS", "CAUSE"], &rows)
 }

@@ -1,7 +1,7 @@
 //! `tls.export`: what clients have to trust.
 
 use base::ErrorCode;
-use ops::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation};
+use rpc::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -39,5 +39,5 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    ops::human::many_lines(output["pem"].as_str().unwrap_or_default().trim_end())
+    rpc::human::many_lines(output["pem"].as_str().unwrap_or_default().trim_end())
 }

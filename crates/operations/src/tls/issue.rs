@@ -2,7 +2,7 @@
 
 use base::Millis;
 use metadata::{AccessChange, Command, UserChange};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -77,7 +77,7 @@ pub(crate) async fn issue_for(call: &Call<Ports>, user: &str, lifetime: Millis) 
 }
 
 fn text(output: &Value) -> String {
-    ops::human::many_lines(
+    rpc::human::many_lines(
         ["key", "certificate"].map(|part| output[part].as_str().unwrap_or_default()).concat().trim_end(),
     )
 }

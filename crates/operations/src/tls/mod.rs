@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base::ErrorCode;
 use engine::RequestError;
 use metadata::{AuthorityChange, AuthorityRecord, Command, Metadata};
-use ops::{Call, OpError, Operation};
+use rpc::{Call, OpError, Operation};
 use tls::{Authority, Fingerprint};
 
 use crate::common::{command_again, failure, latest};

@@ -6,7 +6,7 @@ use engine::RequestError;
 use futures::future::join_all;
 use metadata::Metadata;
 use minicbor::{Decode, Encode};
-use ops::Call;
+use rpc::Call;
 use tls::Description;
 use tls::limits::CERTIFICATE_WARNING;
 
@@ -110,14 +110,14 @@ pub(crate) fn authority_remedy(metadata: &Metadata) -> &'static str {
 /// Tools such as certbot renew when a third of the lifetime is left, so only the last quarter is a reason to warn.
 pub(crate) fn expiry(valid_from: Wall, expires: Wall, now: Wall) -> Option<String> {
     if now < valid_from {
-        return Some(format!("is not valid for another {}", ops::human::duration(valid_from.0.abs_diff(now.0))));
+        return Some(format!("is not valid for another {}", rpc::human::duration(valid_from.0.abs_diff(now.0))));
     }
     let distance = expires.0.abs_diff(now.0);
     if expires <= now {
-        return Some(format!("expired {} ago", ops::human::duration(distance)));
+        return Some(format!("expired {} ago", rpc::human::duration(distance)));
     }
     let soon = distance <= CERTIFICATE_WARNING.0.min(expires.0.abs_diff(valid_from.0) / 4);
-    soon.then(|| format!("expires in {}", ops::human::duration(distance)))
+    soon.then(|| format!("expires in {}", rpc::human::duration(distance)))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::{AccessChange, Command, UserChange};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -64,5 +64,5 @@ async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Ou
 
 fn text(output: &Value) -> String {
     let revoked = count(output["revoked"].as_u64().unwrap_or_default() as usize, "certificate");
-    format!("revoked {revoked} of {}", ops::human::text(&output["user"]))
+    format!("revoked {revoked} of {}", rpc::human::text(&output["user"]))
 }

@@ -1,7 +1,7 @@
 //! `tls.rotate`: replaces the authority, in two steps so that no client has to be interrupted.
 
 use metadata::{AuthorityChange, Command};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -52,7 +52,7 @@ async fn run(call: Call<Ports>, Input { finish }: Input) -> Result<Output, OpErr
 }
 
 fn text(output: &Value) -> String {
-    let fingerprint = ops::human::text(&output["fingerprint"]);
+    let fingerprint = rpc::human::text(&output["fingerprint"]);
     if output["finished"] == true {
         return format!("the cluster's only authority is now {fingerprint}");
     }

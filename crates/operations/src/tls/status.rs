@@ -3,7 +3,7 @@
 use auth::Role;
 use base::Wall;
 use metadata::Metadata;
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -107,13 +107,13 @@ fn text(output: &Value) -> String {
         ];
         Some(rows(list))
             .filter(|rows| !rows.is_empty())
-            .map(|rows| ops::human::json_table(&[&first, more].concat(), &rows))
+            .map(|rows| rpc::human::json_table(&[&first, more].concat(), &rows))
     };
     let fingerprint = [Column::plain("FINGERPRINT", "/fingerprint")];
     let none = || "no certificate authority: `muster access enable` creates one".to_owned();
     let mut parts = vec![table("authorities", "AUTHORITY", &fingerprint).unwrap_or_else(none)];
     parts.extend(table("nodes", "NODE", &[Column::plain("SOURCE", "/source"), Column::plain("VALID FOR", "/hosts")]));
     parts.extend(table("users", "USER", &fingerprint));
-    parts.extend(rows("warnings").iter().map(|warning| format!("warning: {}", ops::human::text(warning))));
+    parts.extend(rows("warnings").iter().map(|warning| format!("warning: {}", rpc::human::text(warning))));
     parts.join("\n\n")
 }

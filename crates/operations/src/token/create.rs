@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use base::{ErrorCode, Millis, Wall};
 use metadata::{Command, CommandResult, Metadata, token_hash};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -112,7 +112,7 @@ fn output(metadata: &Metadata, id: u64, secret: [u8; 32], uses: u32, expires: Wa
 }
 
 fn text(output: &Value) -> String {
-    let field = |name: &str| output.get(name).map(ops::human::text).unwrap_or_default();
+    let field = |name: &str| output.get(name).map(rpc::human::text).unwrap_or_default();
     let note = match field("token").parse() {
         Ok(token) if only_here(&token) => {
             "Only this host can use it, because the members listen for other nodes on loopback. To let other hosts join, \

@@ -1,6 +1,6 @@
 //! `token.list`: the join tokens, without their secrets.
 
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Column, Example, Human, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

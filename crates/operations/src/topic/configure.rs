@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use metadata::Command;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -69,8 +69,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    let name = ops::human::text(&output["name"]);
-    let text = match ops::human::text(&output["config"]).as_str() {
+    let name = rpc::human::text(&output["name"]);
+    let text = match rpc::human::text(&output["config"]).as_str() {
         "" => format!("topic {name} has the default settings"),
         settings => format!("topic {name} is configured: {settings}"),
     };

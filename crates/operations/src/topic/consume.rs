@@ -11,7 +11,7 @@ use engine::ReadPartition;
 use futures::future::try_join_all;
 use futures::stream::select_all;
 use futures::{StreamExt, TryStreamExt};
-use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -120,7 +120,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<RecordView>, OpErr
     if let Some(group) = &input.group {
         // Starting elsewhere moves the group, as `group reset` does.
         let role = if input.from.is_some() || input.tail.is_some() { Role::Operator } else { Role::Viewer };
-        ops::require(&call.principal, role, group)?;
+        rpc::require(&call.principal, role, group)?;
     }
     let metadata = latest(&call).await?;
     let topic = super::find(&metadata, &input.name)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use metadata::Command;
 use metadata::cluster_settings::NUM_PARTITIONS;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -85,7 +85,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
 
 fn text(output: &Value) -> String {
     let partitions = output["partitions"].as_u64().unwrap_or(0);
-    let name = ops::human::text(&output["name"]);
+    let name = rpc::human::text(&output["name"]);
     format!("topic {name} is created: {}", crate::common::count(partitions as usize, "partition"))
         + &super::notes_text(output)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use metadata::cluster_settings::NUM_PARTITIONS;
 use metadata::{Command, Metadata, TopicRecord};
-use ops::{Call, OpError, Role};
+use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use crate::manifest::{Change, Kind, Planner, concise, items, typed};
 use crate::{Ports, rights};
 
 pub(crate) const KIND: Kind =
-    Kind { list: "topics", noun: "topic", schema: ops::schema_of::<Entry>, present, absent, export };
+    Kind { list: "topics", noun: "topic", schema: rpc::schema_of::<Entry>, present, absent, export };
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Entry {

@@ -1,7 +1,7 @@
 //! `topic.delete`: deletes a topic and its records.
 
 use metadata::{Command, EVENTS_TOPIC};
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -54,5 +54,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    format!("topic {} is deleted", ops::human::text(&output["name"]))
+    format!("topic {} is deleted", rpc::human::text(&output["name"]))
 }

@@ -1,7 +1,7 @@
 //! `topic.describe`: shows a topic and its partitions.
 
 use metadata::{Metadata, TopicRecord};
-use ops::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -141,7 +141,7 @@ fn settings(metadata: &Metadata, topic: &TopicRecord) -> Vec<SettingView> {
 }
 
 fn text(output: &Value) -> String {
-    let mut text = ops::human::record(LINES, &output["topic"]);
+    let mut text = rpc::human::record(LINES, &output["topic"]);
     let rows: Vec<Vec<String>> = output["partitions"]
         .as_array()
         .into_iter()
@@ -149,27 +149,27 @@ fn text(output: &Value) -> String {
         .map(|row| {
             let cell = |name: &str| match &row[name] {
                 Value::Null => "unknown".to_owned(),
-                value => ops::human::text(value),
+                value => rpc::human::text(value),
             };
             ["partition", "group", "leader", "term", "high_watermark", "replicas", "voters"].map(cell).to_vec()
         })
         .collect();
     let header = ["PARTITION", "GROUP", "LEADER", "TERM", "HIGH WATERMARK", "REPLICAS", "VOTERS"];
     text.push_str("\n\n");
-    text.push_str(&ops::human::table(&header, &rows));
+    text.push_str(&rpc::human::table(&header, &rows));
     for row in output["partitions"].as_array().into_iter().flatten().filter(|row| !row["assigned"].is_null()) {
         text.push_str(&format!(
             "\npartition {} is assigned to {}",
             row["partition"],
-            ops::human::text(&row["assigned"])
+            rpc::human::text(&row["assigned"])
         ));
     }
     text.push_str("\n\n");
-    text.push_str(&ops::human::json_table(SETTINGS, output["settings"].as_array().map_or(&[], Vec::as_slice)));
+    text.push_str(&rpc::human::json_table(SETTINGS, output["settings"].as_array().map_or(&[], Vec::as_slice)));
     text.push_str(&super::notes_text(&output["topic"]));
     for silent in output["unreachable"].as_array().into_iter().flatten() {
         text.push_str("\nno answer from ");
-        text.push_str(&ops::human::text(silent));
+        text.push_str(&rpc::human::text(silent));
     }
     text
 }

@@ -1,7 +1,7 @@
 //! Templates for records, such as `{partition}:{offset} {value}`.
 
 use jiff::Timestamp;
-use ops::OpError;
+use rpc::OpError;
 
 use super::records::RecordView;
 

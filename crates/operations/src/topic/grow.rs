@@ -1,7 +1,7 @@
 //! `topic.grow`: adds partitions to a topic.
 
 use metadata::Command;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{ErrorCode, GroupId};
 use engine::GroupView;
 use metadata::{Metadata, TopicRecord};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -30,7 +30,7 @@ pub(crate) mod scan;
 mod search;
 mod wait;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         configure::operation(),
         reassign::operation(),
@@ -87,7 +87,7 @@ fn caveats(config: &[(String, String)]) -> Vec<String> {
 
 /// The `notes` of an output, each on a new line.
 pub(crate) fn notes_text(output: &serde_json::Value) -> String {
-    crate::manifest::items(&output["notes"]).map(|note| format!("\nnote: {}", ops::human::text(note))).collect()
+    crate::manifest::items(&output["notes"]).map(|note| format!("\nnote: {}", rpc::human::text(note))).collect()
 }
 
 /// The leader's own view of each group, among all answers: of the highest term, if two claim it.
@@ -128,7 +128,7 @@ pub(crate) async fn metadata_with(call: &Call<Ports>, name: &str) -> Result<Arc<
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a TopicRecord, OpError> {
     metadata.topics.get(name).ok_or_else(|| {
         let error = OpError::new(ErrorCode::NotFound, format!("there is no topic {name:?}"));
-        match ops::nearest(name, metadata.topics.keys().map(String::as_str)) {
+        match rpc::nearest(name, metadata.topics.keys().map(String::as_str)) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),
             None => error.hint("see all topics with `muster topic list`"),
         }

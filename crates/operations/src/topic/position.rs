@@ -3,7 +3,7 @@
 use base::{ErrorCode, GroupId, Mono};
 use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
 use jiff::Timestamp;
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 
 use crate::Ports;
 use crate::common::{failure, unexpected};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::ErrorCode;
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, Target};
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -173,6 +173,6 @@ fn values(input: &Input) -> Result<Vec<Option<Bytes>>, OpError> {
 
 fn text(output: &Value) -> String {
     let records = count(output["records"].as_u64().unwrap_or(0) as usize, "record");
-    let name = ops::human::text(&output["name"]);
+    let name = rpc::human::text(&output["name"]);
     format!("{records} written to {name}, partition {}, from offset {} on", output["partition"], output["offset"])
 }

@@ -1,7 +1,7 @@
 //! `topic.reassign`: moves the replicas of a partition.
 
 use metadata::{Command, Reassignment};
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -83,9 +83,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    let replicas = ops::human::text(&output["replicas"]);
+    let replicas = rpc::human::text(&output["replicas"]);
     match &output["assigned"] {
         Value::Null => format!("the partition is on {replicas}, and is placed automatically"),
-        assigned => format!("the partition is on {replicas}, and is assigned to {}", ops::human::text(assigned)),
+        assigned => format!("the partition is on {replicas}, and is assigned to {}", rpc::human::text(assigned)),
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use data_encoding::BASE64;
 use engine::PartitionBatches;
-use ops::OpError;
+use rpc::OpError;
 use schemars::JsonSchema;
 use serde::Serialize;
 use stream::record::decode_batch;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use base::Millis;
 use futures::future::join_all;
-use ops::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `topic.wait`: follows the reassignments of a topic.
 
 use metadata::Metadata;
-use ops::{Call, Example, FollowUp, Guard, Human, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, FollowUp, Guard, Human, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

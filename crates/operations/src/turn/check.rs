@@ -1,7 +1,7 @@
 //! `node.can-restart`: whether the cluster can spare a node.
 
 use base::ErrorCode;
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
 
 use super::{Clearance, Input, clear, text};
 use crate::Ports;

@@ -1,7 +1,7 @@
 //! `node.end-turn`: gives the turn to restart back.
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -49,5 +49,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 
 fn text(output: &Value) -> String {
     let has = if output["ended"] == true { "no longer has" } else { "does not have" };
-    format!("{} {has} the turn to restart", ops::human::text(&output["node"]))
+    format!("{} {has} the turn to restart", rpc::human::text(&output["node"]))
 }

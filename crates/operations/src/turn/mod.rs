@@ -10,7 +10,7 @@ mod take;
 
 use base::{ErrorCode, Incarnation, Millis, NodeId};
 use metadata::{KeyExpect, Metadata};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,7 +23,7 @@ const KEY: &str = "muster/restart-turn";
 /// A replica is in sync if it has what was committed this long ago.
 const LAG_MAX: Millis = Millis(500);
 
-pub(crate) fn operations() -> Vec<ops::Operation<Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<Ports>> {
     vec![check::operation(), end::operation(), take::operation()]
 }
 
@@ -108,9 +108,9 @@ fn text(output: &Value) -> String {
         Some(all @ [first, ..]) => format!(
             "; {} with fewer than three voters will be unavailable meanwhile, such as {}",
             count(all.len(), "group"),
-            ops::human::text(first)
+            rpc::human::text(first)
         ),
         _ => String::new(),
     };
-    format!("{} can restart now{pauses}", ops::human::text(&output["node"]))
+    format!("{} can restart now{pauses}", rpc::human::text(&output["node"]))
 }

@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::{Command, KeyLife};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{Clearance, Input, KEY, clear, text, unchanged};
 use crate::Ports;

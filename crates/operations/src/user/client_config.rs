@@ -6,7 +6,7 @@ use auth::AccessMode;
 use auth::scram::ScramMechanism;
 use base::ErrorCode;
 use metadata::UserRecord;
-use ops::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `user.create`: creates a user with a password.
 
 use metadata::AccessChange;
-use ops::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use auth::Grant;
 use metadata::{AccessChange, Command, Metadata, UserChange};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use crate::manifest::{Change, Kind, Planner, concise, typed};
 use crate::{Ports, access};
 
 pub(crate) const KIND: Kind =
-    Kind { list: "users", noun: "user", schema: ops::schema_of::<Entry>, present, absent, export };
+    Kind { list: "users", noun: "user", schema: rpc::schema_of::<Entry>, present, absent, export };
 
 #[derive(Deserialize, JsonSchema)]
 struct Entry {

@@ -1,7 +1,7 @@
 //! `user.delete`: deletes a user.
 
 use metadata::AccessChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use serde_json::Value;
 
 use super::{ByName, Named};

@@ -1,7 +1,7 @@
 //! `user.grant`: gives a user a role.
 
 use metadata::UserChange;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{ByRole, Roles};
 use crate::Ports;

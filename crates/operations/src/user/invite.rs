@@ -3,7 +3,7 @@
 use auth::scram::ScramRecord;
 use base::NodeId;
 use metadata::{AccessChange, Metadata, TokenHolder, UserChange};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use auth::Role;
 use metadata::UserRecord;
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Permission};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! `user.logout`: ends all logins of a user.
 
 use metadata::{AccessChange, UserChange};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use serde_json::Value;
 
 use super::{ByName, Named};

@@ -16,7 +16,7 @@ use auth::limits::{PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 use auth::scram::ScramRecord;
 use auth::{Grant, Role};
 use metadata::{AccessChange, Metadata, UserChange, UserRecord};
-use ops::{Call, Limits, OpError, Operation, human, require};
+use rpc::{Call, Limits, OpError, Operation, human, require};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

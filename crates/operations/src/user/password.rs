@@ -2,7 +2,7 @@
 
 use auth::Identity;
 use metadata::{AccessChange, UserChange};
-use ops::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `user.revoke`: takes a role from a user.
 
 use metadata::UserChange;
-use ops::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{ByRole, Roles};
 use crate::Ports;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::{Millis, VmId};
 use compute::{VmPhase, VmRecord};
 use minicbor::{Decode, Encode};
-use ops::Call;
+use rpc::Call;
 use schemars::JsonSchema;
 use serde::Serialize;
 

@@ -7,7 +7,7 @@ use base::{ClusterVersion, ErrorCode, Millis, Mono};
 use compute::VmDesired;
 use futures::future::{Either, select};
 use metadata::{Command, Metadata};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;

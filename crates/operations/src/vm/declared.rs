@@ -3,7 +3,7 @@
 use base::ErrorCode;
 use compute::{ImageKind, ImageRef, VmDesired, VmPhase, VmRecord, VmSpec};
 use metadata::{Command, ImageRecord, Metadata};
-use ops::{Call, OpError, Role, require};
+use rpc::{Call, OpError, Role, require};
 use serde_json::{Value, json};
 
 use super::entry::{SENSITIVE, comparable, describe, hidden, key_of};
@@ -20,7 +20,7 @@ const IMAGE_KEPT: &str = "its image has a newer version, which does not fit its 
 const NOT_PULLED: &str = "(to be pulled)";
 
 fn schema() -> Value {
-    let mut schema = ops::schema_of::<Settings>();
+    let mut schema = rpc::schema_of::<Settings>();
     schema["properties"]["name"] = json!({ "type": "string", "maxLength": base::limits::VM_NAME_BYTES_MAX });
     schema["properties"]["state"] = json!({ "enum": ["present", "running", "stopped", "absent"] });
     schema["required"] = json!(["name"]);

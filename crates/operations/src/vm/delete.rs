@@ -1,7 +1,7 @@
 //! `vm.delete`: deletes a virtual machine and its disk, but not its console.
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -43,5 +43,5 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
 
 fn text(output: &Value) -> String {
     let gone = if output["gone"] == true { "is deleted" } else { "will be deleted, with its root disk; volumes stay" };
-    format!("vm {} {gone}", ops::human::text(&output["name"]))
+    format!("vm {} {gone}", rpc::human::text(&output["name"]))
 }

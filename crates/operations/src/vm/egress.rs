@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use compute::{EgressHosts, EgressRule, is_closed_to_guests};
 use metadata::Metadata;
-use ops::OpError;
+use rpc::OpError;
 
 /// VMs have their addresses from here on.
 const VM_ADDRESS_FIRST: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);

@@ -1,7 +1,7 @@
 //! `vm.explain`: why a virtual machine runs where it does, or nowhere.
 
 use compute::{Host, Placement, place};
-use ops::{Call, Column, Example, Human, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Human, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! `vm.history`: what happened to a virtual machine, from the cluster's events.
 
 use base::Millis;
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

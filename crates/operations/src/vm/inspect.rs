@@ -1,6 +1,6 @@
 //! `vm.inspect`: everything the cluster knows about one virtual machine.
 
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

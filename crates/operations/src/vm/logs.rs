@@ -1,7 +1,7 @@
 //! `vm.logs`: shows the console of a virtual machine. It is read from a topic, so the VM or its node may be gone.
 
 use futures::StreamExt;
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;

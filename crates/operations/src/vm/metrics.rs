@@ -2,7 +2,7 @@
 
 use base::VmId;
 use minicbor::{Decode, Encode};
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

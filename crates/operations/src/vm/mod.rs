@@ -3,7 +3,7 @@
 use base::ErrorCode;
 use compute::{Fencing, VmRecord};
 use metadata::Metadata;
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ pub(crate) mod stop;
 pub(crate) mod update;
 pub(crate) mod wait;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         create::operation(),
         delete::operation(),
@@ -154,7 +154,7 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
 
 /// The state in a serialized [`VmView`]. An older node sends only the phase.
 fn state_text(vm: &serde_json::Value) -> String {
-    ops::human::text(vm.get("state").unwrap_or(&vm["phase"]))
+    rpc::human::text(vm.get("state").unwrap_or(&vm["phase"]))
 }
 
 /// The VM of that name.
@@ -165,7 +165,7 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VmRecor
 /// There is no such VM.
 pub(crate) fn missing(metadata: &Metadata, name: &str) -> OpError {
     let error = OpError::new(ErrorCode::NotFound, format!("there is no VM {name:?}"));
-    match ops::nearest(name, metadata.vm_names.keys().map(String::as_str)) {
+    match rpc::nearest(name, metadata.vm_names.keys().map(String::as_str)) {
         Some(near) => error.hint(format!("did you mean `{near}`?")),
         None => error.hint("`muster vm list` shows all VMs"),
     }

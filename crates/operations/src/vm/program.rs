@@ -2,7 +2,7 @@
 
 use compute::{GuestFile, HealthCheck, Program, SecretUse};
 use metadata::limits::VM_SECRETS_MAX;
-use ops::OpError;
+use rpc::OpError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -205,7 +205,7 @@ fn is_signal(text: &str) -> bool {
 
 fn duration(field: &str, text: Option<&str>, least_ms: u64) -> Result<Option<u64>, OpError> {
     let Some(text) = text else { return Ok(None) };
-    let ms = if text == "0" { Some(0) } else { ops::parse_time(text) };
+    let ms = if text == "0" { Some(0) } else { rpc::parse_time(text) };
     match ms.filter(|ms| (least_ms..=DURATION_MS_MAX).contains(ms)) {
         None => Err(must_be(field, &format!("a time with its unit, from {least_ms}ms to 24h"), text)),
         ms => Ok(ms),

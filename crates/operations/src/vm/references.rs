@@ -2,7 +2,7 @@
 
 use compute::VolumeMount;
 use metadata::Metadata;
-use ops::OpError;
+use rpc::OpError;
 
 use super::program::is_guest_path;
 use super::settings::must_be;

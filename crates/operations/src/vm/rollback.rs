@@ -2,7 +2,7 @@
 
 use base::{ClusterVersion, ErrorCode};
 use compute::VmSpec;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope, require};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope, require};
 
 use super::ByName;
 use super::update::{Output, WAIT, replace_spec, text};

@@ -245,7 +245,7 @@ fn an_exit_with_0_is_stable_only_without_a_restart() {
     for (restart, expected) in [("on-failure", None), ("always", Some("VM web ended and is restarted: exit code 0"))] {
         let world = running(json!({ "restart": restart }));
         let waiting = world.output("vm.wait", json!({ "name": "web", "until": "stable" }));
-        let Ok(ops::Output::Stream(steps)) = waiting else { panic!("vm.wait streams") };
+        let Ok(rpc::Output::Stream(steps)) = waiting else { panic!("vm.wait streams") };
         let mut steps = futures::executor::block_on_stream(steps);
         steps.next().unwrap().unwrap();
         finish(&world, 0);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::limits::VM_CPUS_EMULATED_MAX;
 use compute::{ImageKind, Network, Restart, VmOptions, VmSpec};
 use metadata::Metadata;
-use ops::{FollowUp, Local, OpError, Operation, Role};
+use rpc::{FollowUp, Local, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -122,11 +122,11 @@ pub(super) fn default_memory_mib(spec: &VmSpec) -> u64 {
 
 impl Settings {
     /// Whoever controls a VM can read its image, volumes and secrets, so naming them requires a role for each.
-    pub fn authorize(&self, call: &ops::Call<crate::Ports>, metadata: &Metadata) -> Result<(), OpError> {
+    pub fn authorize(&self, call: &rpc::Call<crate::Ports>, metadata: &Metadata) -> Result<(), OpError> {
         let volumes = self.volume.iter().flatten().filter_map(|mount| mount.split(':').next());
         volumes
             .chain(self.program.secrets())
-            .try_for_each(|name| ops::require(&call.principal, Role::Operator, name))?;
+            .try_for_each(|name| rpc::require(&call.principal, Role::Operator, name))?;
         self.image.iter().try_for_each(|image| crate::image::authorize(call, metadata, image))
     }
 
@@ -238,12 +238,12 @@ pub(super) fn set<T>(setting: &mut T, given: Option<T>) {
 
 /// An error that quotes the beginning of what was given.
 pub(super) fn must_be(field: &str, what: &str, given: &str) -> OpError {
-    OpError::field(field, format!("must be {what}, is \"{}\"", ops::human::shorten(given, 80)))
+    OpError::field(field, format!("must be {what}, is \"{}\"", rpc::human::shorten(given, 80)))
 }
 
 fn size(field: &str, text: &str, least: u64) -> Result<u64, OpError> {
     let what = format!("a size with its unit, from {}M to {}T", least >> 20, SIZE_BYTES_MAX >> 40);
-    ops::parse_size(text)
+    rpc::parse_size(text)
         .filter(|bytes| (least..=SIZE_BYTES_MAX).contains(bytes))
         .ok_or_else(|| must_be(field, &what, text))
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use compute::{HealthCheck, Restart, VmOptions, VolumeMount};
-use ops::human::{bytes, duration};
+use rpc::human::{bytes, duration};
 use schemars::JsonSchema;
 use serde::Serialize;
 

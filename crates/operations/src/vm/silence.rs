@@ -8,7 +8,7 @@ use compute::{LEASE_NODES_MIN, VmRecord};
 use engine::{NodeStatus, Reply, Request, Target};
 use futures::future::join_all;
 use metadata::Metadata;
-use ops::Call;
+use rpc::Call;
 
 use crate::Ports;
 use crate::common::{NodeAnswer, node_name, within};
@@ -77,7 +77,7 @@ impl SilentNodes {
         let ms = *self.nodes.get(&node)?;
         let name = node_name(metadata, node);
         let reason = match ms {
-            Some(ms) => format!("its node {name} has been unreachable for {}", ops::human::duration(ms)),
+            Some(ms) => format!("its node {name} has been unreachable for {}", rpc::human::duration(ms)),
             None => format!("its node {name} is unreachable"),
         };
         Some(Silence { ms, reason })

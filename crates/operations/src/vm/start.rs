@@ -1,7 +1,7 @@
 //! `vm.start`: starts a stopped or failed virtual machine.
 
 use metadata::Command;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use serde_json::Value;
 
 use super::{ByName, VmView};
@@ -27,5 +27,5 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    format!("vm {} will start (now {})", ops::human::text(&output["name"]), super::state_text(output))
+    format!("vm {} will start (now {})", rpc::human::text(&output["name"]), super::state_text(output))
 }

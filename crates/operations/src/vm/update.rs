@@ -3,7 +3,7 @@
 use base::{ClusterVersion, ErrorCode, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
-use ops::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -154,7 +154,7 @@ pub(super) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
 }
 
 pub(super) fn text(output: &Value, done: &str) -> String {
-    let name = ops::human::text(&output["name"]);
+    let name = rpc::human::text(&output["name"]);
     match output["changed"] == true {
         true => format!("vm {name} {done} (now {})", super::state_text(output)),
         false => format!("vm {name} has these settings already"),

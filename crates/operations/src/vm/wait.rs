@@ -8,7 +8,7 @@ use compute::{StartId, UNCLEAN_SHUTDOWN, VmPhase, VmRecord};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::Metadata;
-use ops::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -304,7 +304,7 @@ fn text(item: &Value) -> String {
         text.push_str(&format!(", {health}"));
     }
     if let Some(reason) = vm["reason"].as_str().filter(|reason| !reason.is_empty()) {
-        text.push_str(&format!(": {}", ops::human::one_line(reason)));
+        text.push_str(&format!(": {}", rpc::human::one_line(reason)));
     }
     text
 }

@@ -1,7 +1,7 @@
 //! `volume.clone`: creates a volume as a copy of another.
 
 use compute::VolumeChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

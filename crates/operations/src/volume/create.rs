@@ -4,7 +4,7 @@ use base::{ErrorCode, NodeId};
 use compute::VolumeChange;
 use futures::future::join_all;
 use metadata::Metadata;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

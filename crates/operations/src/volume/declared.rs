@@ -3,7 +3,7 @@
 use base::NodeId;
 use compute::{VolumeChange, VolumeRecord};
 use metadata::{Command, Metadata};
-use ops::{Call, OpError, Role, require};
+use rpc::{Call, OpError, Role, require};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use crate::common::{find_node, node_name};
 use crate::manifest::{Change, Kind, Planner, concise, exact_size, items, name_of, typed};
 
 pub(crate) const KIND: Kind =
-    Kind { list: "volumes", noun: "volume", schema: ops::schema_of::<Entry>, present, absent, export };
+    Kind { list: "volumes", noun: "volume", schema: rpc::schema_of::<Entry>, present, absent, export };
 
 #[derive(Deserialize, JsonSchema)]
 struct Entry {

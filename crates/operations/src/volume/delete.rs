@@ -1,7 +1,7 @@
 //! `volume.delete`: deletes a volume and its snapshots.
 
 use compute::VolumeChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -30,7 +30,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(|output| format!("volume {} is deleted", ops::human::text(&output["name"]))))
+        .human(Human::Text(|output| format!("volume {} is deleted", rpc::human::text(&output["name"]))))
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {

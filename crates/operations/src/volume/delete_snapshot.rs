@@ -1,7 +1,7 @@
 //! `volume.delete-snapshot`: deletes one snapshot.
 
 use compute::VolumeChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use serde_json::Value;
 
 use super::BySnapshot;
@@ -32,6 +32,6 @@ async fn run(call: Call<Ports>, input: BySnapshot) -> Result<BySnapshot, OpError
 }
 
 fn text(output: &Value) -> String {
-    let [name, snapshot] = ["name", "snapshot"].map(|field| ops::human::text(&output[field]));
+    let [name, snapshot] = ["name", "snapshot"].map(|field| rpc::human::text(&output[field]));
     format!("snapshot {snapshot} of volume {name} is deleted")
 }

@@ -1,7 +1,7 @@
 //! `volume.grow`: makes a volume larger.
 
 use compute::VolumeChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -1,6 +1,6 @@
 //! `volume.inspect`: one volume, with its snapshots and files.
 
-use ops::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -97,8 +97,8 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
 }
 
 fn text(output: &Value) -> String {
-    let record = ops::human::record(LINES, output);
+    let record = rpc::human::record(LINES, output);
     let snapshots = output["snapshots"].as_array().filter(|snapshots| !snapshots.is_empty());
-    let table = snapshots.map(|snapshots| ops::human::json_table(SNAPSHOTS, snapshots)).unwrap_or_default();
+    let table = snapshots.map(|snapshots| rpc::human::json_table(SNAPSHOTS, snapshots)).unwrap_or_default();
     format!("{}\n\n{table}", record.trim_end()).trim_end().to_owned()
 }

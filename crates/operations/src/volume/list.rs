@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use ops::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -20,7 +20,7 @@ use base::ErrorCode;
 use compute::{VmDesired, VolumeRecord};
 use futures::future::{Either, select};
 use metadata::Metadata;
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,7 +29,7 @@ use crate::Ports;
 use crate::common::{age_ms, latest, node_name};
 use crate::vm::SilentNodes;
 
-pub(crate) fn operations() -> Vec<ops::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
         clone::operation(),
         create::operation(),
@@ -131,7 +131,7 @@ fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, 
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeRecord, OpError> {
     metadata.volumes.get(name).ok_or_else(|| {
         let error = OpError::new(ErrorCode::NotFound, format!("there is no volume {name}"));
-        match ops::nearest(name, metadata.volumes.keys().map(String::as_str)) {
+        match rpc::nearest(name, metadata.volumes.keys().map(String::as_str)) {
             Some(near) => error.hint(format!("did you mean `{near}`?")),
             None => error.hint(format!("`muster volume create {name}` creates it")),
         }
@@ -155,11 +155,11 @@ pub(crate) async fn outwait_deleted_vms(call: &Call<Ports>, name: &str) -> Resul
 /// The field `size` in MiB, rounded up.
 fn size_mib(size: &str) -> Result<u64, OpError> {
     let wrong = || OpError::field("size", format!("must be a size with a unit, such as 512M or 20G, not {size:?}"));
-    ops::parse_size(size).map(|bytes| bytes.div_ceil(1 << 20)).ok_or_else(wrong)
+    rpc::parse_size(size).map(|bytes| bytes.div_ceil(1 << 20)).ok_or_else(wrong)
 }
 
 /// Such as `volume data is created: 10 GiB on node1`.
 fn summary(volume: &Value, what: &str) -> String {
-    let [name, node] = ["name", "node"].map(|field| ops::human::text(&volume[field]));
-    format!("volume {name} {what}: {} on {node}", ops::human::mebibytes(volume["size_mib"].as_u64().unwrap_or(0)))
+    let [name, node] = ["name", "node"].map(|field| rpc::human::text(&volume[field]));
+    format!("volume {name} {what}: {} on {node}", rpc::human::mebibytes(volume["size_mib"].as_u64().unwrap_or(0)))
 }

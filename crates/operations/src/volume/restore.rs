@@ -1,7 +1,7 @@
 //! `volume.restore`: takes a volume back to a snapshot.
 
 use compute::VolumeChange;
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
 
 use super::BySnapshot;
 use super::task::{self, Step, Task};

@@ -7,7 +7,7 @@ use compute::VolumeChange;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::{Command, CommandResult, Metadata};
-use ops::{Call, OpError, Typed};
+use rpc::{Call, OpError, Typed};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -123,7 +123,7 @@ impl Task {
 
 /// A step as text; `done` says what has happened to the volume in the end.
 pub(super) fn text(step: &Value, done: &str) -> String {
-    let [name, state, node] = ["name", "state", "node"].map(|field| ops::human::text(&step["volume"][field]));
+    let [name, state, node] = ["name", "state", "node"].map(|field| rpc::human::text(&step["volume"][field]));
     match step["percent"].as_u64() {
         _ if step["volume"].is_null() => "the volume is deleted".to_owned(),
         _ if step["done"] == true => format!("volume {name} {done}"),

@@ -1,6 +1,6 @@
 //! `volume.wait`: follows the change of a volume that is in progress.
 
-use ops::{Call, Example, Human, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Human, Method, OpError, Operation, Scope, Typed};
 
 use super::ByName;
 use super::task::{self, Step, Task};

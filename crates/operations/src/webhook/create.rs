@@ -1,7 +1,7 @@
 //! `webhook.create`: has events sent to a URL.
 
 use metadata::{Command, EVENTS, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookFormat, WebhookTarget, is_event_of};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -83,7 +83,7 @@ fn check_event(selector: &str) -> Result<(), OpError> {
     }
     let selector = human::shorten(selector, 80);
     let error = OpError::field("event", format!("must name an event or its subject, is {selector:?}"));
-    Err(match ops::nearest(&selector, names()) {
+    Err(match rpc::nearest(&selector, names()) {
         Some(near) => error.hint(format!("did you mean `{near}`?")),
         None => error.hint("for example `node.lost` or `vm`; docs/reference/events.md lists all"),
     })

@@ -1,7 +1,7 @@
 //! `webhook.delete`: removes a webhook.
 
 use metadata::{Command, WebhookChange};
-use ops::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

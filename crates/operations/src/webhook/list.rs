@@ -1,6 +1,6 @@
 //! `webhook.list`: the webhooks, and whether their events arrive.
 
-use ops::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 

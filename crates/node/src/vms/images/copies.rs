@@ -12,7 +12,7 @@ use engine::RequestError;
 use metadata::ImageChange;
 use minicbor::{Decode, Encode};
 use operations::{HostCall, Hosts};
-use ops::OpError;
+use rpc::OpError;
 use runtime::Clock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Mutex, OwnedMutexGuard};

@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt};
 use images::{Built, Job, Remote, Status};
 use metadata::{ImageChange, ImageRecord};
 use operations::{ImageImport, ImageOrigin, Images, ImportStep};
-use ops::OpError;
+use rpc::OpError;
 use runtime::Clock;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -12,7 +12,7 @@ use base::{ErrorCode, GroupId, NodeId};
 use engine::{Reply, Request, RequestError, Target};
 use images::Store;
 use metadata::{Command, CommandResult, ImageChange, Metadata};
-use ops::OpError;
+use rpc::OpError;
 use tokio::sync::{RwLock, Semaphore, oneshot};
 
 use super::VmHost;
@@ -85,7 +85,7 @@ impl ImageHost {
             .spawn(move || drop(answer.send(work(&store))))
             .map_err(|error| failed(error.into()))?;
         let panicked =
-            |_| OpError::new(ErrorCode::Internal, "work on an image panicked").hint(ops::remedy(ErrorCode::Internal));
+            |_| OpError::new(ErrorCode::Internal, "work on an image panicked").hint(rpc::remedy(ErrorCode::Internal));
         answered.await.map_err(panicked)?.map_err(failed)
     }
 

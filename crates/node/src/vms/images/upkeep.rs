@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metadata::ImageChores;
-use ops::OpError;
+use rpc::OpError;
 use tokio::time::sleep;
 
 use super::{ImageHost, failed};

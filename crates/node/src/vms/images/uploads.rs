@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::ErrorCode;
 use images::Scratch;
-use ops::OpError;
+use rpc::OpError;
 use tokio::sync::Mutex;
 
 use super::ImageHost;

@@ -1,8 +1,8 @@
 //! Which records a search wants, and how much of them it shows.
 
 use bytes::Bytes;
-use ops::OpError;
 use regex::bytes::{Regex, RegexBuilder};
+use rpc::OpError;
 use schemars::JsonSchema;
 use serde::Serialize;
 use stream::Record;

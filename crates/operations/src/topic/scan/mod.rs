@@ -13,7 +13,7 @@ use std::ops::Range;
 use base::{ErrorCode, GroupId, Millis, Mono};
 use engine::{PartitionBatches, ReadPartition};
 use futures::future::{BoxFuture, join_all};
-use ops::{Call, OpError};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

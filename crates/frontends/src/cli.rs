@@ -1,0 +1,385 @@
+//! The command line of a registry: `muster NOUN VERB POSITIONAL --flags`, one command per operation.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use clap::builder::{PossibleValuesParser, StyledStr};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use rpc::{Local, Measure, OpError, Registry, Spec};
+use serde_json::{Map, Value};
+
+use crate::http::{coerce, kind};
+use crate::local;
+
+/// What a command line asks for.
+#[derive(Clone, Debug)]
+pub struct Wanted<'r> {
+    pub spec: &'r Spec,
+    /// Checked against the operation's schema.
+    pub input: Value,
+    /// The operation to carry out afterwards, with its input.
+    pub then: Option<(&'r Spec, Value)>,
+}
+
+/// Which commands are built with their arguments and long help. Building all of them takes longer than most calls.
+#[derive(Clone, Copy, Debug)]
+pub enum Detail<'a> {
+    /// All commands, as completions and manuals need them.
+    All,
+    /// The commands that this command line could select. The others have only their names and summaries.
+    ForLine(&'a [OsString]),
+}
+
+impl Detail<'_> {
+    /// Whether a command or group of this name is among them.
+    #[must_use]
+    pub fn includes(self, name: &str) -> bool {
+        match self {
+            Detail::All => true,
+            Detail::ForLine(words) => words.iter().any(|word| word == name),
+        }
+    }
+}
+
+/// The commands of all operations, grouped by their first word, in order.
+pub fn commands<C: Send + Sync + 'static>(registry: &Registry<C>, detail: Detail<'_>) -> Vec<Command> {
+    let mut groups: BTreeMap<&str, Vec<Command>> = BTreeMap::new();
+    let mut alone = Vec::new();
+    for spec in registry.specs().filter(|spec| spec.flag_of().is_none()) {
+        let command = |word: &'static str, group: Option<&str>| {
+            let command = Command::new(word).about(spec.summary).visible_aliases(spec.aliases);
+            let is_named = detail.includes(word) || spec.aliases.iter().any(|alias| detail.includes(alias));
+            if is_named && group.is_none_or(|group| detail.includes(group)) {
+                with_details(command, spec).args(flags(registry, spec))
+            } else {
+                command
+            }
+        };
+        match spec.command_words().as_slice() {
+            [word] => alone.push(command(word, None)),
+            [group, verb, ..] => groups.entry(group).or_default().push(command(verb, Some(group))),
+            [] => {}
+        }
+    }
+    alone.extend(groups.into_iter().map(|(group, verbs)| {
+        let names: Vec<&str> = verbs.iter().map(Command::get_name).collect();
+        Command::new(group.to_owned())
+            .about(format!("{group}: {}", names.join(", ")))
+            .subcommands(verbs)
+            .subcommand_required(true)
+            .arg_required_else_help(true)
+    }));
+    alone.sort_by(|a, b| a.get_name().cmp(b.get_name()));
+    alone
+}
+
+/// The flags of an operation's command that stand for other operations.
+fn flags<C: Send + Sync + 'static>(registry: &Registry<C>, base: &Spec) -> impl Iterator<Item = Arg> {
+    let words = base.command_words();
+    let flag = move |spec: &Spec| {
+        let (_, flag) = spec.flag_of().filter(|(of, _)| *of == words)?;
+        Some(Arg::new(flag).long(flag).action(ArgAction::SetTrue).help(spec.summary))
+    };
+    registry.specs().filter_map(flag)
+}
+
+fn with_details(command: Command, spec: &Spec) -> Command {
+    let mut command = command.long_about(format!("{}.\n\n{}", spec.summary, spec.docs)).args(arguments(spec));
+    if let Some(then) = spec.follow_up {
+        command = command.arg(Arg::new(then.flag).long(then.flag).action(ArgAction::SetTrue).help(then.help));
+    }
+    if !spec.examples.is_empty() {
+        let width = spec.examples.iter().map(|example| example.command.len()).max().unwrap_or(0);
+        let lines = spec.examples.iter().map(|e| format!("\n  {:<width$}  {}", e.command, e.says));
+        command = command.after_help(format!("Examples:{}", lines.collect::<String>()));
+    }
+    command
+}
+
+/// The arguments and flags for an operation's input. Their ids are the names of the fields.
+#[must_use]
+pub fn arguments(spec: &Spec) -> Vec<Arg> {
+    let mut all = Vec::new();
+    for (index, field) in spec.positional.iter().chain(&spec.trailing).enumerate() {
+        if let Some((name, schema)) = spec.fields().find(|(name, _)| name == field) {
+            let arg = argument(name, schema).index(index + 1).value_name(name.to_uppercase().replace('_', "-"));
+            all.push(arg.required(spec.requires(name)).last(spec.trailing == Some(name)));
+            if let Some((_, letter)) = spec.short.iter().find(|(short, _)| short == field) {
+                let arg = argument(name, schema).id(alternative(name)).long(flag(spec, name)).short(*letter);
+                all.push(arg.conflicts_with(*field).help("The same as the argument"));
+            }
+        }
+    }
+    for (name, schema) in spec.fields().filter(|(name, _)| !is_positional(spec, name)) {
+        let mut arg = argument(name, schema).long(flag(spec, name)).required(spec.requires(name));
+        if let Some((_, letter)) = spec.short.iter().find(|(field, _)| *field == name) {
+            arg = arg.short(*letter);
+        }
+        match local::of(spec, name) {
+            Some(how) => all.extend(local::arguments(how, arg)),
+            None => all.push(arg),
+        }
+    }
+    all
+}
+
+fn is_positional(spec: &Spec, field: &str) -> bool {
+    spec.positional.contains(&field) || spec.trailing == Some(field)
+}
+
+pub(crate) fn flag(spec: &Spec, field: &str) -> String {
+    match local::of(spec, field) {
+        Some(rpc::Local::Files) => "file".to_owned(),
+        Some(rpc::Local::Secret) => field.replace('_', "-") + "-file",
+        _ => field.replace('_', "-"),
+    }
+}
+
+/// The id of the flag that stands in for a positional argument.
+fn alternative(field: &str) -> String {
+    format!("{field}_flag")
+}
+
+fn argument(name: &str, schema: &Value) -> Arg {
+    let mut help =
+        schema.get("description").and_then(Value::as_str).unwrap_or_default().trim_end_matches('.').to_owned();
+    let default = match schema.get("default") {
+        None | Some(Value::Null | Value::Bool(_) | Value::Object(_) | Value::Array(_)) => String::new(),
+        Some(default) => format!(" [default: {}]", rpc::human::text(default)),
+    };
+    let arg = Arg::new(name.to_owned()).value_name(name.to_uppercase().replace('_', "-"));
+    let arg = match (kind(schema), Measure::of(name)) {
+        ("boolean", _) => return arg.help(help).action(ArgAction::SetTrue),
+        ("array", _) => arg.action(ArgAction::Append),
+        ("object", _) => arg.action(ArgAction::Append).value_name("KEY=VALUE"),
+        ("integer", Some(measure)) => {
+            help.push_str(&format!("; a unit may follow, such as {}", measure.example));
+            arg.value_name("N")
+        }
+        ("integer" | "number", _) => arg.value_name("N"),
+        _ => arg,
+    };
+    let arg = arg.help(help + &default).allow_negative_numbers(true);
+    match choices(schema) {
+        choices if choices.is_empty() => arg,
+        choices => arg.value_parser(PossibleValuesParser::new(choices)),
+    }
+}
+
+/// The texts that an enumeration allows.
+fn choices(schema: &Value) -> Vec<String> {
+    let listed = schema.get("enum").and_then(Value::as_array).into_iter().flatten();
+    let options = ["oneOf", "anyOf"].iter().filter_map(|key| schema.get(key)?.as_array()).flatten();
+    let nested = options.flat_map(|option| {
+        option.get("const").into_iter().chain(option.get("enum").and_then(Value::as_array).into_iter().flatten())
+    });
+    listed.chain(nested).filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// Parses words again of which one begins with a dash and is no flag, so that clap refused them with `error`. Where a value is
+/// required, as in `muster kv put jvm -Xmx512m`, the word is taken for that, unless it looks like a mistyped flag.
+///
+/// # Errors
+/// The same error, with a tip that passes the whole word as a value.
+pub fn with_dashes(command: &Command, words: &[OsString], mut error: clap::Error) -> Result<ArgMatches, clap::Error> {
+    let context = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) => Some(text.as_str()),
+        _ => None,
+    };
+    // Of `-Xmx512m` clap names only `-X`. A flag without its value, such as `-o`, is the last word.
+    let dashed = |word: &&str| word.len() > 1 && word.starts_with('-');
+    let mut texts = words.iter().filter_map(|word| word.to_str()).take_while(|word| *word != "--").filter(dashed);
+    let word = match (error.kind(), context(ContextKind::InvalidArg), context(ContextKind::InvalidValue)) {
+        (ErrorKind::UnknownArgument, Some(wrong), _) if wrong.starts_with('-') => {
+            texts.find(|word| word.starts_with(wrong))
+        }
+        (ErrorKind::InvalidValue, _, Some("")) => {
+            texts.last().filter(|word| words.last().is_some_and(|last| last == word))
+        }
+        _ => None,
+    };
+    let Some(word) = word else { return Err(error) };
+    let like_a_flag = error.get(ContextKind::SuggestedArg).is_some();
+    if error.kind() == ErrorKind::UnknownArgument
+        && !like_a_flag
+        && let Ok(matches) = taking_dashes(command.clone()).try_get_matches_from(words)
+    {
+        return Ok(matches);
+    }
+    let mut leaf = command;
+    for word in words.iter().filter_map(|word| word.to_str()) {
+        leaf = leaf.find_subcommand(word).unwrap_or(leaf);
+    }
+    if leaf.get_positionals().next().is_some() {
+        let tip = StyledStr::from(format!("to pass '{word}' as a value, use '-- {word}'"));
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+    }
+    Err(error)
+}
+
+/// The same commands, whose required positional arguments may be anything that is no flag.
+fn taking_dashes(command: Command) -> Command {
+    let command = command.mut_args(|arg| match arg.is_positional() && arg.is_required_set() {
+        true => arg.allow_hyphen_values(true),
+        false => arg,
+    });
+    command.mut_subcommands(taking_dashes)
+}
+
+/// What the matched words ask for; `None` if they are no operation's.
+///
+/// # Errors
+/// An input that the operation's schema refuses, naming the field.
+pub fn wanted<'r, C: Send + Sync + 'static>(
+    registry: &'r Registry<C>,
+    matches: &ArgMatches,
+) -> Result<Option<Wanted<'r>>, OpError> {
+    let mut words = Vec::new();
+    let mut at = matches;
+    while let Some((word, inner)) = at.subcommand() {
+        words.push(word);
+        at = inner;
+    }
+    let Some(base) = registry.specs().find(|spec| spec.command_words() == words) else { return Ok(None) };
+    let flagged = |spec: &&Spec| spec.flag_of().is_some_and(|(of, flag)| of == words && at.get_flag(flag));
+    let spec = registry.specs().find(flagged).unwrap_or(base);
+    let input = input(spec, at).map_err(|error| as_typed(spec, error))?;
+    let then = match spec.follow_up.filter(|then| at.get_flag(then.flag)) {
+        None => None,
+        Some(then) => registry.get(then.operation).map(|next| {
+            let shared =
+                spec.positional.iter().filter_map(|name| Some(((*name).to_owned(), input.get(*name)?.clone())));
+            (next.spec(), Value::Object(shared.collect::<Map<_, _>>()))
+        }),
+    };
+    Ok(Some(Wanted { spec, input, then }))
+}
+
+fn input(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
+    let mut input = fields(spec, matches)?;
+    rpc::validate(spec.input(), &mut input)?;
+    Ok(input)
+}
+
+/// The input that was given with any of an operation's [`arguments`], not yet validated.
+///
+/// # Errors
+/// A value that is given twice, or a local file that cannot be used.
+pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
+    let given = |id: &str| -> Vec<String> {
+        matches.try_get_many::<String>(id).ok().flatten().into_iter().flatten().cloned().collect()
+    };
+    let mut input = Map::new();
+    for (name, schema) in spec.fields() {
+        let texts = [given(name), given(&alternative(name))].concat();
+        let value = match (local::of(spec, name), kind(schema)) {
+            (Some(how @ Local::Environment), _) => {
+                let of_files = local::read_env_files(&given(local::ENV_FILE));
+                let of_files = of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem))?;
+                local::value(how, &[of_files, texts].concat()).map_err(|problem| OpError::field(name, problem))?
+            }
+            (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem))?,
+            (None, "boolean") => matches!(matches.try_get_one(name), Ok(Some(true))).then_some(Value::Bool(true)),
+            _ if texts.is_empty() => None,
+            (None, "integer") => Some(coerce(name, schema, &counted(name, texts))?),
+            _ => Some(coerce(name, schema, &texts)?),
+        };
+        input.extend(value.map(|value| (name.to_owned(), value)));
+    }
+    Ok(Value::Object(input))
+}
+
+/// Values with a unit as the number that the field wants: `512M` as 512 where it counts MiB.
+fn counted(name: &str, texts: Vec<String>) -> Vec<String> {
+    let Some(measure) = Measure::of(name) else { return texts };
+    texts.into_iter().map(|text| measure.count(&text).map_or(text, |count| count.to_string())).collect()
+}
+
+/// The same error for somebody who typed flags and arguments: it calls a field as the command line does.
+#[must_use]
+pub fn as_typed(spec: &Spec, error: OpError) -> OpError {
+    let Some(field) = error.field.as_deref() else { return error };
+    // An entry of a map or list, such as `labels.zone`, is given with the flag of the whole.
+    let name = field.split(['.', '[']).next().unwrap_or(field);
+    let typed = |name: &str| match is_positional(spec, name) {
+        true => format!("<{}>", name.to_uppercase().replace('_', "-")),
+        false => format!("--{}", flag(spec, name)),
+    };
+    let rename = |text: &str| {
+        let named = text.replacen(&format!("`{field}`"), &format!("{}{}", typed(name), &field[name.len()..]), 1);
+        spec.fields().fold(named, |text, (name, _)| text.replace(&format!("`{name}`"), &typed(name)))
+    };
+    OpError { message: rename(&error.message), hint: error.hint.as_deref().map(rename), ..error }
+}
+
+#[cfg(test)]
+mod tests {
+    use rpc::{Call, Method, Operation};
+    use schemars::JsonSchema;
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Deserialize, JsonSchema)]
+    #[allow(dead_code)]
+    struct Put {
+        key: String,
+        value: String,
+        ttl_s: Option<u32>,
+        expect: Option<String>,
+    }
+
+    #[derive(Deserialize, JsonSchema)]
+    #[allow(dead_code)]
+    struct List {
+        prefix: Option<String>,
+        keys_only: Option<bool>,
+    }
+
+    fn registry() -> Registry<()> {
+        let put = |_: Call<()>, _: Put| async { Ok(0) };
+        let list = |_: Call<()>, _: List| async { Ok(0) };
+        Registry::new(vec![
+            Operation::new("kv.put", "Set a key", (Method::Put, "/v1/kv/{key}"), put).positional(&["key", "value"]),
+            Operation::new("kv.list", "List keys", (Method::Get, "/v1/kv"), list).positional(&["prefix"]),
+        ])
+        .unwrap()
+    }
+
+    /// The input that a line stands for, or what is said instead.
+    fn input(line: &str) -> Result<Value, String> {
+        let registry = registry();
+        let command = Command::new("muster").subcommands(commands(&registry, Detail::All));
+        let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        let matches = command.clone().try_get_matches_from(&words);
+        let matches =
+            matches.or_else(|error| with_dashes(&command, &words, error)).map_err(|error| error.to_string())?;
+        Ok(wanted(&registry, &matches).unwrap().unwrap().input)
+    }
+
+    #[test]
+    fn values_may_begin_with_a_dash() {
+        for value in ["-5", "-1.5", "-1e5", "-", "-Xmx512m", "-rf", "--verbose", "-- -5", "-- --ttl-s"] {
+            let put = input(&format!("muster kv put k {value}")).unwrap_or_else(|error| panic!("{value}: {error}"));
+            assert_eq!(put, serde_json::json!({ "key": "k", "value": value.trim_start_matches("-- ") }));
+        }
+        assert_eq!(input("muster kv put -k -v --ttl-s 5").unwrap()["ttl_s"], 5);
+        assert_eq!(input("muster kv put k 8 --expect -7").unwrap()["expect"], "-7");
+        assert_eq!(input("muster kv list -5").unwrap()["prefix"], "-5");
+    }
+
+    #[test]
+    fn a_mistyped_flag_is_no_value_and_the_tip_has_the_whole_word() {
+        for (line, tips) in [
+            ("muster kv put k --ttl-", &["'--ttl-s'", "'-- --ttl-'"][..]),
+            ("muster kv put k v -Xmx512m", &["unexpected argument '-X'"]),
+            ("muster kv put k --ttl-s", &["a value is required", "'-- --ttl-s'"]),
+            ("muster kv list -Xmx512m", &["'-- -Xmx512m'"]),
+            ("muster kv list --keys", &["'--keys-only'", "'-- --keys'"]),
+        ] {
+            let said = input(line).expect_err(line);
+            assert!(tips.iter().all(|tip| said.contains(tip)), "{line}: {said}");
+        }
+    }
+}

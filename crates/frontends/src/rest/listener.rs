@@ -1,0 +1,107 @@
+//! Where connections come from: TCP with or without TLS, or a Unix socket.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use tls::{AcceptError, Acceptor};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+
+use super::idle::{Activity, Source};
+use super::websocket::AfterUpgrade;
+
+/// A bound socket.
+pub enum Listener {
+    Tcp(TcpListener, Acceptor),
+    Unix(UnixListener),
+}
+
+/// Without certificates.
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Listener {
+        Listener::Tcp(listener, Acceptor::default())
+    }
+}
+
+impl Listener {
+    pub(super) async fn accept(&self) -> io::Result<Accepted> {
+        match self {
+            Listener::Tcp(listener, acceptor) => {
+                listener.accept().await.map(|(stream, peer)| Accepted::Tcp(stream, peer, acceptor.clone()))
+            }
+            Listener::Unix(listener) => listener.accept().await.map(|(stream, _)| Accepted::Unix(stream)),
+        }
+    }
+}
+
+/// A connection from which nothing has been read.
+pub(super) enum Accepted {
+    Tcp(TcpStream, SocketAddr, Acceptor),
+    Unix(UnixStream),
+}
+
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+/// What is known of a connection. Each of its requests has it as an extension.
+#[derive(Clone)]
+pub(super) struct Connection {
+    pub peer: SocketAddr,
+    /// The node's certificates, if the connection is encrypted.
+    pub tls: Option<Acceptor>,
+    pub certificate: Option<auth::CertificateProof>,
+    pub socket: Option<rpc::SocketPeer>,
+    pub activity: Arc<Activity>,
+    pub after_upgrade: AfterUpgrade,
+}
+
+impl Connection {
+    pub fn of(extensions: &axum::http::Extensions) -> &Connection {
+        extensions.get().expect("the server adds it to every request")
+    }
+}
+
+impl Accepted {
+    /// A Unix socket counts as loopback.
+    pub fn peer(&self) -> SocketAddr {
+        match self {
+            Accepted::Tcp(_, peer, _) => *peer,
+            Accepted::Unix(_) => (Ipv4Addr::LOCALHOST, 0).into(),
+        }
+    }
+
+    pub fn source(&self) -> Source {
+        match self {
+            Accepted::Tcp(_, peer, _) => Source::of(peer.ip()),
+            Accepted::Unix(stream) => Source::User(stream.peer_cred().map_or(u32::MAX, |peer| peer.uid())),
+        }
+    }
+
+    /// Finds out who is there. Over TCP that waits for the client's first byte.
+    pub async fn open(self, activity: Arc<Activity>) -> Result<(Box<dyn Duplex>, Connection), AcceptError> {
+        let (peer, after_upgrade) = (self.peer(), AfterUpgrade::default());
+        let plain = Connection { peer, tls: None, certificate: None, socket: None, activity, after_upgrade };
+        match self {
+            Accepted::Tcp(stream, _, acceptor) => {
+                let _ = stream.set_nodelay(true);
+                let stream = acceptor.accept(stream).await?;
+                let (tls, certificate) =
+                    (stream.is_encrypted().then_some(acceptor), stream.client_certificate().map(|it| it.proof));
+                Ok((Box::new(stream), Connection { tls, certificate, ..plain }))
+            }
+            Accepted::Unix(stream) => {
+                let socket = Some(crate::socket::peer_of(&stream));
+                Ok((Box::new(stream), Connection { socket, ..plain }))
+            }
+        }
+    }
+
+    /// The socket is non-blocking and its buffer empty, so a short text either fits at once or is lost.
+    pub fn close_with(self, text: &str) {
+        let _ = match self {
+            Accepted::Tcp(stream, ..) => rustix::io::write(stream, text.as_bytes()),
+            Accepted::Unix(stream) => rustix::io::write(stream, text.as_bytes()),
+        };
+    }
+}
