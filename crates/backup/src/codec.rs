@@ -93,9 +93,10 @@ impl Codec {
     }
 }
 
-/// Does what takes a core or waits for a disk on another thread.
+/// Runs work that takes a core or waits for a disk on another thread. Without a runtime, as in the simulator, it runs at once.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return work() };
+    match runtime.spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(done) => done,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down.

@@ -1,5 +1,5 @@
 //! Backups in a directory or in S3: chunks named by their content, and one file for each backup that lists its chunks.
-//! docs/contribute/design/backups.md has the format.
+//! docs/contribute/design/background-work.md has the format.
 //!
 //! Invariants: a backup exists once its file does, which is written last. Nothing is returned that does not match its
 //! hash. A chunk is removed only if every backup could be read and none needs it. No error shows a credential. This
@@ -25,5 +25,5 @@ pub use error::{Error, Result};
 pub use file::{Backup, Listed, Summary};
 pub use repository::Repository;
 pub use retention::Retention;
-pub use store::{Location, S3Options, Store};
+pub use store::{Backend, Entry, Location, S3Options, Store};
 pub use writer::Writer;

@@ -33,7 +33,7 @@ impl Store {
         self.put(&path, Vec::new()).await?;
         let renew = async {
             loop {
-                tokio::time::sleep(STORE_LOCK_LIFETIME / 10).await;
+                self.backend.sleep(STORE_LOCK_LIFETIME / 10).await;
                 if let Err(error) = self.put(&path, Vec::new()).await {
                     return error;
                 }
@@ -44,6 +44,7 @@ impl Store {
             work.await
         };
         let outcome = tokio::select! {
+            biased;
             outcome = work => outcome,
             error = renew => Err(error.into()),
         };
@@ -68,7 +69,7 @@ impl Store {
         // Without another owner's lock, nothing that is older than ours is still being written.
         let alone = locks.iter().all(|entry| entry.name.rsplit_once('.').is_some_and(|(holder, _)| holder == owner));
         let margin_ms = if alone { 0 } else { STORE_LOCK_LIFETIME.as_millis() as i64 };
-        self.remove_unfinished(now.saturating_sub(margin_ms)).await;
+        self.backend.remove_unfinished(now.saturating_sub(margin_ms)).await;
         Ok(())
     }
 }

@@ -106,7 +106,7 @@ impl Repository {
         let owned = passphrase.map(str::to_owned);
         let config =
             Config { format: FORMAT, encryption: blocking(move || owned.as_deref().map(WrappedKey::new)).await };
-        store.make_private().await?;
+        store.backend.make_private().await?;
         store.put(CONFIG, serde_json::to_vec(&config).expect("it has only numbers")).await?;
         Repository::open(store, passphrase).await
     }

@@ -1,6 +1,6 @@
 //! A volume in the cluster's state. Its files are on one node, which carries out one task at a time.
 
-use base::{ErrorCode, NodeId, Wall};
+use base::{ErrorCode, NodeId, VmId, Wall};
 use minicbor::{Decode, Encode};
 
 /// Volumes in a cluster.
@@ -81,6 +81,16 @@ pub struct VolumeTask {
     pub id: u64,
     #[n(1)]
     pub change: VolumeChange,
+}
+
+/// A task, with the records that its host needs to carry it out.
+pub struct VolumeWork {
+    pub task: VolumeTask,
+    pub volume: VolumeRecord,
+    /// The volume that a clone is made from; otherwise the volume itself.
+    pub source: VolumeRecord,
+    /// The VMs that have `source`.
+    pub users: Vec<VmId>,
 }
 
 /// What a user can ask for. The first two make a new volume.

@@ -89,18 +89,6 @@ impl Store {
         Ok(digest_of(&self.path(digest)?)? == digest)
     }
 
-    /// Reads a file, and removes it if its content does not match its digest.
-    ///
-    /// # Errors
-    /// If it cannot be read or removed.
-    pub fn remove_if_damaged(&self, digest: &str) -> Result<()> {
-        if self.is_sound(digest)? {
-            return Ok(());
-        }
-        tracing::warn!(digest, "this node's copy of an image is damaged and is removed");
-        self.remove(digest)
-    }
-
     /// Removes a file. A hypervisor that has it open can still read it.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The alerts that were announced. They are part of the state so that the next leader does not announce them again.
 
+use base::simulation::{Plant, planted};
 use base::{NodeId, Wall};
 use minicbor::{Decode, Encode};
 use serde_json::json;
@@ -82,6 +83,7 @@ impl Metadata {
     #[must_use]
     pub fn is_new_alert(&self, alert: &Alert) -> bool {
         self.alerts.get(&alert.key).is_none_or(|known| known.alert.severity < alert.severity)
+            || planted(Plant::AlertRaisedAgain)
     }
 
     pub(crate) fn change_alert(&mut self, context: Context, change: &AlertChange) -> CommandResult {

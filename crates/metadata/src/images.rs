@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::simulation::{Plant, planted};
 use base::{ErrorCode, NodeId, Wall, hash64};
 use compute::{ImageRef, VmRecord};
 use minicbor::{Decode, Encode};
@@ -148,9 +149,10 @@ impl Metadata {
     /// The files that names, VMs or a restore refer to, by digest.
     #[must_use]
     pub fn needed_images(&self) -> BTreeMap<&str, &ImageRef> {
-        let all = self.images.values().map(|record| &record.image).chain(self.image_users().map(|(_, image)| image));
-        let all = all.chain(self.restoring().into_iter().flat_map(|staged| &staged.images));
-        all.map(|image| (image.digest.as_str(), image)).collect()
+        let named = self.images.values().map(|record| &record.image);
+        let booted = self.image_users().map(|(_, image)| image).filter(|_| !planted(Plant::ImagesOfVmsNotNeeded));
+        let staged = self.restoring().into_iter().flat_map(|staged| &staged.images);
+        named.chain(booted).chain(staged).map(|image| (image.digest.as_str(), image)).collect()
     }
 
     /// The nodes that have a file, by id.

@@ -41,7 +41,6 @@ pub(crate) struct Views {
     pub audit: crate::audit::Backlog,
     leaders: RwLock<BTreeMap<GroupId, LeaderInfo>>,
     unreachable: RwLock<BTreeSet<NodeId>>,
-    pub beam: crate::beam::Holdings,
     lagging: RwLock<BTreeSet<(GroupId, NodeId)>>,
     readers: RwLock<BTreeMap<GroupId, Arc<PartitionReader>>>,
 }
@@ -60,7 +59,6 @@ impl Default for Views {
             audit: Default::default(),
             leaders: RwLock::default(),
             unreachable: RwLock::default(),
-            beam: crate::beam::Holdings::default(),
             lagging: RwLock::default(),
             readers: RwLock::default(),
         }

@@ -1,7 +1,7 @@
 //! A node: the core on its thread, and around it everything that acts: disk threads, peers, hypervisors, listeners.
 //!
-//! Drivers carry out effects and hand in what happened. Nothing here decides: what a node does is decided in `engine`,
-//! and what this crate adds is order at start and stop.
+//! Drivers carry out effects and hand in what happened. Nothing here decides: what a node does is decided in `engine`
+//! and `workers`. This crate adds the order at start and stop.
 //!
 //! ```text
 //!                  ┌───────────── core thread ─────────────┐
@@ -14,10 +14,8 @@
 mod access;
 mod activity;
 mod addresses;
-mod alerts;
 mod audit;
-mod backups;
-mod beam;
+mod background;
 mod config;
 mod console;
 mod data_dir;
@@ -32,7 +30,10 @@ mod fixtures;
 mod formation;
 mod groups;
 mod handle;
+mod health;
 mod host;
+mod image_store;
+mod imports;
 pub mod inspect;
 mod join;
 mod journals;
@@ -48,14 +49,12 @@ mod ports;
 pub mod recover;
 mod report;
 mod schema_registry;
-mod services;
 mod sso;
 mod start;
 mod tasks;
 mod tls;
 mod vault;
 mod vms;
-mod webhooks;
 
 pub use config::*;
 pub use data_dir::lock_dir;

@@ -19,8 +19,8 @@ use crate::error::NodeError;
 use crate::handle::NodeHandle;
 use crate::metrics::Scraper;
 use crate::observe::{Clock, Watcher};
-use crate::services::Services;
 use crate::tls::Renewer;
+use crate::vault::Vault;
 use crate::{schema_registry, tasks};
 
 /// Connections that wait to be accepted. Beyond it, a burst of them delays everybody by seconds.
@@ -110,21 +110,24 @@ impl Listeners {
         self.kafka.connections()
     }
 
-    /// Serves all until `stop`. Cancelled is what is returned once the API has let its calls end.
+    /// Serves all until `stop`. The returned token is cancelled once the API has let its calls end.
     pub fn serve(
         self,
-        handle: NodeHandle,
-        (services, images, vault): (Services, Arc<dyn operations::Images>, crate::vault::Vault),
+        images: Arc<dyn operations::Images>,
+        vault: Vault,
         scraper: Scraper,
         host_names: Vec<String>,
         tree: &Supervisor,
         stop: &CancellationToken,
     ) -> Result<CancellationToken, NodeError> {
+        let handle = scraper.handle.clone();
+        let services = scraper.services.clone();
         let start = |reason: String| NodeError::Start { what: "the API", reason };
         let operations = operations::registry().map_err(|error| start(error.to_string()))?;
         tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
         tasks::start(tree, "listeners/removal", stop_once_removed(handle.clone(), stop.clone()))?;
-        let (shared, io_threads) = (Arc::new(handle.clone()), services.transport().io_threads());
+        let shared = Arc::new(handle.clone());
+        let io_threads = scraper.transport.io_threads();
         let ports = Ports {
             core: shared.clone(),
             console: shared.clone(),

@@ -3,7 +3,7 @@
 use operations::GetPeerPaths;
 use transport::Transport;
 
-use crate::services::Services;
+use workers::Services;
 
 pub(crate) fn serve(services: &Services, transport: Transport) {
     services.answer(move |GetPeerPaths| {

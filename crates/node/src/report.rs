@@ -11,7 +11,7 @@ use operations::{GetNodeReport, NodeReport};
 
 use crate::config::Config;
 use crate::metrics::Scraper;
-use crate::services::Services;
+use workers::Services;
 
 /// With the log, this fits into a message between nodes.
 const METRICS_BYTES_MAX: usize = 2 << 20;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use base::simulation::{Plant, planted};
 use bytes::Bytes;
 
 use crate::restored::without_producer;
@@ -128,6 +129,9 @@ impl Export {
             }
         }
         match self.pass {
+            Pass::Stable if fetched.batches.is_empty() && planted(Plant::BackupEndsAtOpenTransaction) => {
+                self.end = self.position;
+            }
             Pass::Stable if fetched.batches.is_empty() => {
                 self.open_at.get_or_insert(self.position);
                 self.pass = Pass::Markers(self.position);
@@ -156,10 +160,14 @@ impl Export {
     fn take_records(&mut self, fetched: &Fetched) -> Result<Vec<Bytes>, BatchError> {
         let mut kept = Vec::new();
         for batch in &fetched.batches {
-            if self.position >= self.end {
+            let skips_at_end = planted(Plant::BackupSkipsBatchAtEnd);
+            if self.position >= self.end && !skips_at_end {
                 break;
             }
             let header = BatchHeader::parse(batch)?;
+            if skips_at_end && header.base_offset == self.end {
+                continue;
+            }
             if header.last_offset() < self.position {
                 continue;
             }

@@ -53,7 +53,7 @@ mod write_out;
 
 pub use confinement::{Confinement, Restriction};
 pub use detect::{find_hypervisor, missing_disk_tools};
-pub use disks::{CopyProgress, IncomingVolume, VolumeWork};
+pub use disks::{CopyProgress, IncomingVolume};
 pub use error::VmmError;
 pub use event::{Accelerator, AdoptedVm, AgentInfo, ExitReason, Hypervisor, StartVm, VmEvent, VmEventKind};
 pub use guest::{Guest, SecretSource, Terminal};

@@ -38,6 +38,7 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("kafka", 6),
     ("schemas", 6),
     ("operations", 6),
+    ("workers", 6),
     ("frontends", 6),
     ("beam-lab", 6),
     ("mcp", 6),
@@ -61,6 +62,7 @@ const WITHIN_LAYER: &[(&str, &str, &str)] = &[
     ("journal", "wire", "the journal stores payloads in the encodings of `wire`"),
     ("multiraft", "wire", "Raft messages and entries have their shapes in `wire`"),
     ("rpc", "auth", "callers of operations and Kafka clients have the same identities"),
+    ("workers", "operations", "workers answer the calls that operations send to hosts, and share their ports"),
     ("coordinator", "auth", "what a pattern matches depends on who has subscribed to it"),
     ("coordinator", "wire", "its commands and requests are encoded as `wire` does it"),
 ];

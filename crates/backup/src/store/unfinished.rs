@@ -2,27 +2,25 @@
 //! under a name that listings hide. S3 keeps nothing of a PUT that breaks off.
 
 use std::fs::DirEntry;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::{BACKUPS, CHUNKS, LOCKS, Store};
+use super::{BACKUPS, CHUNKS, LOCKS};
 use crate::limits::STORE_REQUEST_TIMEOUT;
 
-impl Store {
-    /// Removes half-written files that were last changed before this time of the store's clock. A file that cannot be
-    /// removed only takes space, and the next call tries again.
-    pub(crate) async fn remove_unfinished(&self, before_ms: i64) {
-        let (Some(root), Ok(before_ms)) = (self.directory.clone(), u64::try_from(before_ms)) else { return };
-        let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before_ms);
-        let work = crate::codec::blocking(move || {
-            let chunk_folders = entries(&root.join(CHUNKS)).map(|entry| entry.path());
-            let files = chunk_folders.chain([root.join(BACKUPS)]).flat_map(|folder| entries(&folder));
-            remove_older(files, before);
-            // Locks are written without holding one.
-            remove_older(entries(&root.join(LOCKS)), before - STORE_REQUEST_TIMEOUT);
-        });
-        let _ = tokio::time::timeout(STORE_REQUEST_TIMEOUT, work).await;
-    }
+/// Removes those that were last changed before `before_ms`. A file that cannot be removed only takes space, and the next call
+/// tries again.
+pub(super) async fn remove(root: PathBuf, before_ms: i64) {
+    let Ok(before_ms) = u64::try_from(before_ms) else { return };
+    let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before_ms);
+    let work = crate::codec::blocking(move || {
+        let chunk_folders = entries(&root.join(CHUNKS)).map(|entry| entry.path());
+        let files = chunk_folders.chain([root.join(BACKUPS)]).flat_map(|folder| entries(&folder));
+        remove_older(files, before);
+        // Locks are written without holding one.
+        remove_older(entries(&root.join(LOCKS)), before - STORE_REQUEST_TIMEOUT);
+    });
+    let _ = tokio::time::timeout(STORE_REQUEST_TIMEOUT, work).await;
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = DirEntry> + use<> {

@@ -263,6 +263,30 @@ super::table! {
             "The cluster version rises before all members support it.",
         CommandsNotGated "commands-not-gated"
             "Commands are proposed before all members can read them.",
+        BackupSkipsBatchAtEnd "backup-skips-batch-at-end"
+            "A backup skips the batch behind its end, takes the next one for a gap of compaction, and goes on.",
+        BackupEndsAtOpenTransaction "backup-ends-at-open-transaction"
+            "A backup leaves out the committed records behind an open transaction.",
+        BackupReusesOldSnapshot "backup-reuses-old-snapshot"
+            "A backup saves a volume from the snapshot that an earlier backup left behind.",
+        WebhookResumesAtEnd "webhook-resumes-at-end"
+            "A new leader sends a webhook only the events from now on.",
+        WebhookTimeoutCounts "webhook-timeout-counts"
+            "An event counts as delivered although the receiver did not answer.",
+        AlertRaisedAgain "alert-raised-again"
+            "An alert is announced again although it is raised already.",
+        SilentNodeClearsAlert "silent-node-clears-alert"
+            "An alert is cleared while the node that reported it does not answer.",
+        ImagesCollectedByOldState "images-collected-by-old-state"
+            "A node removes the images that its own, old copy of the state does not need.",
+        ImageCollectedDuringImport "image-collected-during-import"
+            "A node removes a new image file before the cluster has given it a name.",
+        ImagesOfVmsNotNeeded "images-of-vms-not-needed"
+            "An image is removed with its name, although a VM boots it.",
+        HolderNotFenced "holder-not-fenced"
+            "A node acts on an Erlang cluster without checking that it is still the holder.",
+        FormerHolderStaysConnected "former-holder-stays-connected"
+            "A node keeps its connections to an Erlang cluster that has moved.",
     }
 }
 

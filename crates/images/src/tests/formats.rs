@@ -57,10 +57,11 @@ fn the_store_keeps_only_what_matches_its_digest() {
     let bench = Bench::new();
     let digest = bench.store.insert(bench.upload(b"good"), None).unwrap();
     assert!(bench.store.insert(bench.upload(b"evil"), Some(&digest)).is_err());
-    bench.store.remove_if_damaged(&digest).unwrap();
+    assert!(bench.store.is_sound(&digest).unwrap());
     assert_eq!(bench.store.list().unwrap(), [(digest.clone(), 4)].into());
     bench.sh("printf four > outside; cd a:b,c; for file in [0-9a-f]*; do rm -f $file; printf evil > $file; done");
     assert_eq!((bench.store.find(&digest, 3), bench.store.find("blake3:../outside", 4)), (None, None));
-    bench.store.remove_if_damaged(&digest).unwrap();
+    assert!(!bench.store.is_sound(&digest).unwrap());
+    bench.store.remove(&digest).unwrap();
     assert_eq!(bench.store.find(&digest, 4), None);
 }

@@ -6,7 +6,7 @@ use runtime::Clock;
 
 use crate::config::Config;
 use crate::handle::NodeHandle;
-use crate::services::Services;
+use workers::Services;
 
 /// Answers [`GetAccessReport`] from now on, and warns of open listeners as soon as the node knows its cluster's state.
 pub(crate) fn serve(handle: &NodeHandle, services: &Services, config: &Config) {

@@ -17,7 +17,7 @@ use vmm::Vmm;
 
 use self::sample::{Sample, Totals};
 use crate::handle::NodeHandle;
-use crate::services::Services;
+use workers::Services;
 
 /// The parts of a node that know what it is doing.
 #[derive(Clone)]

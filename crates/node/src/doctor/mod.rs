@@ -17,7 +17,7 @@ use vmm::Vmm;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
-use crate::services::Services;
+use workers::Services;
 
 pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transport, vmm: &Arc<Vmm>, config: &Config) {
     services.answer(|GetTime| std::future::ready(Ok(Clock.system().wall)));

@@ -7,6 +7,7 @@
 
 mod alerts;
 mod backups;
+mod beam;
 mod cluster;
 mod consensus;
 mod process;
@@ -25,7 +26,7 @@ use transport::Transport;
 
 use crate::groups::lag;
 use crate::handle::{NodeHandle, REQUEST_QUEUE};
-use crate::services::Services;
+use workers::{Attachments, Services};
 
 pub(crate) use turns::Turns;
 
@@ -40,31 +41,13 @@ pub(crate) struct Scraper {
     pub supervisor: Supervisor,
     pub transport: Transport,
     pub services: Services,
+    pub attachments: Arc<Attachments>,
     pub data_dir: Arc<Path>,
     /// One scrape at a time, however many ask.
     pub turn: Arc<Mutex<()>>,
 }
 
 impl Scraper {
-    pub fn new(
-        handle: NodeHandle,
-        registry: Registry,
-        supervisor: Supervisor,
-        transport: Transport,
-        services: Services,
-        data_dir: &Path,
-    ) -> Scraper {
-        Scraper {
-            handle,
-            registry,
-            supervisor,
-            transport,
-            services,
-            data_dir: Arc::from(data_dir),
-            turn: Arc::default(),
-        }
-    }
-
     /// Everything, in Prometheus' text format 0.0.4.
     pub async fn scrape(self, groups_max: u32) -> String {
         let _turn = self.turn.lock().await;
@@ -87,7 +70,7 @@ impl Scraper {
         lag::write(&mut out, lags);
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
         backups::write(&mut out, &metadata.backups);
-        crate::beam::metrics::write(&mut out, &self.handle.views.beam);
+        beam::write(&mut out, &self.attachments.latest_samples());
         tasks(&mut out, &self.supervisor.list());
         self.transport.count_waiting();
         self.registry.render_into(&mut out);
@@ -124,7 +107,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     lag::write(&mut out, vec![lag::Lag { records: Some(0), ..Default::default() }]);
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
     backups::write(&mut out, &metadata.backups);
-    crate::beam::metrics::write_example(&mut out);
+    beam::write_example(&mut out);
     tasks(&mut out, std::slice::from_ref(task));
     registry.render_into(&mut out);
     let only_of_clusters =

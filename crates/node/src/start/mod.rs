@@ -7,6 +7,7 @@ mod stop;
 pub(crate) mod tests;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,15 +35,16 @@ use crate::driver::{Departed, End, NodeSinks};
 use crate::error::NodeError;
 use crate::formation;
 use crate::handle::{NodeHandle, REQUEST_QUEUE, Views};
+use crate::health::Health;
 use crate::host;
 use crate::join;
 use crate::journals::Journals;
 use crate::listeners::{self, Listeners};
 use crate::metrics::Scraper;
-use crate::services::Services;
 use crate::tasks;
 use crate::vault::Vault;
-use crate::{vms, webhooks};
+use crate::{background, vms};
+use workers::Services;
 
 /// Completions, reports, actions and lines that wait for their taker.
 const QUEUE: usize = 4_096;
@@ -85,8 +87,8 @@ pub(crate) async fn becomes_ready(handle: NodeHandle) {
     }
 }
 
-/// What exists before the node knows its cluster.
-struct Ground {
+/// The resources that exist before the node knows its cluster.
+struct NodeResources {
     data: Arc<DataDir>,
     supervisor: Supervisor,
     registry: Registry,
@@ -97,8 +99,8 @@ struct Ground {
     metadata: watch::Sender<Arc<Metadata>>,
 }
 
-impl Ground {
-    fn lay(config: &Config) -> Result<Ground, NodeError> {
+impl NodeResources {
+    fn open(config: &Config) -> Result<NodeResources, NodeError> {
         let data = Arc::new(DataDir::open(&config.data_dir)?);
         let supervisor = Supervisor::new(tokio::runtime::Handle::current());
         let journals = find_journals(&data, config)?;
@@ -114,7 +116,7 @@ impl Ground {
         let (queues, requests): (Vec<_>, _) = engines.all().map(|_| mpsc::channel(REQUEST_QUEUE)).unzip();
         let (metadata, view) = watch::channel(Arc::new(Metadata::default()));
         let handle = NodeHandle { engines, queues: queues.into(), views: Arc::new(Views::default()), metadata: view };
-        Ok(Ground { data, supervisor, registry: Registry::new(), handle, journals, requests, metadata })
+        Ok(NodeResources { data, supervisor, registry: Registry::new(), handle, journals, requests, metadata })
     }
 }
 
@@ -130,35 +132,35 @@ impl Node {
     pub async fn start(config: Config) -> Result<Node, NodeError> {
         config.check().map_err(NodeError::Config)?;
         vms::check_kernel(&config)?;
-        let ground = Ground::lay(&config)?;
-        let listeners = Listeners::bind(&config, ground.handle.clone(), &ground.registry).await?;
-        formation::found_cluster(&ground.data, &config)?;
-        let identity = Identity::load_or_create(&ground.data.identity())?;
+        let resources = NodeResources::open(&config)?;
+        let listeners = Listeners::bind(&config, resources.handle.clone(), &resources.registry).await?;
+        formation::found_cluster(&resources.data, &config)?;
+        let identity = Identity::load_or_create(&resources.data.identity())?;
         let (vm_events, vm_event_queue) = mpsc::channel(QUEUE);
-        let mut vmm_config = VmmConfig::new(ground.data.path(), &config.name);
+        let mut vmm_config = VmmConfig::new(resources.data.path(), &config.name);
         vmm_config.kernel.clone_from(&config.kernel);
         vmm_config.images = image_dir().unwrap_or(vmm_config.images);
         let vmm = Arc::new(Vmm::new(vmm_config, vm_events)?);
-        let vault = Vault::new(ground.handle.clone(), identity.clone(), config.secrets_key_file.as_deref())?;
+        let vault = Vault::new(resources.handle.clone(), identity.clone(), config.secrets_key_file.as_deref())?;
         vmm.set_secret_source(vms::secret_source(vault.clone()));
-        let bound = Transport::bind(transport_config(&config, &identity), &ground.supervisor, &ground.registry);
+        let bound = Transport::bind(transport_config(&config, &identity), &resources.supervisor, &resources.registry);
         let (bound, hypervisor) = tokio::join!(bound, vmm.detect());
         let (transport, first) = bound.map_err(|error| peers_refused(error, &config))?;
-        let engines = ground.journals.engines;
+        let engines = resources.journals.engines;
         let mut inboxes = transport.add_engines(engines.count() - 1, Box::new(move |messages| engines.split(messages)));
         inboxes.insert(0, first);
 
         let addresses = (listeners.kafka_address, listeners.api_address);
-        let mut me = member(&config, &ground.data, &transport, addresses, &hypervisor)?;
-        let record = formation::find_place(&ground.data, config.join.as_ref(), &transport, &me).await?;
+        let mut me = member(&config, &resources.data, &transport, addresses, &hypervisor)?;
+        let record = formation::find_place(&resources.data, config.join.as_ref(), &transport, &me).await?;
         me.node = record.node;
-        take_place(&ground, &transport, &record, (me.versions, ground.data.home()?));
+        take_place(&resources, &transport, &record, (me.versions, resources.data.home()?));
 
         let adopted = vmm.adopt().await?;
         for vm in &adopted {
             tracing::info!(vm = %vm.id, name = vm.name, "running VM adopted");
         }
-        let node = Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault };
+        let node = Parts { resources, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault };
         node.run(&config, me, record).await
     }
 
@@ -271,11 +273,16 @@ fn image_dir() -> Option<std::path::PathBuf> {
 }
 
 /// From now on this process speaks to others as a member.
-fn take_place(ground: &Ground, transport: &Transport, record: &ClusterRecord, (versions, home): (VersionRange, u64)) {
+fn take_place(
+    resources: &NodeResources,
+    transport: &Transport,
+    record: &ClusterRecord,
+    (versions, home): (VersionRange, u64),
+) {
     // Set once per process, here.
-    let _ = ground.handle.views.place.set((record.node, record.cluster));
-    let _ = ground.handle.views.process.set(record.incarnation);
-    ground.supervisor.set_node(record.node, record.incarnation);
+    let _ = resources.handle.views.place.set((record.node, record.cluster));
+    let _ = resources.handle.views.process.set(record.incarnation);
+    resources.supervisor.set_node(record.node, record.incarnation);
     transport.set_local(Local {
         cluster: record.cluster,
         cluster_incarnation: record.cluster_incarnation(),
@@ -296,7 +303,7 @@ fn take_place(ground: &Ground, transport: &Transport, record: &ClusterRecord, (v
 
 /// Everything that exists once the node knows its cluster.
 struct Parts {
-    ground: Ground,
+    resources: NodeResources,
     listeners: Listeners,
     transport: Transport,
     inboxes: Vec<transport::Inboxes>,
@@ -308,57 +315,78 @@ struct Parts {
 
 impl Parts {
     async fn run(self, config: &Config, me: Member, record: ClusterRecord) -> Result<Node, NodeError> {
-        let Parts { ground, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault } = self;
-        let (peer, kafka_advertised) = (transport.listen_addrs(), me.address.kafka.clone());
-        let (stop_clients, stop_core) = (CancellationToken::new(), CancellationToken::new());
+        let Parts { resources, listeners, transport, inboxes, vmm, vm_event_queue, adopted, vault } = self;
+        let peer = transport.listen_addrs();
+        let kafka_advertised = me.address.kafka.clone();
+        let stop_clients = CancellationToken::new();
+        let stop_core = CancellationToken::new();
         let (vm_reports, vms) = mpsc::channel(QUEUE.max(adopted.len()));
         vms::say_adopted(&vm_reports, adopted);
         let (vm_actions, vm_action_queue) = mpsc::channel(QUEUE);
         let (console_lines, console_queue) = mpsc::channel(QUEUE);
         let (joins, join_queue) = mpsc::channel(QUEUE);
-        let ((recovered, recovery), (departed_told, mut departed)) = (oneshot::channel(), oneshot::channel());
+        let (recovered_tx, recovered_rx) = oneshot::channel();
+        let (departed_tx, mut departed) = oneshot::channel();
 
-        let (tree, services) = (ground.supervisor.clone(), Services::new(ground.handle.clone(), transport.clone()));
-        let (handle, ports) = (&ground.handle, listeners.ports());
-        let host = vms::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports };
-        let images = crate::backups::serve(&host, &vault).and_then(|()| vms::serve(&host))?;
+        let tree = resources.supervisor.clone();
+        let handle = &resources.handle;
+        let data_dir = Arc::<Path>::from(resources.data.path());
+        let (context, services) = background::connect(handle, &transport);
+        let host =
+            vms::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports: listeners.ports() };
+        vms::serve(&host)?;
+        let background::Background { attachments, imports } = background::start(&context, &host, &vault)?;
+        let health = Health {
+            handle: handle.clone(),
+            services: services.clone(),
+            attachments: attachments.clone(),
+            data_dir: data_dir.clone(),
+        };
+        health.serve();
         start_services(&tree, handle, &vault, &services, config)?;
         start_vm_tasks(&tree, &vmm, (vm_action_queue, vm_event_queue), vm_reports, console_lines)?;
-        let lines = console::write_when_ready(ground.handle.clone(), record.incarnation, console_queue);
+        let lines = console::write_when_ready(resources.handle.clone(), record.incarnation, console_queue);
         tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;
-        tasks::start(&tree, "joins", ended_by_node(join::serve_calls(ground.handle.clone(), join_queue)))?;
+        tasks::start(&tree, "joins", ended_by_node(join::serve_calls(resources.handle.clone(), join_queue)))?;
 
         let core_config = core_config(config, me, &record);
         let sinks = NodeSinks {
             vm_actions,
             joins,
-            metadata: ground.metadata,
-            record: Keeper::new(ground.data.clone(), record),
-            recovered: Some(recovered),
-            departed: Some(departed_told),
+            metadata: resources.metadata,
+            record: Keeper::new(resources.data.clone(), record),
+            recovered: Some(recovered_tx),
+            departed: Some(departed_tx),
         };
-        let log_ends = sinks.record.log_end_recorder(ground.journals.clone());
-        let (journals, registry) = (&ground.journals, &ground.registry);
-        let wiring = Wiring { journals, transport: &transport, handle, supervisor: &tree, registry };
-        let engines = wiring.connect(&core_config, inboxes.into_iter().zip(ground.requests), (sinks, vms))?;
+        let log_ends = sinks.record.log_end_recorder(resources.journals.clone());
+        let wiring = Wiring {
+            journals: &resources.journals,
+            transport: &transport,
+            handle,
+            supervisor: &tree,
+            registry: &resources.registry,
+        };
+        let engines = wiring.connect(&core_config, inboxes.into_iter().zip(resources.requests), (sinks, vms))?;
         let mut core_ended = start_cores(engines, handle, &stop_core)?;
-        wait_recovered(recovery, &mut core_ended, &mut departed, &stop_core).await?;
+        wait_recovered(recovered_rx, &mut core_ended, &mut departed, &stop_core).await?;
         tasks::start(&tree, "record/log-ends", log_ends.clone().run())?;
-        let (kafka, api) = (listeners.kafka_address, listeners.api_address);
-        let (handle, supervisor) = (ground.handle.clone(), ground.supervisor.clone());
-        let scraper =
-            Scraper::new(handle, ground.registry, supervisor, transport, services.clone(), ground.data.path());
+        let kafka = listeners.kafka_address;
+        let api = listeners.api_address;
+        let scraper = Scraper {
+            handle: resources.handle.clone(),
+            registry: resources.registry,
+            supervisor: tree.clone(),
+            transport,
+            services: services.clone(),
+            attachments,
+            data_dir,
+            turn: Arc::default(),
+        };
         serve_diagnostics(&services, &scraper, &vmm, &listeners, config);
-        let clients_gone = listeners.serve(
-            ground.handle.clone(),
-            (services, images, vault),
-            scraper,
-            host_names(config),
-            &tree,
-            &stop_clients,
-        )?;
+        let clients_gone =
+            listeners.serve(Arc::new(imports), vault, scraper, host_names(config), &tree, &stop_clients)?;
         Ok(Node {
-            handle: ground.handle,
+            handle: resources.handle,
             told_name: config.name.clone(),
             kafka,
             kafka_advertised,
@@ -369,7 +397,7 @@ impl Parts {
             stop_core,
             core_ended,
             departed,
-            supervisor: ground.supervisor,
+            supervisor: resources.supervisor,
             vmm,
             log_ends,
         })
@@ -385,13 +413,10 @@ fn start_services(
     config: &Config,
 ) -> Result<(), NodeError> {
     crate::access::report::serve(handle, services, config);
-    crate::alerts::serve(handle, services, tree, config)?;
     tasks::start(tree, "audit", handle.audit().run())?;
     tasks::start(tree, "consumer-offsets", crate::groups::offsets_topic::run(handle.clone()))?;
     tasks::start(tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
-    tasks::start(tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))?;
-    tasks::start(tree, "webhooks", ended_by_node(webhooks::run(handle.clone(), vault.clone())))?;
-    crate::beam::serve(handle, vault, services, tree)
+    tasks::start(tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))
 }
 
 /// Answers `muster top`, `muster node peers`, `muster doctor` and `muster debug bundle`.

@@ -19,8 +19,8 @@ use self::files::OwnFiles;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
-use crate::services::Services;
 use crate::vault::Vault;
+use workers::Services;
 
 pub use files::read_pem;
 

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use metadata::{ClusterKey, Command, KeyCopies, Metadata, SecretChange};
 use runtime::Clock;
 use transport::Identity;
+use workers::Failure;
 
 use self::cipher::Key;
 use crate::error::NodeError;
@@ -70,23 +71,26 @@ impl Vault {
         plain.ok_or_else(|| error(ErrorCode::FailedPrecondition, "a stored secret is damaged: set it again"))
     }
 
-    /// The value of a named secret, or why this node cannot have it.
-    pub async fn secret(&self, name: &str) -> Result<Vec<u8>, String> {
+    /// The value of a named secret.
+    pub async fn secret(&self, name: &str) -> Result<Vec<u8>, Failure> {
         let metadata = self.handle.metadata();
-        let sealed = &metadata.secrets.get(name).ok_or_else(|| metadata::no_secret(name))?.value;
-        self.awaited_key(sealed.key, Clock.now().mono.plus(REQUEST_DEADLINE_DEFAULT))
+        let Some(secret) = metadata.secrets.get(name) else {
+            return Err(Failure::new(ErrorCode::NotFound, metadata::no_secret(name)));
+        };
+        self.awaited_key(secret.value.key, Clock.now().mono.plus(REQUEST_DEADLINE_DEFAULT))
             .await
-            .and_then(|_| self.open(&metadata::secret_purpose(name), sealed))
-            .map_err(|error| format!("cannot open the secret {name}: {}", error.message))
+            .and_then(|_| self.open(&metadata::secret_purpose(name), &secret.value))
+            .map_err(|error| Failure::new(error.code, format!("cannot open the secret {name}: {error}")))
     }
 
     /// The same as text, without the byte order mark and last line ending that `echo` and editors add.
-    pub async fn secret_text(&self, name: &str) -> Result<String, String> {
+    pub async fn secret_text(&self, name: &str) -> Result<String, Failure> {
         let text = rpc::decode_text(&self.secret(name).await?);
-        match text.contains(['\0', char::REPLACEMENT_CHARACTER]) {
-            true => Err(format!("the secret {name} is not text, so it can only be used as a file in a VM")),
-            false => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
+        if text.contains(['\0', char::REPLACEMENT_CHARACTER]) {
+            let message = format!("the secret {name} is not text, so it can only be used as a file in a VM");
+            return Err(Failure::new(ErrorCode::InvalidArgument, message));
         }
+        Ok(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 
     /// Gives the keys that this node has to the members that lack them.
@@ -176,5 +180,11 @@ impl operations::Vault for Vault {
 
     fn rotate(&self, deadline: Mono) -> BoxFuture<'_, Result<u32, RequestError>> {
         Box::pin(async move { self.add_key(&*self.latest(deadline).await?, deadline).await })
+    }
+}
+
+impl workers::ports::Secrets for Vault {
+    fn text<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, Failure>> {
+        Box::pin(self.secret_text(name))
     }
 }

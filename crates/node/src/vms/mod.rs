@@ -2,11 +2,9 @@
 
 mod confinement;
 mod guests;
-mod images;
 mod network;
 mod standby;
 mod usage;
-mod volumes;
 
 use std::fs::File;
 use std::path::Path;
@@ -19,12 +17,11 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::sync::mpsc;
 use vmm::{AdoptedVm, StartVm, VmEvent, VmEventKind, Vmm, VmmError};
 
-pub(crate) use self::images::DIRECTORY as IMAGE_DIRECTORY;
 use crate::config::Config;
 use crate::console::ConsoleLines;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
-use crate::services::Services;
+use workers::Services;
 
 /// Pause before a request is repeated that a VM was too busy for.
 const BUSY_RETRY: Duration = Duration::from_millis(50);
@@ -43,14 +40,12 @@ pub(crate) struct VmHost<'a> {
 }
 
 /// Starts them. The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
-pub(crate) fn serve(host: &VmHost<'_>) -> Result<Arc<dyn operations::Images>, NodeError> {
+pub(crate) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     confinement::serve(host)?;
     guests::serve(host)?;
     network::serve(host)?;
     standby::serve(host)?;
-    usage::serve(host)?;
-    volumes::serve(host)?;
-    images::serve(host)
+    usage::serve(host)
 }
 
 /// Opens the secrets that guests get.
@@ -58,10 +53,11 @@ pub(crate) fn secret_source(vault: crate::vault::Vault) -> vmm::SecretSource {
     Box::new(move |secret| {
         let vault = vault.clone();
         Box::pin(async move {
-            match secret.variable {
+            let value = match secret.variable {
                 Some(_) => vault.secret_text(&secret.name).await.map(String::into_bytes),
                 None => vault.secret(&secret.name).await,
-            }
+            };
+            value.map_err(|failure| failure.message)
         })
     })
 }

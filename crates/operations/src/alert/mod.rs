@@ -15,6 +15,7 @@ mod workloads;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use base::simulation::{Plant, planted};
 use base::{ClusterVersion, GroupId, Mono, NodeId, Wall};
 use futures::future::join_all;
 use metadata::{Alert, Metadata};
@@ -79,6 +80,7 @@ impl Facts<'_> {
     fn alerts(&self) -> Vec<Alert> {
         let unknown = |node| self.metadata.nodes.contains_key(&node) && !self.reports.contains_key(&node);
         let raised = self.metadata.alerts.values().map(|record| &record.alert);
+        let raised = raised.filter(|_| !planted(Plant::SilentNodeClearsAlert));
         let mut alerts: Vec<_> = raised.filter(|alert| alert.reported_by.is_some_and(unknown)).cloned().collect();
         alerts.extend(kinds::CHECKS.iter().flat_map(|check| check(self).into_iter().take(ALERTS_OF_A_KIND_MAX)));
         alerts.sort_by_key(|alert| Reverse(alert.severity));

@@ -34,16 +34,20 @@ impl AlertWatch {
     }
 
     pub(super) fn judge(&mut self, facts: &Facts<'_>, now: Mono) -> Vec<AlertChange> {
-        let (found, metadata) = (facts.alerts(), facts.metadata);
+        let found = facts.alerts();
+        let metadata = facts.metadata;
         let gone = metadata.alerts.keys().filter(|key| !found.iter().any(|alert| alert.key == **key));
         let cleared = gone.map(|key| ((key.clone(), false), AlertChange::Clear(key.clone())));
         let new = found.iter().filter(|alert| metadata.is_new_alert(alert));
         let raised = new.map(|alert| ((alert.key.clone(), true), AlertChange::Raise(Box::new(alert.clone()))));
-        let (before, mut changes) = (std::mem::take(&mut self.due), Vec::new());
+        let before = std::mem::take(&mut self.due);
+        let mut changes = Vec::new();
         for (id, change) in raised.chain(cleared) {
             let since = before.get(&id).copied().unwrap_or(now);
             self.due.insert(id, since);
-            changes.extend((now.since(since) >= self.delay).then_some(change));
+            if now.since(since) >= self.delay {
+                changes.push(change);
+            }
         }
         changes
     }

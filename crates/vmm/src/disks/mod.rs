@@ -22,7 +22,6 @@ pub use self::incoming::IncomingVolume;
 pub(crate) use self::root::has_kept_root;
 use self::store::Reservation;
 pub(crate) use self::store::VolumeStore;
-pub use self::tasks::VolumeWork;
 use crate::event::StartVm;
 use crate::launch::Host;
 pub(crate) use files::find_tool;

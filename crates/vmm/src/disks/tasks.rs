@@ -4,8 +4,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use base::{ErrorCode, VmId};
-use compute::{VolumeChange, VolumeRecord, VolumeTask};
+use base::ErrorCode;
+use compute::{VolumeChange, VolumeWork};
 
 use super::copy::{CopyProgress, copy};
 use super::live::{Holder, Writer};
@@ -14,16 +14,6 @@ use crate::Vmm;
 
 const PARTIAL: &str = "partial";
 const FINISHED: &str = "finished";
-
-/// A task, with what it needs of the cluster's state.
-pub struct VolumeWork {
-    pub task: VolumeTask,
-    pub volume: VolumeRecord,
-    /// What a clone is made from; otherwise the volume itself.
-    pub source: VolumeRecord,
-    /// The VMs that have `source`.
-    pub users: Vec<VmId>,
-}
 
 impl Vmm {
     /// Carries out a task, unless that was done before. Durable on return.

@@ -20,8 +20,8 @@ use tokio::time::timeout;
 
 use crate::addresses::local_addresses;
 use crate::handle::NodeHandle;
-use crate::services::Services;
 use crate::vms::VmHost;
+use workers::Services;
 
 const SERVICE: &str = "network.listeners";
 const FILE: &str = "node-ports";

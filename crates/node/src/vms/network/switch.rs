@@ -18,8 +18,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::watch;
 
 use crate::handle::NodeHandle;
-use crate::services::{Services, Stream};
 use crate::vms::VmHost;
+use workers::{Services, Stream};
 
 const SERVICE: &str = "network.packets";
 /// Between attempts to reach a shim or a node.

@@ -1,0 +1,210 @@
+//! The files of a store in a directory or in S3, through the crate `object_store`.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
+
+use super::{BACKUPS, Backend, CHUNKS, Entry, LOCKS, Location, S3Options, check_size, invalid, s3, unfinished};
+use crate::codec::blocking;
+use crate::limits::STORE_REQUEST_TIMEOUT;
+use crate::{Error, Result};
+
+/// The longest part of a server's answer that an error repeats.
+const REASON_CHARS_MAX: usize = 400;
+
+pub(super) struct Objects {
+    objects: Arc<dyn ObjectStore>,
+    /// The same bucket, with a checksum on each PUT. Buckets with Object Lock require one.
+    with_checksums: Option<Arc<dyn ObjectStore>>,
+    checksums_refused: AtomicBool,
+    name: String,
+    directory: Option<PathBuf>,
+    /// The credentials, which servers repeat in their errors.
+    hidden: Vec<String>,
+}
+
+impl Objects {
+    pub async fn at(name: &str, options: &S3Options, create: bool) -> Result<Objects> {
+        let mut with_checksums = None;
+        let mut directory = None;
+        let objects: Arc<dyn ObjectStore> = match Location::parse(name)? {
+            Location::S3 { bucket, prefix } => {
+                let builder = s3::builder(&bucket, options)?;
+                with_checksums = Some(below(&prefix, builder.clone().with_checksum_algorithm(Checksum::SHA256))?);
+                below(&prefix, builder)?
+            }
+            Location::Directory(_) if *options != S3Options::default() => {
+                return invalid("endpoint, region and access keys are only for a store in S3");
+            }
+            Location::Directory(path) => {
+                directory = Some(path.clone());
+                let name = name.to_owned();
+                Arc::new(blocking(move || open_directory(&name, &path, create)).await?)
+            }
+        };
+        Ok(Objects {
+            objects,
+            with_checksums,
+            checksums_refused: AtomicBool::new(false),
+            name: name.to_owned(),
+            directory,
+            hidden: options.secrets().cloned().collect(),
+        })
+    }
+
+    /// A network file system can hang for ever.
+    async fn request<T>(&self, action: &'static str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
+        let reason = match tokio::time::timeout(STORE_REQUEST_TIMEOUT, work).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => {
+                let mut cause: &(dyn std::error::Error + 'static) = &error;
+                while let Some(source) = cause.source() {
+                    cause = source;
+                }
+                if cause.downcast_ref().is_some_and(is_full) {
+                    return Err(Error::Full(self.name.clone()));
+                }
+                self.hidden.iter().fold(brief(&cause.to_string()), |text, secret| text.replace(secret, "..."))
+            }
+            Err(_) => "it does not answer".to_owned(),
+        };
+        let reason = reason.chars().take(REASON_CHARS_MAX).collect::<String>() + s3::remedy(&reason);
+        Err(Error::Failed { action, store: self.name.clone(), reason })
+    }
+}
+
+impl Backend for Objects {
+    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        Box::pin(async move {
+            let opened = self.request("read from", self.objects.get(&Path::from(path)).map(found)).await?;
+            let Some(file) = opened else { return Ok(None) };
+            check_size(path, file.meta.size)?;
+            self.request("read from", file.bytes()).await.map(Some)
+        })
+    }
+
+    fn head<'a>(&'a self, path: &'a str, bytes: u64) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        self.request("read from", async move { found(self.objects.get_range(&Path::from(path), 0..bytes).await) })
+            .boxed()
+    }
+
+    fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let path = Path::from(path);
+            let payload = PutPayload::from(bytes);
+            if let Some(objects) = &self.with_checksums
+                && !self.checksums_refused.load(Ordering::Relaxed)
+            {
+                match self.request("write to", objects.put(&path, payload.clone())).await {
+                    // The request's signature covers the content in either case.
+                    Err(Error::Failed { reason, .. }) if s3::refuses_checksums(&reason) => {
+                        self.checksums_refused.store(true, Ordering::Relaxed);
+                    }
+                    outcome => return outcome.map(drop),
+                }
+            }
+            self.request("write to", self.objects.put(&path, payload)).await.map(drop)
+        })
+    }
+
+    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>> {
+        self.request("delete from", async move { found(self.objects.delete(&Path::from(path)).await).map(drop) })
+            .boxed()
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
+        let entry = |meta: object_store::ObjectMeta| Entry {
+            name: meta.location.filename().unwrap_or_default().to_owned(),
+            path: meta.location.into(),
+            bytes: meta.size,
+            modified_ms: meta.last_modified.timestamp_millis(),
+        };
+        Box::pin(async move {
+            let mut listed = self.objects.list(Some(&Path::from(folder))).map_ok(entry);
+            let mut all = Vec::new();
+            while let Some(entry) = self.request("list", listed.next().map(Option::transpose)).await? {
+                all.push(entry);
+            }
+            Ok(all)
+        })
+    }
+
+    fn make_private(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async {
+            let Some(root) = self.directory.clone() else { return Ok(()) };
+            let name = self.name.clone();
+            blocking(move || [BACKUPS, CHUNKS, LOCKS].iter().try_for_each(|it| make(&name, &root.join(it)))).await
+        })
+    }
+
+    fn remove_unfinished(&self, before_ms: i64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(root) = self.directory.clone() {
+                unfinished::remove(root, before_ms).await;
+            }
+        })
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        tokio::time::sleep(duration).boxed()
+    }
+}
+
+fn found<T>(answer: object_store::Result<T>) -> object_store::Result<Option<T>> {
+    match answer {
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Of an error document of S3, only code and message.
+fn brief(text: &str) -> String {
+    let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    let text = element("Code").map_or(text.to_owned(), |code| format!("{code}: {}", element("Message").unwrap_or("")));
+    text.replace(char::is_control, " ")
+}
+
+fn is_full(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+fn make(name: &str, path: &std::path::Path) -> Result<()> {
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|error| {
+        if is_full(&error) {
+            return Error::Full(name.to_owned());
+        }
+        let reason = format!("{error}; the node's process must be allowed to write there");
+        Error::Failed { action: "create", store: name.to_owned(), reason }
+    })
+}
+
+fn open_directory(name: &str, path: &std::path::Path, create: bool) -> Result<LocalFileSystem> {
+    if create {
+        make(name, path)?;
+    }
+    let failed = |reason: String| Error::Failed { action: "open", store: name.to_owned(), reason };
+    match std::fs::read_dir(path) {
+        Ok(_) => {
+            Ok(LocalFileSystem::new_with_prefix(path).map_err(|error| failed(error.to_string()))?.with_fsync(true))
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::NoStore(name.to_owned())),
+        Err(error) => Err(failed(error.to_string())),
+    }
+}
+
+fn below(prefix: &str, bucket: AmazonS3Builder) -> Result<Arc<dyn ObjectStore>> {
+    let bucket = bucket.build().map_err(|error| Error::Invalid(format!("cannot use S3: {error}")))?;
+    Ok(Arc::new(PrefixStore::new(bucket, Path::parse(prefix).unwrap_or_default())))
+}

@@ -1,0 +1,55 @@
+//! Gives the crate `workers` its ports, and starts its tasks.
+
+mod erlang;
+mod files;
+mod process;
+mod receivers;
+mod stores;
+mod volumes;
+
+use std::sync::Arc;
+
+use base::limits::NODE_LOST_AFTER;
+use operations::limits::ALERT_DELAY;
+use workers::ports::Ports;
+use workers::{Attachments, Context, Workers};
+
+pub(crate) use self::process::connect;
+use crate::error::NodeError;
+use crate::image_store::ImageStore;
+use crate::imports::Imports;
+use crate::tasks;
+use crate::vault::Vault;
+use crate::vms::VmHost;
+
+/// The parts of the workers that the rest of the node calls.
+pub(crate) struct Background {
+    pub attachments: Arc<Attachments>,
+    pub imports: Imports,
+}
+
+/// The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
+pub(crate) fn start(context: &Context, host: &VmHost<'_>, vault: &Vault) -> Result<Background, NodeError> {
+    let config = host.config;
+    let data_dir = config.data_dir.canonicalize().map_err(NodeError::file("find", &config.data_dir))?;
+    let store = ImageStore::open(&config.data_dir)?;
+    let ports = Ports {
+        erlang: Arc::new(erlang::Distribution),
+        files: Arc::new(files::HostFiles { images: store.clone(), vmm: host.vmm.clone() }),
+        receivers: Arc::new(receivers::Http),
+        secrets: Arc::new(vault.clone()),
+        stores: Arc::new(stores::Stores { data_dir }),
+        volumes: volumes::serve(host.vmm, host.services),
+    };
+    let alert_delay = ALERT_DELAY.min(config.node_lost_after.unwrap_or(NODE_LOST_AFTER));
+    let Workers { attachments, images, tasks } = Workers::new(context, host.services, &ports, alert_delay);
+    for (name, task) in tasks {
+        tasks::start(host.tree, name, async {
+            task.await;
+            Err("it returned".into())
+        })?;
+    }
+    let imports = Imports::new(host.handle.clone(), images, store);
+    host.vmm.set_image_source(imports.image_source());
+    Ok(Background { attachments, imports })
+}

@@ -1,0 +1,40 @@
+//! Posts the events of webhooks over HTTP.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use base::ErrorCode;
+use futures::future::BoxFuture;
+use workers::ports::{Post, Receivers, Response};
+use workers::{Failure, Result};
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+static CLIENT: LazyLock<Result<reqwest::Client>> =
+    LazyLock::new(|| tls::http::client().timeout(ANSWER_WITHIN).build().map_err(failure));
+
+pub(super) struct Http;
+
+impl Receivers for Http {
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Response>> {
+        Box::pin(async move {
+            let mut request = CLIENT.clone()?.post(post.url).header("Content-Type", "application/json");
+            if let Some(signature) = post.signature {
+                request = request.header("X-Muster-Signature-256", signature);
+            }
+            if let Some(token) = post.bearer_token {
+                request = request.bearer_auth(token);
+            }
+            let response = request.body(post.body).send().await.map_err(failure)?;
+            Ok(Response {
+                status: response.status().as_u16(),
+                status_text: response.status().to_string(),
+                retry_after: rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok()),
+            })
+        })
+    }
+}
+
+fn failure(error: reqwest::Error) -> Failure {
+    Failure::new(ErrorCode::Unreachable, tls::http::root_cause(&error.without_url()))
+}

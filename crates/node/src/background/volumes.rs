@@ -1,0 +1,53 @@
+//! Changes the files of this host's volumes, and tells other nodes about them.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+
+use compute::VolumeWork;
+use futures::future::BoxFuture;
+use operations::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
+use parking_lot::Mutex;
+use vmm::{CopyProgress, Vmm};
+use workers::{Failure, Result, Services};
+
+pub(super) struct Volumes {
+    vmm: Arc<Vmm>,
+    /// By the id of the task.
+    running: Mutex<BTreeMap<u64, Arc<CopyProgress>>>,
+}
+
+pub(super) fn serve(vmm: &Arc<Vmm>, services: &Services) -> Arc<Volumes> {
+    let volumes = Arc::new(Volumes { vmm: vmm.clone(), running: Mutex::default() });
+    let shared = volumes.clone();
+    services.answer(move |VolumeProgress(task)| {
+        ready(Ok(shared.running.lock().get(&task).map_or(0, |progress| progress.percent())))
+    });
+    let shared = vmm.clone();
+    services.answer(move |VolumeSpace| ready(Ok(shared.volume_space())));
+    let shared = vmm.clone();
+    services.answer(move |call: VolumeFiles| {
+        let all = std::iter::once(None).chain(call.snapshots.into_iter().map(Some));
+        let files = all.map(|snapshot| shared.volume_file(call.volume, snapshot));
+        let files = files.map(|(path, used_bytes)| VolumeFile { path: path.display().to_string(), used_bytes });
+        ready(Ok(files.collect()))
+    });
+    volumes
+}
+
+impl workers::ports::Volumes for Volumes {
+    fn change(&self, work: VolumeWork) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let progress = Arc::<CopyProgress>::default();
+            self.running.lock().insert(work.task.id, progress.clone());
+            let changed = self.vmm.change_volume(&work, &progress).await;
+            self.running.lock().remove(&work.task.id);
+            changed.map_err(|(code, reason)| Failure::new(code, reason))
+        })
+    }
+
+    fn list(&self) -> BTreeMap<u64, String> {
+        let path_of = |id| self.vmm.volume_file(id, None).0.display().to_string();
+        self.vmm.volume_ids().into_iter().map(|id| (id, path_of(id))).collect()
+    }
+}

@@ -1,0 +1,54 @@
+//! This node's report on itself, from which the leader of `__meta` raises and clears alerts.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use base::{ErrorCode, Millis};
+use engine::{Reply, Request, RequestError, Target};
+use operations::{GetCertificate, GetHealth, HealthReport, Hosts};
+use runtime::Clock;
+use workers::{Attachments, Services};
+
+use crate::handle::NodeHandle;
+
+/// How long the core may take to answer.
+const CORE_WITHIN: Millis = Millis(3_000);
+
+#[derive(Clone)]
+pub(crate) struct Health {
+    pub handle: NodeHandle,
+    pub services: Services,
+    pub attachments: Arc<Attachments>,
+    pub data_dir: Arc<Path>,
+}
+
+impl Health {
+    pub fn serve(self) {
+        self.services.clone().answer(move |GetHealth| self.clone().report());
+    }
+
+    /// Fails if the core does not answer: such a node is of no more use than one that is down.
+    async fn report(self) -> Result<HealthReport, RequestError> {
+        let internal = |message: String| RequestError { code: ErrorCode::Internal, message, leader: None };
+        let system_time = Some(Clock.system().wall);
+        let deadline = Clock.now().mono.plus(CORE_WITHIN);
+        let Reply::Status(status) = self.handle.request(Target::Here, deadline, Request::Status).await? else {
+            return Err(internal("the node's core sent an unexpected answer".into()));
+        };
+        let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await?;
+        let mut report = HealthReport {
+            disk_full: status.disk_full,
+            certificate: served.certificate,
+            system_time,
+            damaged: status.groups.iter().filter(|view| view.lost.is_some()).map(|view| view.group).collect(),
+            beam_problems: self.attachments.problems(),
+            ..HealthReport::default()
+        };
+        let space = tokio::task::spawn_blocking(move || rustix::fs::statvfs(&*self.data_dir)).await;
+        if let Ok(space) = space.map_err(|error| internal(error.to_string()))? {
+            report.disk_used_bytes = space.f_blocks.saturating_sub(space.f_bfree) * space.f_frsize;
+            report.disk_free_bytes = space.f_bavail * space.f_frsize;
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,49 @@
+//! The files of volumes and images, between their hosts and the store.
+
+use backup::limits::STORE_REQUESTS_MAX;
+use backup::{ChunkId, Repository, Writer};
+use base::NodeId;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::Backups;
+use super::contents::SavedFile;
+use super::progress::Progress;
+use crate::Result;
+use crate::ports::Block;
+use crate::transfer::{self, Destination, Download, Source};
+
+/// Stores each block as a chunk.
+pub(super) async fn save_file(download: Download, writer: &Writer, progress: &Progress) -> Result<SavedFile> {
+    let put = |block: Block| async move { Ok((block.offset, block.data.len(), writer.put(block.data).await?)) };
+    let mut stored = download.blocks.map_ok(put).try_buffered(STORE_REQUESTS_MAX).boxed();
+    let mut file = SavedFile { bytes: download.length, ..SavedFile::default() };
+    while let Some((offset, bytes, chunk)) = stored.try_next().await? {
+        file.blocks.push((offset, chunk));
+        file.data_bytes += bytes as u64;
+        progress.advance(bytes);
+    }
+    Ok(file)
+}
+
+impl Backups {
+    pub(super) async fn download(&self, node: NodeId, source: Source) -> Result<Download> {
+        transfer::download(&self.context, &self.services, node, source).await
+    }
+
+    pub(super) async fn restore_file(
+        &self,
+        repository: &Repository,
+        file: &SavedFile,
+        node: NodeId,
+        destination: Destination,
+        progress: &Progress,
+    ) -> Result<()> {
+        let read = |(offset, chunk): (u64, ChunkId)| async move {
+            let data = repository.chunk(chunk).await?;
+            progress.advance(data.len());
+            Ok(Block { offset, data })
+        };
+        let blocks = stream::iter(file.blocks.clone()).map(read).buffered(STORE_REQUESTS_MAX).boxed();
+        transfer::upload(&self.context, &self.services, node, destination, blocks).await
+    }
+}

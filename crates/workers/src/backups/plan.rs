@@ -1,0 +1,179 @@
+//! Plans a restore: which objects it brings, under which names and to which nodes.
+
+use std::collections::BTreeMap;
+
+use base::{ErrorCode, NodeId};
+use compute::{ImageRef, VmDesired, VmRecord, VmSpec, VolumeRecord};
+use metadata::{ImageRecord, Metadata};
+use operations::{RestoreOptions, Restored};
+
+use super::contents::{Contents, SavedFile, SavedTopic};
+use crate::{Failure, Result};
+
+/// Names in an error.
+const NAMES_SHOWN_MAX: usize = 10;
+
+pub(super) struct PlannedVolume<'a> {
+    pub name: String,
+    pub node: NodeId,
+    pub file: &'a SavedFile,
+}
+
+#[derive(Default)]
+pub(super) struct Plan<'a> {
+    pub topics: Vec<(String, &'a SavedTopic)>,
+    /// By their ids in the backup, which the settings of `vms` still have.
+    pub volumes: BTreeMap<u64, PlannedVolume<'a>>,
+    /// By digest.
+    pub images: BTreeMap<&'a str, (&'a ImageRef, &'a SavedFile)>,
+    pub image_names: Vec<(&'a String, &'a ImageRecord)>,
+    pub vms: Vec<(String, VmSpec)>,
+    pub notes: Vec<String>,
+}
+
+impl Plan<'_> {
+    /// The size of the records and files to be restored.
+    pub fn data_bytes(&self) -> u64 {
+        let topics = self.topics.iter().map(|(_, topic)| topic.bytes());
+        let volumes = self.volumes.values().map(|volume| volume.file.data_bytes);
+        let images = self.images.values().map(|(_, file)| file.data_bytes);
+        topics.chain(volumes).chain(images).sum()
+    }
+}
+
+/// A backup, and the cluster that it goes to.
+pub(super) struct Planner<'a> {
+    pub contents: &'a Contents,
+    pub saved: &'a Metadata,
+    pub here: &'a Metadata,
+    /// The nodes that can take volumes. There is at least one.
+    pub nodes: Vec<NodeId>,
+}
+
+fn missing<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) -> Failure {
+    let mut known: Vec<_> = known.map(String::as_str).take(NAMES_SHOWN_MAX + 1).collect();
+    if let Some(more) = known.get_mut(NAMES_SHOWN_MAX) {
+        *more = "...";
+    }
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    Failure::new(
+        ErrorCode::NotFound,
+        format!("the backup has no {what} {name:?}; it has {known}. `muster backup list` shows older backups"),
+    )
+}
+
+fn refused(message: String) -> Failure {
+    Failure::new(ErrorCode::FailedPrecondition, message)
+}
+
+impl<'a> Planner<'a> {
+    pub fn plan(&self, options: &RestoreOptions) -> Result<Plan<'a>> {
+        let mut plan = Plan::default();
+        let named = |old: &String| options.new_name.as_ref().unwrap_or(old).clone();
+        let invalid = |reason: String| Failure::new(ErrorCode::InvalidArgument, reason);
+        match &options.what {
+            Restored::Cluster => self.cluster(&mut plan)?,
+            Restored::Topic(name) => {
+                let topic = self.contents.topics.get(name);
+                self.here.check_collision(&named(name)).map_err(|error| invalid(error.to_string()))?;
+                plan.topics
+                    .push((named(name), topic.ok_or_else(|| missing("topic", name, self.contents.topics.keys()))?));
+            }
+            Restored::Volume(name) => {
+                let (record, file) =
+                    self.volume(name).ok_or_else(|| missing("volume", name, self.contents.volumes.keys()))?;
+                plan.volumes.insert(record.id, PlannedVolume { name: named(name), node: self.node_for(record), file });
+            }
+            Restored::Vm(name) => {
+                let vm = self.saved.vm(name).ok_or_else(|| missing("VM", name, self.saved.vm_names.keys()))?;
+                metadata::valid_vm_name(&named(name)).map_err(invalid)?;
+                if let Some(secret) = vm.spec.secrets().find(|secret| !self.here.secrets.contains_key(*secret)) {
+                    return Err(refused(format!("VM {name} needs a secret: {}", metadata::no_secret(secret))));
+                }
+                self.vm(&mut plan, vm, named(name))?;
+            }
+        }
+        Ok(plan)
+    }
+
+    fn cluster(&self, plan: &mut Plan<'a>) -> Result<()> {
+        if let Some(reason) = self.here.in_use() {
+            return Err(refused(reason));
+        }
+        for (name, topic) in self.contents.topics.iter().filter(|(name, _)| self.saved.check_writable(name).is_ok()) {
+            match metadata::free_topic_name(name) {
+                Ok(()) => plan.topics.push((name.clone(), topic)),
+                Err(reason) => plan.notes.push(format!("{reason}; restore it with `--topic` and `--as`")),
+            }
+        }
+        for name in self.saved.volumes.keys() {
+            let Some((record, file)) = self.volume(name) else {
+                plan.notes.push(format!("volume {name} is not in the backup"));
+                continue;
+            };
+            plan.volumes.insert(record.id, PlannedVolume { name: name.clone(), node: self.node_for(record), file });
+        }
+        for (name, record) in &self.saved.images {
+            if self.image(plan, &record.image) {
+                plan.image_names.push((name, record));
+            } else {
+                plan.notes.push(format!("image {name} is not in the backup"));
+            }
+        }
+        // The VMs of `muster run` end with their client.
+        for vm in self.saved.vms.values().filter(|vm| vm.spec.owner().is_none() && vm.desired != VmDesired::Deleted) {
+            if let Err(failure) = self.vm(plan, vm, vm.name.clone()) {
+                plan.notes.push(failure.message);
+            }
+        }
+        Ok(())
+    }
+
+    fn vm(&self, plan: &mut Plan<'a>, vm: &'a VmRecord, name: String) -> Result<()> {
+        let lacks = |what: String| refused(format!("VM {} cannot be restored: {what} is not in the backup", vm.name));
+        let mut spec = vm.spec.clone();
+        for mount in vm.spec.options.iter().flat_map(|options| &options.disks.volumes) {
+            let (record, file) = self.volume(&mount.name).ok_or_else(|| lacks(format!("its volume {}", mount.name)))?;
+            let name = if name == vm.name { mount.name.clone() } else { format!("{name}-{}", mount.name) };
+            plan.volumes.insert(record.id, PlannedVolume { name, node: self.node_for(record), file });
+        }
+        if let Some(image) = vm.spec.options.as_ref().and_then(|options| options.image.as_ref())
+            && !self.image(plan, image)
+        {
+            return Err(lacks(format!("its image {}", vm.spec.image)));
+        }
+        if let Some(options) = &mut spec.options {
+            options.policy.owner = None;
+        }
+        spec.node = vm.spec.node.and_then(|node| self.namesake(node));
+        if let (Some(old), None) = (vm.spec.node, spec.node) {
+            let old = self.saved.member_name(old);
+            plan.notes.push(format!("VM {name} is no longer pinned to {old}, which is not available here"));
+        }
+        plan.vms.push((name, spec));
+        Ok(())
+    }
+
+    fn volume(&self, name: &str) -> Option<(&'a VolumeRecord, &'a SavedFile)> {
+        self.saved.volumes.get(name).zip(self.contents.volumes.get(name))
+    }
+
+    /// Adds an image to the plan. Returns false if the backup lacks it.
+    fn image(&self, plan: &mut Plan<'a>, image: &'a ImageRef) -> bool {
+        let Some(file) = self.contents.images.get(&image.digest) else { return false };
+        plan.images.insert(&image.digest, (image, file));
+        true
+    }
+
+    /// The available node that has the name of a node in the backup.
+    fn namesake(&self, old: NodeId) -> Option<NodeId> {
+        let name = &self.saved.nodes.get(&old)?.member.name;
+        self.nodes.iter().copied().find(|node| self.here.member_name(*node) == name)
+    }
+
+    /// Volumes that shared a node do so again, as those of one VM must.
+    fn node_for(&self, volume: &VolumeRecord) -> NodeId {
+        let place = self.saved.nodes.keys().position(|node| *node == volume.node).unwrap_or(0);
+        self.namesake(volume.node).unwrap_or(self.nodes[place % self.nodes.len()])
+    }
+}

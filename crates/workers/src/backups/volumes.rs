@@ -1,0 +1,99 @@
+//! A volume is saved from a snapshot, which exists only for that long.
+
+use backup::Writer;
+use base::simulation::{Plant, planted};
+use base::{ErrorCode, Millis};
+use compute::{VolumeChange, VolumeRecord};
+use metadata::{Command, CommandResult};
+
+use super::contents::SavedFile;
+use super::files::save_file;
+use super::progress::Progress;
+use super::{Backups, PATIENCE};
+use crate::retry::Retry;
+use crate::transfer::Source;
+use crate::{Failure, Result};
+
+/// The name of that snapshot. One that is found while no backup runs is deleted.
+pub(super) const SNAPSHOT: &str = "muster-backup";
+const CHANGE_RETRY: Retry = Retry::every(Millis(1_000)).for_at_most(PATIENCE);
+const LOOK_EVERY: Millis = Millis(100);
+
+impl Backups {
+    /// `None` for a volume that has no file, or no longer exists.
+    pub(super) async fn save_volume(
+        &self,
+        writer: &Writer,
+        volume: &VolumeRecord,
+        progress: &Progress,
+    ) -> Result<Option<SavedFile>> {
+        progress.begin(format!("taking a snapshot of volume {}", volume.name));
+        if self.context.metadata().volume_is_lost(volume) {
+            progress.flaw(format!("volume {} is not saved: its node was removed from the cluster", volume.name));
+            return Ok(None);
+        }
+        let Some(current) = self.await_idle(volume).await? else { return Ok(None) };
+        if current.succeeded.is_none() {
+            return Ok(None);
+        }
+        if let Some(leftover) = current.snapshot(SNAPSHOT) {
+            if planted(Plant::BackupReusesOldSnapshot) {
+                let source = Source::Snapshot { volume: volume.id, snapshot: leftover.id };
+                return save_file(self.download(volume.node, source).await?, writer, progress).await.map(Some);
+            }
+            self.change_volume(volume, VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await?;
+        }
+        let Some(snapshot) = self.change_volume(volume, VolumeChange::Snapshot(SNAPSHOT.into())).await? else {
+            return Ok(None);
+        };
+        progress.begin(format!("saving volume {}", volume.name));
+        let download = self.download(volume.node, Source::Snapshot { volume: volume.id, snapshot }).await?;
+        let file = save_file(download, writer, progress).await?;
+        self.change_volume(volume, VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await?;
+        Ok(Some(file))
+    }
+
+    /// Returns the id of the task once it has succeeded, or `None` if the volume is gone.
+    async fn change_volume(&self, volume: &VolumeRecord, change: VolumeChange) -> Result<Option<u64>> {
+        let begin_task = || async {
+            if self.await_idle(volume).await?.is_none() {
+                return Ok(None);
+            }
+            match self.commit(Command::ChangeVolume { name: volume.name.clone(), change: change.clone() }).await? {
+                CommandResult::VolumeTask { task } => Ok(Some(task)),
+                _ => Err(Failure::unexpected_reply()),
+            }
+        };
+        // A user's change came between, or the volume is being cloned.
+        let is_conflict =
+            |failure: &Failure| matches!(failure.code, ErrorCode::FailedPrecondition | ErrorCode::NotFound);
+        let Some(task) = CHANGE_RETRY.run(&self.context, is_conflict, begin_task).await? else { return Ok(None) };
+        let Some(current) = self.await_idle(volume).await? else { return Ok(None) };
+        match current.failure {
+            Some(failure) if failure.task == task => Err(Failure::new(failure.code, failure.reason)),
+            _ => Ok(Some(task)),
+        }
+    }
+
+    /// Returns the volume's record once it has no task and its node is up, or `None` if the volume is gone.
+    async fn await_idle(&self, volume: &VolumeRecord) -> Result<Option<VolumeRecord>> {
+        let mut node_seen = self.context.now().mono;
+        loop {
+            let metadata = self.context.metadata();
+            let Some(current) = metadata.volumes.get(&volume.name).filter(|it| it.id == volume.id) else {
+                return Ok(None);
+            };
+            if self.context.is_up(volume.node) && !metadata.volume_is_lost(volume) {
+                if current.task.is_none() {
+                    return Ok(Some(current.clone()));
+                }
+                node_seen = self.context.now().mono;
+            } else if self.context.elapsed(node_seen) > PATIENCE {
+                let node = self.name_of(volume.node);
+                let message = format!("{node} does not answer; `--without-volumes` saves everything else");
+                return Err(Failure::new(ErrorCode::Unreachable, message));
+            }
+            self.context.sleep(LOOK_EVERY).await;
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Background work: webhooks, alerts, Erlang attachments, images, volumes and backups.
+//!
+//! A worker is an `async` function that acts as a client of its cluster. It reaches everything through [`ports`], so a node
+//! and the simulator run the same code. All workers share one way to do each of these:
+//!
+//! | need | use |
+//! |---|---|
+//! | work of the leader of `__meta` | `runners::while_leading` |
+//! | work for each object that is assigned to this node | `runners::for_each_assigned` |
+//! | repeat what failed | `retry::Retry` |
+//! | copy a file between nodes | `transfer` |
+//! | time, tasks, the cluster's state and commands | [`Context`] |
+//!
+//! Invariants: this crate reads no real clock, opens no file or socket, and starts no task or thread by itself. Whenever two
+//! futures are ready, their order is fixed. `cargo xtask tidy` checks both.
+
+mod alerts;
+mod attachments;
+mod backups;
+mod context;
+mod failure;
+mod images;
+pub mod ports;
+mod retry;
+mod runners;
+mod services;
+mod transfer;
+mod volumes;
+mod webhooks;
+
+use std::sync::Arc;
+
+use base::Millis;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+pub use self::attachments::{Attachments, LatestSample};
+pub use self::context::Context;
+pub use self::failure::{Failure, Result};
+pub use self::images::Images;
+use self::ports::Ports;
+pub use self::services::{Services, Stream};
+
+/// The workers of one node.
+pub struct Workers {
+    pub attachments: Arc<Attachments>,
+    pub images: Arc<Images>,
+    /// By name. The node runs each of them until it stops; none returns.
+    pub tasks: Vec<(&'static str, BoxFuture<'static, ()>)>,
+}
+
+impl Workers {
+    /// Registers their services. An alert must hold, or be gone, for `alert_delay` before it is announced.
+    #[must_use]
+    pub fn new(context: &Context, services: &Services, ports: &Ports, alert_delay: Millis) -> Workers {
+        transfer::serve(context, services, &ports.files);
+        let attachments = Attachments::serve(context, services, ports);
+        let backups = backups::Backups::serve(context, services, ports);
+        let images = Images::serve(context, services, ports);
+        let tasks = vec![
+            ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
+            ("backups", backups.run().boxed()),
+            ("beam", attachments.clone().run().boxed()),
+            ("vms/images", images.clone().run().boxed()),
+            ("vms/volumes", volumes::run(context.clone(), ports.volumes.clone()).boxed()),
+            ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
+        ];
+        Workers { attachments, images, tasks }
+    }
+}

@@ -1,0 +1,97 @@
+//! Carries out the tasks of the volumes on this host.
+//!
+//! Files are touched only for a task that is pending in the leader's state. Nothing follows from what the state lacks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::Millis;
+use compute::{VolumeChange, VolumeRecord, VolumeWork};
+use metadata::{Command, Metadata};
+use tokio::sync::Semaphore;
+
+use crate::ports::Volumes;
+use crate::retry::Retry;
+use crate::runners::for_each_assigned;
+use crate::{Context, Failure, Result};
+
+/// Copies that a host makes at the same time. Other tasks do not wait for them.
+const COPIES_MAX: usize = 4;
+const REQUEST_WITHIN: Millis = Millis(5_000);
+const RETRY: Retry = Retry::every(Millis(250));
+
+struct VolumeWorker {
+    context: Context,
+    volumes: Arc<dyn Volumes>,
+    copies: Semaphore,
+}
+
+pub(crate) async fn run(context: Context, volumes: Arc<dyn Volumes>) {
+    let worker = Arc::new(VolumeWorker { context: context.clone(), volumes, copies: Semaphore::new(COPIES_MAX) });
+    worker.report_unknown().await;
+    let own_task = |volume: &VolumeRecord| Some(volume.task.as_ref()?.id).filter(|_| volume.node == context.me());
+    let start = |name, task, _| {
+        // A change of files must not be dropped halfway.
+        let carried_out = context.run_to_end(worker.clone().carry_out(name, task));
+        async { drop(carried_out.await) }
+    };
+    for_each_assigned(&context, |metadata| &metadata.volumes, own_task, start).await;
+}
+
+impl VolumeWorker {
+    async fn carry_out(self: Arc<Self>, name: String, task: u64) -> Result<()> {
+        let Some(work) = pending_work(&*self.latest().await?, &name, task) else { return Ok(()) };
+        let mut permit = None;
+        if matches!(work.task.change, VolumeChange::Clone { .. } | VolumeChange::Snapshot(_) | VolumeChange::Restore(_))
+        {
+            permit = self.copies.acquire().await.ok();
+        }
+        // A VM may have got the volume while this waited.
+        let work = pending_work(&self.context.metadata(), &name, task).unwrap_or(work);
+        let failure = self.volumes.change(work).await.err();
+        drop(permit);
+        if let Some(failure) = &failure {
+            tracing::warn!(volume = name, reason = failure.message, "cannot change this volume");
+        }
+
+        let failure = failure.map(|failure| (failure.code, failure.message));
+        let report = Command::FinishVolumeTask { name: name.clone(), task, failure };
+        let is_still_pending = |failure: &Failure| {
+            tracing::debug!(volume = name, error = failure.message, "cannot report a finished task yet");
+            pending_work(&self.context.metadata(), &name, task).is_some()
+        };
+        RETRY.run(&self.context, is_still_pending, || self.context.commit(REQUEST_WITHIN, report.clone())).await?;
+        Ok(())
+    }
+
+    /// After a recovery, or with files put back by hand, there may be volumes that the cluster does not know.
+    async fn report_unknown(&self) {
+        let found = self.volumes.list();
+        if found.is_empty() {
+            return;
+        }
+        let Ok(metadata) = self.latest().await else { return };
+        let known: BTreeSet<u64> = metadata.volumes_on(self.context.me()).map(|volume| volume.id).collect();
+        for (id, file) in found {
+            if !known.contains(&id) {
+                tracing::warn!(%file, "the cluster has no record of this volume; its files are kept");
+            }
+        }
+    }
+
+    async fn latest(&self) -> Result<Arc<Metadata>> {
+        RETRY.run(&self.context, |_| true, || self.context.latest(REQUEST_WITHIN)).await
+    }
+}
+
+/// `None` unless `task` is the volume's pending task.
+fn pending_work(metadata: &Metadata, name: &str, task: u64) -> Option<VolumeWork> {
+    let volume = metadata.volumes.get(name)?.clone();
+    let task = volume.task.clone().filter(|pending| pending.id == task)?;
+    let source = match &task.change {
+        VolumeChange::Clone { source, .. } => metadata.volumes.get(source)?.clone(),
+        _ => volume.clone(),
+    };
+    let users = metadata.volume_users(source.id).map(|(vm, _)| vm.id).collect();
+    Some(VolumeWork { task, volume, source, users })
+}
