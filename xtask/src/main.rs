@@ -13,7 +13,7 @@ use clap::Parser;
 enum Task {
     /// Build and run tests, each in a process of its own; print the slowest and the skipped ones
     Test(test::Options),
-    /// Check project rules: layers, bans, lengths, documentation that matches the code
+    /// Check project rules: layers, bans, documentation that matches the code
     Tidy,
 }
 

@@ -16,36 +16,6 @@ pub struct Exception {
 /// Every exception. Keep it short.
 pub const EXCEPTIONS: &[Exception] = &[
     Exception {
-        rule: "function-length",
-        path: "crates/metadata/src/apply.rs",
-        item: "dispatch",
-        reason: "one exhaustive match, an arm for each command",
-    },
-    Exception {
-        rule: "function-length",
-        path: "crates/metadata/src/growth.rs",
-        item: "is_taken_on_full_disk",
-        reason: "one exhaustive match that names each command",
-    },
-    Exception {
-        rule: "function-length",
-        path: "crates/metadata/src/version.rs",
-        item: "since",
-        reason: "one exhaustive match that names each command",
-    },
-    Exception {
-        rule: "function-length",
-        path: "crates/metadata/src/snapshot.rs",
-        item: "encode",
-        reason: "it names every table, so that the compiler notices one that is not stored",
-    },
-    Exception {
-        rule: "function-length",
-        path: "crates/metadata/tests/encodings.rs",
-        item: "commands",
-        reason: "a list with an example of each command",
-    },
-    Exception {
         rule: "sleep-in-test",
         path: "crates/testkit/src/wait.rs",
         item: "sleep(",

@@ -9,7 +9,6 @@ use anyhow::Context;
 use super::Finding;
 use super::failures::{self, MISTAKES};
 use super::layers::Packages;
-use super::lengths;
 use super::source::Source;
 
 const DEPENDENCIES: &str = "docs/contribute/dependencies.md";
@@ -26,7 +25,7 @@ const SEAMS: &str = "crates/sim/src/mistake.rs";
 pub fn check(root: &Path, sources: &BTreeMap<String, Source>, packages: &Packages) -> anyhow::Result<Vec<Finding>> {
     let read = |name: &str| std::fs::read_to_string(root.join(name)).with_context(|| format!("cannot read {name}"));
     let mut findings = check_dependencies(&read("Cargo.toml")?, &read(DEPENDENCIES)?, &|name| packages.uses(name));
-    let functions = sources.values().flat_map(lengths::functions).map(|function| function.name).collect();
+    let functions = sources.values().flat_map(Source::function_names).collect();
     let exists = |path: &str| root.join(path).exists();
     let crates: Vec<&str> = packages.crates().collect();
     findings.extend(check_architecture(&read(ARCHITECTURE)?, &crates, &functions, &exists));

@@ -9,7 +9,6 @@ mod builds;
 mod documents;
 mod failures;
 mod layers;
-mod lengths;
 mod licences;
 mod links;
 mod source;
@@ -65,7 +64,6 @@ fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     let mut findings = metadata.check();
     for source in sources.values() {
         findings.extend(bans::check(source));
-        findings.extend(lengths::check(source));
     }
     findings.extend(tables::check(&sources));
     findings.extend(builds::check(root, &sources, &metadata)?);

@@ -36,9 +36,18 @@ impl Source {
         self.line_starts.partition_point(|start| *start <= at)
     }
 
-    /// Lines in the file.
-    pub fn lines(&self) -> usize {
-        self.code.lines().count()
+    /// The name of every function with a body, nested ones included.
+    pub fn function_names(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for at in self.find_word("fn") {
+            let after = self.code[at + 2..].trim_start();
+            let name: String = after.bytes().take_while(|b| is_identifier(*b)).map(char::from).collect();
+            let has_body = body_open(&self.code, at).is_some_and(|open| self.code.as_bytes()[open] != b';');
+            if has_body && !name.is_empty() {
+                names.push(name);
+            }
+        }
+        names
     }
 
     /// Whether the byte at `at` is test code.
@@ -289,6 +298,12 @@ pub fn matching(code: &str, open: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn declarations_and_function_types_are_no_functions() {
+        let text = "trait T { fn a(&self); fn b() {} }\ntype F = fn(u8);";
+        assert_eq!(Source::parse("crates/x/src/lib.rs", text, false).function_names(), ["b"]);
+    }
 
     #[track_caller]
     fn check_mask(text: &str, expect: &str) {
