@@ -79,6 +79,39 @@ codes! {
     Compacted = 23 "compacted",
 }
 
+impl ErrorCode {
+    /// Whether the same request can succeed after a pause, without anybody changing anything.
+    ///
+    /// The first attempt may have taken effect, so only a request that is harmless to repeat may be sent again.
+    #[must_use]
+    pub fn is_transient(self) -> bool {
+        match self {
+            ErrorCode::Unreachable | ErrorCode::Busy | ErrorCode::DeadlineExceeded => true,
+            ErrorCode::Internal
+            | ErrorCode::InvalidArgument
+            | ErrorCode::NotFound
+            | ErrorCode::AlreadyExists
+            | ErrorCode::FailedPrecondition
+            | ErrorCode::Unauthenticated
+            | ErrorCode::PermissionDenied
+            | ErrorCode::NotLeader
+            | ErrorCode::NoLeader
+            | ErrorCode::DiskFull
+            | ErrorCode::UnknownSession
+            | ErrorCode::Corrupt
+            | ErrorCode::OffsetOutOfRange
+            | ErrorCode::StaleEpoch
+            | ErrorCode::TooLarge
+            | ErrorCode::UnsupportedVersion
+            | ErrorCode::ShuttingDown
+            | ErrorCode::LeaderChanged
+            | ErrorCode::OutOfOrder
+            | ErrorCode::Expelled
+            | ErrorCode::Compacted => false,
+        }
+    }
+}
+
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
