@@ -11,24 +11,27 @@ use data_encoding::HEXLOWER;
 use frontends::http::{HttpCall, request_for};
 use frontends::limits::ANSWER_BYTES_MAX;
 use frontends::rest::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
+use parking_lot::Mutex;
 use rpc::{Idempotency, OpError, Spec};
 use serde_json::Value;
 use tls::{ConnectError, Trust};
-use ureq::unversioned::resolver::DefaultResolver;
 
-pub(crate) use self::connection::handshake;
+use self::connection::{Connection, HttpError, Response, Target};
+pub(crate) use self::connection::{Timeouts, fetch, handshake};
 use self::route::{Channel, Route};
 
 /// How long a call may take beyond the deadline that it asked for.
 const GRACE: Duration = Duration::from_secs(5);
+/// Connections that are kept for later calls.
+const IDLE_CONNECTIONS_MAX: usize = 3;
 /// What every release recommends to a caller of a path that it does not know.
 const NO_ROUTE: &str = "GET /openapi.json";
 const MAYBE_DONE: &str = "it may still have been carried out: check before you repeat it";
 
-/// The API of one node.
+/// The API of one node. Calls block, so async code makes them in `spawn_blocking`.
 pub(crate) struct Client {
-    agent: ureq::Agent,
     route: Route,
+    idle: Mutex<Vec<Connection>>,
     /// What is wrong with the environment or the stored logins. Every call fails with it.
     unusable: Option<OpError>,
     /// How long the node may try, if not as long as the operation itself allows.
@@ -44,7 +47,7 @@ pub(crate) enum Answer {
 
 /// Items of a stream, as they come.
 pub(crate) struct Items {
-    lines: BufReader<ureq::BodyReader<'static>>,
+    lines: Box<BufReader<Response>>,
     over: bool,
 }
 
@@ -58,14 +61,7 @@ impl Client {
     }
 
     pub(crate) fn along(route: Route) -> Client {
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")))
-            .max_redirects(0)
-            .proxy(None)
-            .build();
-        let agent = ureq::Agent::with_parts(config, route.clone(), DefaultResolver::default());
-        Client { agent, route, unusable: None, deadline: None, stream_limit: None }
+        Client { route, idle: Mutex::default(), unusable: None, deadline: None, stream_limit: None }
     }
 
     /// The same, whose calls give up after so long.
@@ -108,19 +104,19 @@ impl Client {
             let warning = format!("warning: --deadline is shortened to {limit}, the limit for {}", spec.name);
             WARNING.call_once(|| crate::terminal::complain(&warning));
         }
-        let response = match self.send(call, key, allowed) {
+        let mut response = match self.send(call, key, allowed) {
             Err(error) if key.is_some() && broke_off(&error) => {
                 self.send(call, key, allowed).map_err(|_| self.no_answer(&error).hint(MAYBE_DONE))?
             }
             sent => sent.map_err(|error| self.no_answer(&error))?,
         };
-        let status = response.status();
+        let status = response.status;
         if status.is_success() && spec.streams {
-            return Ok(Answer::Items(Items { lines: BufReader::new(response.into_body().into_reader()), over: false }));
+            return Ok(Answer::Items(Items { lines: Box::new(BufReader::new(response)), over: false }));
         }
-        let body = response.into_body().into_with_config().limit(ANSWER_BYTES_MAX);
-        let text = body.read_to_string().map_err(|error| self.no_answer(&error))?;
-        let value: Option<Value> = serde_json::from_str(&text).ok();
+        let body = response.bytes(ANSWER_BYTES_MAX).map_err(|error| self.no_answer(&error))?;
+        self.keep(response.into_connection());
+        let value: Option<Value> = serde_json::from_slice(&body).ok();
         match value {
             Some(value) if status.is_success() => Ok(Answer::Value(value)),
             Some(problem) if problem.get("code").is_some() => Err(failure(&problem, "detail")),
@@ -138,19 +134,11 @@ impl Client {
     }
 
     /// Sends a request, and waits for the head of the answer.
-    fn send(
-        &self,
-        call: &HttpCall,
-        key: Option<&str>,
-        deadline: Millis,
-    ) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
-        let wait = Duration::from_millis(deadline.0) + GRACE;
+    fn send(&self, call: &HttpCall, key: Option<&str>, deadline: Millis) -> Result<Response, HttpError> {
         // The scheme says nothing here: the route decides about TLS.
         let host = if matches!(self.route.channel, Channel::SocketFile(_)) { "127.0.0.1" } else { &self.route.address };
-        let mut request = ureq::http::Request::builder()
-            .method(call.method)
-            .uri(format!("http://{}{}", host, call.target))
-            .header("content-type", "application/json");
+        let target = Target::parse(&format!("http://{host}{}", call.target))?;
+        let mut request = target.request(call.method).header("content-type", "application/json");
         if let Some(authorization) = &self.route.authorization {
             request = request.header("authorization", authorization);
         }
@@ -160,27 +148,26 @@ impl Client {
         if self.deadline.is_some() {
             request = request.header(DEADLINE_HEADER, deadline.0.to_string());
         }
-        match &call.body {
-            Some(body) => {
-                let request = request.body(body.to_string())?;
-                self.agent.run(
-                    self.agent
-                        .configure_request(request)
-                        .timeout_recv_response(Some(wait))
-                        .timeout_recv_body(self.stream_limit)
-                        .build(),
-                )
+        let request = request.body(call.body.as_ref().map(Value::to_string).unwrap_or_default())?;
+        let timeouts = Timeouts { response: Some(Duration::from_millis(deadline.0) + GRACE), body: self.stream_limit };
+        self.connect(&target)?.send(request, timeouts)
+    }
+
+    /// Takes an idle connection that is still open, or opens a new one.
+    fn connect(&self, target: &Target) -> Result<Connection, HttpError> {
+        loop {
+            let Some(mut connection) = self.idle.lock().pop() else { break };
+            if connection.is_reusable() {
+                return Ok(connection);
             }
-            None => {
-                let request = request.body(())?;
-                self.agent.run(
-                    self.agent
-                        .configure_request(request)
-                        .timeout_recv_response(Some(wait))
-                        .timeout_recv_body(self.stream_limit)
-                        .build(),
-                )
-            }
+        }
+        Connection::open(&self.route, target)
+    }
+
+    fn keep(&self, connection: Connection) {
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_CONNECTIONS_MAX {
+            idle.push(connection);
         }
     }
 
@@ -203,20 +190,16 @@ impl Client {
         OpError::new(ErrorCode::Unreachable, rpc::human::one_line(&message)).hint(hint)
     }
 
-    pub(crate) fn no_answer(&self, error: &ureq::Error) -> OpError {
-        if let ureq::Error::Io(error) = error
+    pub(crate) fn no_answer(&self, error: &HttpError) -> OpError {
+        if let HttpError::Io(error) = error
             && let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref())
         {
             return self.handshake_failed(error);
         }
-        let refused = match error {
-            ureq::Error::Io(error) => error.kind() == std::io::ErrorKind::ConnectionRefused,
-            ureq::Error::ConnectionFailed => true,
-            _ => false,
-        };
+        let refused = matches!(error, HttpError::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);
         let address = &self.route.address;
         match error {
-            ureq::Error::Http(error) => OpError::new(
+            HttpError::InvalidRequest(error) => OpError::new(
                 ErrorCode::InvalidArgument,
                 format!("{address:?} is not an address for --api (or MUSTER_API): {error}"),
             )
@@ -229,8 +212,8 @@ impl Client {
                 ErrorCode::Unreachable,
                 format!("no node answers at {address}: start one with `muster up`, or name another with --api"),
             ),
-            ureq::Error::BodyExceedsLimit(_) => answer_too_large(),
-            ureq::Error::Timeout(_) => {
+            HttpError::TooLarge { .. } => answer_too_large(),
+            HttpError::ResponseTimeout | HttpError::BodyTimeout => {
                 OpError::new(ErrorCode::DeadlineExceeded, format!("the node at {address} did not answer in time"))
                     .hint(MAYBE_DONE)
             }
@@ -302,9 +285,9 @@ fn key_for(spec: &Spec) -> Result<Option<String>, OpError> {
 }
 
 /// Whether the connection was there and ended before the answer: the call may have been carried out.
-fn broke_off(error: &ureq::Error) -> bool {
+fn broke_off(error: &HttpError) -> bool {
     use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-    let ureq::Error::Io(error) = error else { return false };
+    let HttpError::Io(error) = error else { return false };
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 

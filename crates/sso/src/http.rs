@@ -1,9 +1,8 @@
 //! Requests to the issuer: bounded in time and size, and never redirected.
 
-use std::error::Error;
 use std::time::Duration;
 
-use reqwest::{Certificate, Client, RequestBuilder, redirect};
+use reqwest::{Certificate, Client, RequestBuilder};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use url::{Host, Url};
@@ -31,14 +30,10 @@ pub(crate) fn secure_url(what: &str, text: &str) -> Result<Url, SsoError> {
 }
 
 pub(crate) fn client(issuer: &Url, ca: Option<&str>) -> Result<Client, SsoError> {
-    // It fails if there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut builder = Client::builder()
-        .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")))
+    let mut builder = tls::http::client()
         .timeout(Duration::from_millis(SSO_ANSWER_TIMEOUT.0))
         // Requests are rare, and a code cannot be sent again if an idle connection turns out to be closed.
-        .pool_max_idle_per_host(0)
-        .redirect(redirect::Policy::none());
+        .pool_max_idle_per_host(0);
     if is_loopback(issuer) {
         builder = builder.no_proxy();
     }
@@ -90,12 +85,11 @@ fn oauth_error(body: &[u8]) -> Option<SsoError> {
 }
 
 fn cause(error: &reqwest::Error) -> String {
-    let chain = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
-    let cause = chain.last().map(ToString::to_string).unwrap_or_default();
-    match cause.contains("UnknownIssuer") {
-        true => "its certificate is from an unknown authority; name that with `muster sso configure --ca FILE`".into(),
-        false => cause,
+    let cause = tls::http::root_cause(error);
+    if cause.contains("UnknownIssuer") {
+        return "its certificate is from an unknown authority; name that with `muster sso configure --ca FILE`".into();
     }
+    cause
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! - [`Authority`] issues certificates to nodes and users.
 //! - [`Acceptor`] tells TLS from plain text on one port. Its certificates can be replaced while it runs.
 //! - [`Trust`] is how the command line recognises its cluster.
+//! - [`http::client`] is how a node calls other servers.
 //!
 //! Nothing here knows the cluster's state, or decides who may do what.
 
@@ -12,6 +13,7 @@ mod certificate;
 mod client_authorities;
 mod error;
 mod fingerprint;
+pub mod http;
 pub mod limits;
 mod stream;
 #[cfg(test)]

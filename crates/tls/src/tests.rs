@@ -1,11 +1,10 @@
 //! Both ends against each other, over loopback.
 
-use std::io::{Read, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::{Millis, SplitMix64, Wall};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
@@ -36,10 +35,10 @@ async fn connect(certificates: &Certificates, trust: Trust, host: &'static str) 
     let acceptor = Acceptor::default();
     acceptor.install(certificates.clone()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let client = tokio::task::spawn_blocking(move || {
-        let mut stream = trust.connect(host, socket).map_err(|error| error.to_string())?;
-        stream.flush().and_then(|()| stream.read_exact(&mut [0])).unwrap();
+    let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let client = tokio::spawn(async move {
+        let mut stream = trust.connect(host, socket).await.map_err(|error| error.to_string())?;
+        stream.read_u8().await.unwrap();
         Ok(offered_authorities(&stream))
     });
     if let Ok(mut stream) = acceptor.accept(listener.accept().await.unwrap().0).await {

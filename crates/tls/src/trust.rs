@@ -1,6 +1,6 @@
 //! The client's end: which servers it accepts.
 
-use std::io::{self, Read, Write};
+use std::io;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -9,15 +9,17 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, PeerIncompatible,
-    RootCertStore, SignatureScheme, StreamOwned,
+    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, PeerIncompatible, RootCertStore,
+    SignatureScheme,
 };
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 use crate::certificate::read_certificates;
 use crate::{Error, Fingerprint, PINNED_PROTOCOL};
 
-/// A blocking connection whose handshake has finished.
-pub type ClientStream<S> = StreamOwned<ClientConnection, S>;
+/// A connection whose handshake has finished.
+pub type ClientStream = tokio_rustls::client::TlsStream<TcpStream>;
 
 /// Which servers a client accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,15 +53,11 @@ impl Trust {
     ///
     /// # Errors
     /// If the server is not trusted, or the socket fails.
-    pub fn connect<S: Read + Write>(&self, host: &str, mut socket: S) -> Result<ClientStream<S>, ConnectError> {
+    pub async fn connect(&self, host: &str, socket: TcpStream) -> Result<ClientStream, ConnectError> {
         let rejected = |error: &dyn std::error::Error| ConnectError::Rejected(error.to_string());
         let name = ServerName::try_from(host.to_owned()).map_err(|error| rejected(&error))?;
         let config = self.config().map_err(|error| rejected(&error))?;
-        let mut connection = ClientConnection::new(Arc::new(config), name).map_err(|error| rejected(&error))?;
-        while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(classify)?;
-        }
-        Ok(StreamOwned::new(connection, socket))
+        TlsConnector::from(Arc::new(config)).connect(name, socket).await.map_err(classify)
     }
 
     fn config(&self) -> Result<ClientConfig, Error> {
@@ -88,8 +86,9 @@ impl Trust {
 
 /// The authorities that a pinned cluster has now. The node's signature covers them, so they can replace the pins.
 #[must_use]
-pub fn offered_authorities<S: Read + Write>(stream: &ClientStream<S>) -> Vec<Fingerprint> {
-    stream.conn.peer_certificates().unwrap_or_default().iter().skip(1).map(|der| Fingerprint::of(der)).collect()
+pub fn offered_authorities(stream: &ClientStream) -> Vec<Fingerprint> {
+    let (_, connection) = stream.get_ref();
+    connection.peer_certificates().unwrap_or_default().iter().skip(1).map(|der| Fingerprint::of(der)).collect()
 }
 
 fn classify(error: io::Error) -> ConnectError {
@@ -98,6 +97,7 @@ fn classify(error: io::Error) -> ConnectError {
         Some(InvalidCertificate(CertificateError::UnknownIssuer)) => ConnectError::UnknownAuthority,
         Some(AlertReceived(AlertDescription::HandshakeFailure) | InvalidMessage(_)) => ConnectError::NoTls,
         Some(other) => ConnectError::Rejected(other.to_string()),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => ConnectError::Io(error.kind().into()),
         None => ConnectError::Io(error),
     }
 }

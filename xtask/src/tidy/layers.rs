@@ -63,6 +63,9 @@ const WITHIN_LAYER: &[(&str, &str, &str)] = &[
     ("rpc", "auth", "callers of operations and Kafka clients have the same identities"),
     ("coordinator", "auth", "what a pattern matches depends on who has subscribed to it"),
     ("coordinator", "wire", "its commands and requests are encoded as `wire` does it"),
+    ("sso", "tls", "it has the one HTTP client"),
+    ("images", "tls", "it has the one HTTP client"),
+    ("backup", "tls", "it sets up TLS for the HTTP client of `object_store`"),
 ];
 
 /// Crates that must not import any other: they see muster only from outside.
@@ -81,6 +84,7 @@ const SOLE_USERS: &[(&str, &[&str])] = &[
     ("axum", &["frontends"]),
     ("apache-avro", &["schemas"]),
     ("protox", &["schemas"]),
+    ("ureq", &["testkit"]),
 ];
 
 /// What a pure crate must not depend on, not even indirectly.

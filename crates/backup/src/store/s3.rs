@@ -53,8 +53,7 @@ pub(super) fn builder(bucket: &str, options: &S3Options) -> Result<AmazonS3Build
     if !is_word(region) {
         return invalid("a region is a name such as eu-central-1");
     }
-    // It fails if there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls::http::install_crypto_provider();
     let client = ClientOptions::new().with_timeout(STORE_REQUEST_TIMEOUT).with_connect_timeout(CONNECT_WITHIN);
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use base::ErrorCode;
 use oci_client::Reference;
 use reqwest::header::{AUTHORIZATION, LOCATION};
-use reqwest::redirect::Policy;
 use reqwest::{Client, Request, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
+use tls::http::root_cause;
 use tokio::runtime::Runtime;
 
 use super::login::Authorization;
@@ -61,16 +61,14 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub fn open(reference: Reference, login: Option<(String, String)>, insecure: bool, job: &'a Job) -> Result<Self> {
-        // It fails if there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let host = reference.registry().split(':').next().unwrap_or_default();
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback());
-        let builder = Client::builder()
-            .redirect(Policy::none())
-            .connect_timeout(CONNECT_WITHIN)
-            .user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")));
+        let builder = tls::http::client().connect_timeout(CONNECT_WITHIN);
         let client = if is_loopback { builder.no_proxy() } else { builder }.build().map_err(|error| {
-            std::io::Error::other(format!("cannot set up TLS ({}); install ca-certificates on the node", cause(&error)))
+            std::io::Error::other(format!(
+                "cannot set up TLS ({}); install ca-certificates on the node",
+                root_cause(&error)
+            ))
         })?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let authorization = RefCell::new(Authorization::Anonymous);
@@ -144,7 +142,7 @@ impl<'a> Session<'a> {
     /// Follows redirects itself: the library would send a form with an identity token on to any host.
     fn exchange(&self, request: RequestBuilder, subject: &str) -> Result<Response> {
         let unreachable = |error: reqwest::Error| {
-            let what = format!("{subject}cannot be reached from the node: {}", cause(&error.without_url()));
+            let what = format!("{subject}cannot be reached from the node: {}", root_cause(&error.without_url()));
             self.failed(ErrorCode::Unreachable, &what)
         };
         let mut request = request.build().map_err(unreachable)?;
@@ -227,7 +225,7 @@ impl<'a> Session<'a> {
     }
 
     pub fn broke_off(&self, error: &reqwest::Error) -> Error {
-        self.failed(ErrorCode::Unreachable, &format!("broke off: {}", cause(error)))
+        self.failed(ErrorCode::Unreachable, &format!("broke off: {}", root_cause(error)))
     }
 
     pub fn failed(&self, code: ErrorCode, what: &str) -> Error {
@@ -244,9 +242,4 @@ fn redirected(mut request: Request, location: &str) -> Option<Request> {
     }
     *request.url_mut() = target;
     Some(request)
-}
-
-/// The innermost error; those around it only say that a request failed.
-fn cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), cause)
 }

@@ -10,6 +10,7 @@ use base::ErrorCode;
 use serde_json::{Value, json};
 
 use super::{Demo, LOOK_INTERVAL, told};
+use crate::client::{Timeouts, fetch};
 
 pub(super) const VM: &str = "web";
 const VOLUME: &str = "site";
@@ -102,7 +103,9 @@ fn published_address(vm: &Value) -> Option<SocketAddr> {
     vm["settings"]["publish"][0].as_str()?.strip_suffix(":80")?.parse().ok()
 }
 
-fn get(address: SocketAddr) -> Result<String, ureq::Error> {
-    let request = ureq::get(format!("http://{address}/")).config().proxy(None).timeout_global(Some(PAGE_WAIT / 4));
-    Ok(rpc::human::one_line(request.build().call()?.body_mut().read_to_string()?.trim()))
+fn get(address: SocketAddr) -> anyhow::Result<String> {
+    let limit = Some(PAGE_WAIT / 4);
+    let page = fetch(&format!("http://{address}/"), None, Timeouts { response: limit, body: limit })?;
+    ensure!(page.status.is_success(), "http status: {}", page.status.as_u16());
+    Ok(rpc::human::one_line(page.text.trim()))
 }

@@ -12,6 +12,7 @@ use rpc::{OpError, human};
 use serde_json::{Value, json};
 
 use super::{directory, users_command, values};
+use crate::client::{Timeouts, fetch};
 use crate::{remote, terminal};
 
 pub(super) fn partition(args: &ArgMatches) -> anyhow::Result<u8> {
@@ -77,14 +78,9 @@ fn call(args: &ArgMatches, route: &str, body: Option<Value>) -> anyhow::Result<S
         OpError::new(ErrorCode::FailedPrecondition, format!("no cluster runs in {:?}", directory(args)))
             .hint("start one with `muster beam cluster start`, or run this from a test under `muster beam test`")
     })?;
-    let agent = ureq::Agent::from(ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build());
-    let response = match body {
-        Some(body) => agent.post(url).send(body.to_string()),
-        None => agent.get(url).call(),
-    };
     let no_answer = || format!("the test or cluster does not answer (is {URL_VARIABLE} left from an earlier one?)");
-    let text = response.and_then(|response| response.into_body().read_to_string()).with_context(no_answer)?;
-    let answer: Value = serde_json::from_str(&text).with_context(no_answer)?;
+    let fetched = fetch(&url, body.map(|body| body.to_string()), Timeouts::default()).with_context(no_answer)?;
+    let answer: Value = serde_json::from_str(&fetched.text).with_context(no_answer)?;
     match answer.get("error") {
         Some(error) => Err(crate::client::failure(error, "message").into()),
         None => serde_json::from_value(answer).with_context(no_answer),

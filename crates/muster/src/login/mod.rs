@@ -91,12 +91,12 @@ fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Tru
         (None, Some(target)) => (Trust::Unverified, vec![*target]),
         (None, None) => (Trust::System, targets),
     };
-    let stream = handshake(&trust, address, &targets).map_err(|error| {
+    let authorities = handshake(&trust, address, &targets).map_err(|error| {
         Client::along(Route { channel: Channel::Tls(trust.clone()), ..Route::anonymous(address) })
             .no_answer(&error.into())
     })?;
     Ok(match trust {
-        Trust::Pinned(_) | Trust::Unverified => Trust::Pinned(tls::offered_authorities(&stream)),
+        Trust::Pinned(_) | Trust::Unverified => Trust::Pinned(authorities),
         by_name => by_name,
     })
 }

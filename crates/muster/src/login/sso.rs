@@ -39,8 +39,7 @@ pub(super) fn obtain(call: Call<'_>, args: &ArgMatches) -> anyhow::Result<Value>
         return by_device(call, remote::format(args));
     }
     let port = args.get_one("callback-port").copied().unwrap_or(TERMINAL_CALLBACK_PORT);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(by_redirect(call, port, remote::format(args)))
+    by_redirect(call, port, remote::format(args))
 }
 
 fn by_device(call: Call<'_>, format: Format) -> anyhow::Result<Value> {
@@ -66,8 +65,10 @@ fn by_device(call: Call<'_>, format: Format) -> anyhow::Result<Value> {
     bail!(TOO_LATE)
 }
 
-async fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Result<Value> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|error| {
+fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Result<Value> {
+    // Only the exchange with the browser runs in this runtime, because calls to the node block.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(|error| {
         OpError::new(ErrorCode::FailedPrecondition, format!("cannot wait for the browser on port {port}: {error}"))
             .hint("end the other login, or use --device or --callback-port")
     })?;
@@ -76,7 +77,8 @@ async fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Resul
     invite(&started, format, "Log in with a browser on this machine (over SSH, use --device instead)");
     let [url, state] = ["url", "state"].map(|field| started[field].as_str().unwrap_or_default());
     open_browser(url);
-    let (browser, query) = timeout(PATIENCE, callback(&listener, state)).await.ok().context(TOO_LATE)??;
+    let redirected = runtime.block_on(async { timeout(PATIENCE, callback(&listener, state)).await });
+    let (browser, query) = redirected.ok().context(TOO_LATE)??;
     let input =
         json!({ "secret": started["secret"], "code": query.get("code"), "state": state, "redirect_uri": redirect_uri });
     let login = match query.get("error").map(|error| human::shorten(error, 40)) {
@@ -85,8 +87,8 @@ async fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Resul
         None => call("sso.finish", input),
     };
     match &login {
-        Ok(_) => answer(browser, "200 OK", "You are logged in to muster. You can close this tab.").await,
-        Err(error) => answer(browser, "403 Forbidden", &error.message).await,
+        Ok(_) => runtime.block_on(answer(browser, "200 OK", "You are logged in to muster. You can close this tab.")),
+        Err(error) => runtime.block_on(answer(browser, "403 Forbidden", &error.message)),
     }
     Ok(login?)
 }

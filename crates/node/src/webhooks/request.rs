@@ -1,6 +1,5 @@
 //! One event as an HTTP request.
 
-use std::error::Error;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -30,13 +29,8 @@ const NAMES: &[&str] = &[
     "process",
 ];
 
-/// It follows no redirects: they would take events to a place that no administrator has named.
-static CLIENT: LazyLock<Result<reqwest::Client, String>> = LazyLock::new(|| {
-    // It fails if there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let builder = reqwest::Client::builder().user_agent(concat!("muster/", env!("CARGO_PKG_VERSION")));
-    builder.redirect(reqwest::redirect::Policy::none()).timeout(ANSWER_WITHIN).build().map_err(cause)
-});
+static CLIENT: LazyLock<Result<reqwest::Client, String>> =
+    LazyLock::new(|| tls::http::client().timeout(ANSWER_WITHIN).build().map_err(cause));
 
 /// Why an event was not accepted.
 pub(super) struct Failure {
@@ -115,12 +109,7 @@ fn without_markup(text: &str) -> String {
 }
 
 fn cause(error: reqwest::Error) -> String {
-    let error = error.without_url();
-    let mut cause: &dyn Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
+    tls::http::root_cause(&error.without_url())
 }
 
 #[cfg(test)]
