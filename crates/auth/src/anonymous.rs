@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base::Mono;
 use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
 
 use crate::limits::{ANONYMOUS_CLIENTS_MAX, ANONYMOUS_REMEMBERED, NAME_BYTES_MAX};
 
@@ -50,7 +51,7 @@ impl AnonymousClients {
     pub fn enter(&self, interface: &str, address: IpAddr, name: &str, now: Mono) -> AnonymousConnection {
         let name = name.chars().filter(|c| !c.is_control()).take(NAME_BYTES_MAX).collect();
         let client = AnonymousClient { interface: interface.into(), address: address.to_canonical(), name };
-        let mut table = self.table();
+        let mut table = self.0.lock();
         if table.len() >= ANONYMOUS_CLIENTS_MAX {
             table.retain(|_, activity| activity.connections > 0);
         }
@@ -65,20 +66,16 @@ impl AnonymousClients {
     /// Each client, with the number of its open connections.
     #[must_use]
     pub fn list(&self, now: Mono) -> Vec<(AnonymousClient, u32)> {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         table.retain(|_, activity| activity.is_current(now));
         table.iter().map(|(client, activity)| (client.clone(), activity.connections)).collect()
-    }
-
-    fn table(&self) -> MutexGuard<'_, BTreeMap<AnonymousClient, Activity>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for AnonymousConnection {
     fn drop(&mut self) {
         if let Some(client) = &self.client
-            && let Some(activity) = self.clients.table().get_mut(client)
+            && let Some(activity) = self.clients.0.lock().get_mut(client)
         {
             activity.connections -= 1;
         }

@@ -9,9 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::{Millis, Mono};
+use parking_lot::Mutex;
 
 use crate::limits::{
     ADDRESS_GUESS_DELAY, ADDRESS_GUESSES_FREE, GUESS_INTERVAL, GUESSES_FREE, GUESSES_TRACKED_MAX, NAME_BYTES_MAX,
@@ -34,7 +34,7 @@ impl Throttle {
     /// How long an attempt from `peer` has to wait before it is looked at.
     #[must_use]
     pub fn delay(&self, peer: IpAddr, now: Mono) -> Millis {
-        let excess = self.debts().excess(&(network_of(peer), None), ADDRESS_GUESSES_FREE, now);
+        let excess = self.0.lock().excess(&(network_of(peer), None), ADDRESS_GUESSES_FREE, now);
         excess.map_or(Millis(0), |_| ADDRESS_GUESS_DELAY)
     }
 
@@ -42,18 +42,14 @@ impl Throttle {
     /// attempts gain nothing.
     #[must_use]
     pub fn blocked(&self, peer: IpAddr, user: &str, now: Mono) -> Option<Millis> {
-        self.debts().excess(&pair(peer, user), GUESSES_FREE, now)
+        self.0.lock().excess(&pair(peer, user), GUESSES_FREE, now)
     }
 
     /// Counts a wrong password, or an unknown user.
     pub fn failed(&self, peer: IpAddr, user: &str, now: Mono) {
-        let mut debts = self.debts();
+        let mut debts = self.0.lock();
         debts.add(pair(peer, user), GUESSES_FREE, now);
         debts.add((network_of(peer), None), ADDRESS_GUESSES_FREE, now);
-    }
-
-    fn debts(&self) -> MutexGuard<'_, Debts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -116,7 +112,7 @@ mod tests {
         let guesser = |host: u64| IpAddr::from(Ipv6Addr::from_bits((0xfd << 120) + u128::from(host)));
         (0..GUESSES_FREE).for_each(|host| throttle.failed(guesser(host), "ann", now));
         (0..2 * GUESSES_TRACKED_MAX).for_each(|name| throttle.failed(guesser(0), &name.to_string(), now));
-        assert_eq!(throttle.debts().paid_at.len(), GUESSES_TRACKED_MAX);
+        assert_eq!(throttle.0.lock().paid_at.len(), GUESSES_TRACKED_MAX);
         assert_eq!(throttle.blocked(guesser(99), "ann", now), Some(GUESS_INTERVAL));
         assert_eq!(throttle.blocked(guesser(0), "bob", now), None);
         assert_eq!(throttle.delay(guesser(0), now), ADDRESS_GUESS_DELAY);

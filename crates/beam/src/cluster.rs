@@ -4,11 +4,12 @@
 //! the node's peers, which is how the cluster is discovered.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -84,7 +85,7 @@ impl Cluster {
 
     /// Adds nodes as if they had just been discovered.
     pub fn remember(&self, nodes: impl IntoIterator<Item = NodeName>) {
-        let (mut members, seen) = (self.members(), Instant::now());
+        let (mut members, seen) = (self.0.members.lock(), Instant::now());
         for node in nodes {
             if let Some(known) = members.get_mut(&node) {
                 known.seen = seen;
@@ -98,13 +99,13 @@ impl Cluster {
 
     /// Stops asking a node, until another node sees it again. Returns whether it was known.
     pub fn forget(&self, node: &NodeName) -> bool {
-        self.members().remove(node).is_some()
+        self.0.members.lock().remove(node).is_some()
     }
 
     /// The seeds and the discovered nodes, by name.
     #[must_use]
     pub fn known(&self) -> Vec<NodeName> {
-        self.members().keys().cloned().collect()
+        self.0.members.lock().keys().cloned().collect()
     }
 
     /// Closes all connections for good, which ends all requests and traces.
@@ -117,16 +118,12 @@ impl Cluster {
     }
 
     pub(crate) fn expectations(&self) -> MutexGuard<'_, Expectations> {
-        self.0.expectations.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn members(&self) -> MutexGuard<'_, BTreeMap<NodeName, Known>> {
-        self.0.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.expectations.lock()
     }
 
     /// Muster connects only to members, never to a host that a request merely names.
     fn member(&self, node: &NodeName) -> Result<Arc<Member>, Error> {
-        let member = self.members().get(node).map(|known| known.member.clone());
+        let member = self.0.members.lock().get(node).map(|known| known.member.clone());
         member.ok_or_else(|| self.no_such_node(node.as_str()))
     }
 
@@ -196,7 +193,7 @@ impl Cluster {
 
     fn forget_unseen(&self, now: Instant) {
         let is_seed = |node: &NodeName| self.0.config.seeds.iter().any(|seed| seed.node == *node);
-        self.members().retain(|node, known| now < known.seen + FORGET_AFTER || is_seed(node));
+        self.0.members.lock().retain(|node, known| now < known.seen + FORGET_AFTER || is_seed(node));
     }
 
     /// Asks the node that a user has named, or all.

@@ -3,9 +3,9 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
@@ -38,18 +38,18 @@ impl UdpPort {
     }
 
     pub fn close(&self) {
-        *self.lock() = Socket::Closed;
+        *self.socket.lock() = Socket::Closed;
     }
 
     pub fn reopen(&self) -> io::Result<()> {
-        *self.lock() = Socket::Bound(std::net::UdpSocket::bind(self.address)?);
+        *self.socket.lock() = Socket::Bound(std::net::UdpSocket::bind(self.address)?);
         self.reopened.notify_one();
         Ok(())
     }
 
     /// Like any datagram, it may be lost.
     pub fn send(&self, data: &[u8], to: SocketAddr) {
-        if let Socket::Registered(socket) = &*self.lock() {
+        if let Socket::Registered(socket) = &*self.socket.lock() {
             let _ = socket.try_send_to(data, to);
         }
     }
@@ -66,7 +66,7 @@ impl UdpPort {
     }
 
     fn poll(&self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<SocketAddr>> {
-        let mut socket = self.lock();
+        let mut socket = self.socket.lock();
         if let Socket::Bound(bound) = &*socket {
             bound.set_nonblocking(true)?;
             *socket = Socket::Registered(UdpSocket::from_std(bound.try_clone()?)?);
@@ -75,9 +75,5 @@ impl UdpPort {
             Socket::Registered(socket) => socket.poll_recv_from(context, buffer),
             _ => Poll::Pending,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Socket> {
-        self.socket.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,7 +1,8 @@
 //! What connects long work with whoever waits for it: progress one way, cancellation the other.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
 
@@ -22,7 +23,7 @@ pub struct Job {
 
 impl Job {
     pub fn status(&self) -> Status {
-        self.lock().clone()
+        self.status.lock().clone()
     }
 
     /// Makes the work fail soon.
@@ -32,16 +33,12 @@ impl Job {
 
     /// Begins the next step.
     pub fn begin(&self, step: impl Into<String>, total_bytes: Option<u64>) {
-        *self.lock() = Status { step: step.into(), done_bytes: 0, total_bytes };
+        *self.status.lock() = Status { step: step.into(), done_bytes: 0, total_bytes };
     }
 
     /// Counts work, and fails if nobody wants its result any more.
     pub(crate) fn advance(&self, bytes: u64) -> Result<()> {
-        self.lock().done_bytes += bytes;
+        self.status.lock().done_bytes += bytes;
         if self.cancelled.load(Ordering::Relaxed) { Err(Error::Cancelled) } else { Ok(()) }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,10 +1,11 @@
 //! Who sent a request, and what is remembered of its connection.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
+use parking_lot::{Mutex, MutexGuard};
 use runtime::Counter;
 use tokio::time::Instant;
 
@@ -45,18 +46,18 @@ impl ConnectionState {
     }
 
     pub(crate) fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 
     /// Whether a commit from outside of a group is the first in a row to this one.
     pub(crate) fn first_commit_to(&self, group: &str) -> bool {
-        let mut last = self.committed_to.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.committed_to.lock();
         std::mem::replace(&mut *last, group.to_owned()) != group
     }
 
     /// Until when no further request is started, because of a quota.
     pub(crate) fn muted_until(&self) -> Option<Instant> {
-        self.muted_until.lock().unwrap_or_else(PoisonError::into_inner).filter(|until| *until > Instant::now())
+        self.muted_until.lock().filter(|until| *until > Instant::now())
     }
 }
 
@@ -81,7 +82,7 @@ impl Client {
         let delay = delay.max(self.time.as_ref().map(|meter| meter.charge(0))).unwrap_or_default();
         if !delay.is_zero() {
             let now = Instant::now();
-            let mut until = self.connection.muted_until.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut until = self.connection.muted_until.lock();
             self.connection.throttled.add(u64::from(*until <= Some(now)));
             *until = (*until).max(Some(now + delay));
         }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use base::Mono;
 use kafka_protocol::messages::ApiKey;
+use parking_lot::Mutex;
 use runtime::{Clock, Counter, Gauge};
 
 use crate::client::ConnectionState;
@@ -26,7 +27,7 @@ pub(crate) struct Traffic {
 impl Traffic {
     pub fn started(&self, api: ApiKey, client_id: &str) {
         self.client_id.get_or_init(|| client_id.chars().take(CLIENT_ID_CHARS_MAX).collect());
-        *lock(&self.last_request) = Some(api);
+        *self.last_request.lock() = Some(api);
     }
 }
 
@@ -61,16 +62,16 @@ pub(crate) struct Listed(ConnectionTable, Key);
 impl ConnectionTable {
     pub(crate) fn add(&self, peer: SocketAddr, state: Arc<ConnectionState>) -> Listed {
         let key = (peer, Clock.now().mono);
-        lock(&self.0).insert(key, state);
+        self.0.lock().insert(key, state);
         Listed(self.clone(), key)
     }
 
     /// Every connection on which the client has sent something.
     #[must_use]
     pub fn list(&self) -> Vec<ConnectionView> {
-        let open = lock(&self.0).clone();
+        let open = self.0.lock().clone();
         let view = |((peer, opened), state): (Key, Arc<ConnectionState>)| {
-            let last_request = *lock(&state.traffic.last_request);
+            let last_request = *state.traffic.last_request.lock();
             ConnectionView {
                 peer,
                 opened,
@@ -89,10 +90,6 @@ impl ConnectionTable {
 
 impl Drop for Listed {
     fn drop(&mut self) {
-        lock(&self.0.0).remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use runtime::Gauge;
 use tokio::time::Instant;
 
@@ -69,18 +70,14 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// How much more its host may hold.
     pub(crate) fn room(&self) -> usize {
-        self.ledger().room(self.host)
+        self.ledger.lock().room(self.host)
     }
 
     /// Makes it `bytes` large, if there is room.
     pub(crate) fn try_resize(&mut self, bytes: usize) -> bool {
-        let (mut ledger, more) = (self.ledger(), bytes.saturating_sub(self.bytes));
+        let (mut ledger, more) = (self.ledger.lock(), bytes.saturating_sub(self.bytes));
         if more + more / 4 > ledger.room(self.host) {
             ledger.hosts.entry(self.host).and_modify(|held| held.refused = Some(Instant::now()));
             return false;
@@ -102,13 +99,13 @@ impl Lease {
 
     /// Counts memory that is in use already, whether there is room or not.
     pub(crate) fn force(&mut self, bytes: usize) {
-        self.ledger().change(self.host, self.bytes, bytes);
+        self.ledger.lock().change(self.host, self.bytes, bytes);
         self.bytes = bytes;
     }
 
     /// Whether others need what it holds.
     fn is_wanted(&self) -> bool {
-        let ledger = self.ledger();
+        let ledger = self.ledger.lock();
         let refused = ledger.hosts.get(&self.host).and_then(|held| held.refused);
         self.bytes > 0 && (ledger.room(self.host) == 0 || refused.is_some_and(|at| at.elapsed() < WINDOW))
     }
@@ -179,7 +176,7 @@ pub(crate) mod tests {
         assert!(modest.try_resize(10));
         assert!(leases[0].is_wanted() && !modest.is_wanted());
         drop((leases, modest));
-        let ledger = pool.0.lock().unwrap();
+        let ledger = pool.0.lock();
         assert_eq!((ledger.used, ledger.hosts.len()), (0, 0));
     }
 }

@@ -1,8 +1,8 @@
 //! A partition's reader, shared between the engine's driver, which feeds it, and the connections that fetch.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use stream::{Reader, Update, UpdateError};
 use tokio::sync::watch;
 
@@ -40,7 +40,7 @@ impl PartitionReader {
         let bytes = update.committed.iter().map(|batch| batch.data.len() as u64).sum();
         self.committed_bytes.fetch_add(bytes, Ordering::Relaxed);
         let result = {
-            let mut reader = self.reader.write().unwrap_or_else(PoisonError::into_inner);
+            let mut reader = self.reader.write();
             let result = reader.apply(update);
             if result.is_err() {
                 *reader = Reader::new();
@@ -53,7 +53,7 @@ impl PartitionReader {
 
     /// The partition left this node (`Effect::Unpublish`): who waits is told that this node does not lead.
     pub fn close(&self) {
-        *self.reader.write().unwrap_or_else(PoisonError::into_inner) = Reader::new();
+        *self.reader.write() = Reader::new();
         self.changed.send_replace(());
     }
 
@@ -65,7 +65,7 @@ impl PartitionReader {
 
     /// The reader as of now. Decisions only: the guard must not live across an await.
     pub fn read(&self) -> RwLockReadGuard<'_, Reader> {
-        self.reader.read().unwrap_or_else(PoisonError::into_inner)
+        self.reader.read()
     }
 
     /// Marked as changed after every [`PartitionReader::publish`].

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{Metadata, QuotaKind, QuotaName};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::{QUOTA_DELAY_MAX, QUOTA_METERS_MAX};
@@ -72,7 +73,7 @@ impl Meter {
     }
 
     fn charge_at(&self, amount: u64, now: Instant) -> Duration {
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.buckets.lock();
         if buckets.swept.is_none_or(|swept| now > swept + SWEEP) {
             buckets.all.retain(|_, bucket| bucket.level_at(now) > 0.0);
             buckets.swept = Some(now);
@@ -124,8 +125,8 @@ mod tests {
             meter.client = Some(client as u64);
             assert_eq!(meter.charge_at(1_000, now).as_secs() as usize, client.saturating_sub(QUOTA_METERS_MAX));
         }
-        assert_eq!(meter.buckets.lock().unwrap().all.len(), QUOTA_METERS_MAX + 1);
+        assert_eq!(meter.buckets.lock().all.len(), QUOTA_METERS_MAX + 1);
         meter.charge_at(1, now + DELAY_MAX);
-        assert_eq!(meter.buckets.lock().unwrap().all.len(), 1);
+        assert_eq!(meter.buckets.lock().all.len(), 1);
     }
 }

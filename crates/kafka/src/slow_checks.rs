@@ -5,9 +5,9 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -26,10 +26,6 @@ pub(crate) struct SlowChecks {
 }
 
 impl SlowChecks {
-    fn until(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.until.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Runs the checks of one request, here or on `workers`; `None` if those have stopped. Time spent there is charged to
     /// `quota`, because the caller only sees its own.
     pub(crate) async fn run<T: Send + 'static>(
@@ -39,10 +35,10 @@ impl SlowChecks {
         checks: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let checks = longest_turn(checks);
-        let is_slow = self.until().is_some_and(|until| Instant::now() < until);
+        let is_slow = self.until.lock().is_some_and(|until| Instant::now() < until);
         let (checked, took) = if is_slow { run_on(workers, timed(quota, checks)).await? } else { checks.await };
         if took > TURN {
-            *self.until() = Some(Instant::now() + took * SLOW_TIMES);
+            *self.until.lock() = Some(Instant::now() + took * SLOW_TIMES);
         }
         Some(checked)
     }
@@ -105,7 +101,7 @@ mod tests {
         let (workers, checks, here) = (IoThreads::start().unwrap(), SlowChecks::default(), current().id());
         assert_eq!(checks.run(workers.next(), None, computes(20 * TURN)).await, Some(here));
         assert_ne!(checks.run(workers.next(), None, computes(Duration::ZERO)).await.unwrap(), here);
-        *checks.until() = Some(Instant::now());
+        *checks.until.lock() = Some(Instant::now());
         assert_eq!(checks.run(workers.next(), None, computes(Duration::ZERO)).await, Some(here));
     }
 }

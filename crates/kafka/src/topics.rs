@@ -1,7 +1,7 @@
 //! Topics, partitions, leaders and brokers as Kafka's clients name them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use auth::acl::ResourceType;
 use base::{GroupId, Millis, NodeId, TopicId};
@@ -10,6 +10,7 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use metadata::cluster_settings::{AUTO_CREATE_TOPICS, NUM_PARTITIONS};
 use metadata::{Metadata, NodeRecord, TopicRecord};
+use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::Caller;
@@ -28,7 +29,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     fn names(&self, metadata: &Arc<Metadata>) -> Names {
-        let cached = self.cached.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let cached = self.cached.read().clone();
         if let Some((of, names)) = cached
             && Arc::ptr_eq(&of, metadata)
         {
@@ -36,7 +37,7 @@ impl Directory {
         }
         let names: Names =
             Arc::new(metadata.topics.values().map(|topic| (topic.topic_id, topic.name.clone())).collect());
-        *self.cached.write().unwrap_or_else(PoisonError::into_inner) = Some((metadata.clone(), names.clone()));
+        *self.cached.write() = Some((metadata.clone(), names.clone()));
         names
     }
 }

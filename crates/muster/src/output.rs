@@ -1,8 +1,9 @@
 //! Standard output for programs, as JSON, YAML or CSV.
 
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 use frontends::render::{self, Format, Items};
+use parking_lot::Mutex;
 use rpc::Spec;
 use serde_json::Value;
 
@@ -33,5 +34,5 @@ pub(crate) fn text(spec: &Spec, value: &Value, format: Format) -> String {
 }
 
 fn item_text(format: Format, schema: &Value, item: &Value) -> String {
-    ITEMS.lock().unwrap_or_else(PoisonError::into_inner).render(schema, item, format)
+    ITEMS.lock().render(schema, item, format)
 }

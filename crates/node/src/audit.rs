@@ -4,7 +4,6 @@
 //! acknowledged: a change of leader neither loses nor doubles an entry.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use auth::{AuditEntry, AuditPartition, AuditQueue, AuditRecord};
@@ -13,6 +12,7 @@ use base::{ErrorCode, GroupId, Millis};
 use engine::{Acks, Produce, Request, RequestError, Target};
 use futures::future::join_all;
 use metadata::Command;
+use parking_lot::{Mutex, MutexGuard};
 use runtime::{CancellationToken, Clock};
 use stream::{ProducerStamp, Record, encode_batch};
 use tokio::sync::Notify;
@@ -53,7 +53,7 @@ impl Default for Backlog {
 
 impl Backlog {
     fn queue(&self, partition: AuditPartition) -> MutexGuard<'_, AuditQueue> {
-        self.queues[partition as usize].0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues[partition as usize].0.lock()
     }
 
     fn news(&self, partition: AuditPartition) -> &Notify {

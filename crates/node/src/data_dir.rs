@@ -17,12 +17,13 @@ use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use auth::AccessMode;
 use base::{ClusterId, ClusterVersion, Incarnation, NodeId, RecoveryId, VersionRange};
 use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
 use runtime::{RestartPolicy, Supervisor, TaskContext, TaskResult, TaskSpec};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -223,7 +224,7 @@ fn save(
     record: &Mutex<ClusterRecord>,
     change: impl FnOnce(&mut ClusterRecord),
 ) -> Result<(), NodeError> {
-    let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut record = record.lock();
     change(&mut record);
     data.save(&record)
 }

@@ -5,13 +5,14 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use archive::FIRST_OP;
 use bytes::Bytes;
 use engine::Event;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId};
+use parking_lot::{Condvar, Mutex};
 use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
@@ -151,27 +152,24 @@ impl Lane {
     }
 
     fn submit(&mut self, op: DiskOp) {
-        self.0.queue().waiting.push_back(op);
+        self.0.queue.lock().waiting.push_back(op);
         self.0.submitted.notify_one();
     }
 }
 
 impl Drop for Lane {
     fn drop(&mut self) {
-        self.0.queue().closed = true;
+        self.0.queue.lock().closed = true;
         self.0.submitted.notify_all();
     }
 }
 
 impl Shared {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for an operation; `None` after the last one.
     fn next(&self) -> Option<DiskOp> {
-        let queue = self.submitted.wait_while(self.queue(), |queue| queue.waiting.is_empty() && !queue.closed);
-        queue.unwrap_or_else(PoisonError::into_inner).waiting.pop_front()
+        let mut queue = self.queue.lock();
+        self.submitted.wait_while(&mut queue, |queue| queue.waiting.is_empty() && !queue.closed);
+        queue.waiting.pop_front()
     }
 
     /// What is free, at the start and whenever files have come or gone.
@@ -223,7 +221,7 @@ impl Files {
     }
 
     fn opened(&self, file: FileId) -> io::Result<Arc<File>> {
-        let mut files = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.open.lock();
         if let Some(open) = files.get(&file) {
             return Ok(open.clone());
         }
@@ -244,7 +242,7 @@ impl Files {
     }
 
     fn close(&self, file: FileId) {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&file);
+        self.open.lock().remove(&file);
     }
 
     fn sync_dir(&self) -> io::Result<()> {

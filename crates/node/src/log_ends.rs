@@ -3,10 +3,11 @@
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use journal::{FileId, LogEnd};
+use parking_lot::Mutex;
 
 use crate::data_dir::{ClusterRecord, DataDir};
 use crate::error::NodeError;
@@ -24,7 +25,7 @@ pub(crate) struct LogEndRecorder {
 impl LogEndRecorder {
     /// Saves the record if a log has grown.
     pub fn record(&self) -> Result<(), NodeError> {
-        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut record = self.record.lock();
         let mut updated = record.clone();
         advance(&self.journals, &mut updated)?;
         if updated != *record {

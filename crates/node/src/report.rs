@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use operations::limits::RECENT_LOG_BYTES_MAX;
 use operations::{GetNodeReport, NodeReport};
+use parking_lot::Mutex;
 
 use crate::config::Config;
 use crate::metrics::Scraper;
@@ -37,7 +38,7 @@ pub struct RecentLog;
 
 impl io::Write for RecentLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        keep(&mut RECENT.lock().unwrap_or_else(PoisonError::into_inner), bytes, RECENT_LOG_BYTES_MAX);
+        keep(&mut RECENT.lock(), bytes, RECENT_LOG_BYTES_MAX);
         Ok(bytes.len())
     }
 
@@ -65,7 +66,7 @@ pub(crate) fn serve(services: &Services, scraper: &Scraper, config: &Config) {
         async move {
             let mut metrics = scraper.scrape(crate::limits::METRICS_GROUPS_MAX).await;
             metrics.truncate(metrics.floor_char_boundary(METRICS_BYTES_MAX));
-            let log = RECENT.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let log = RECENT.lock().clone();
             let log = String::from_utf8_lossy(&Vec::from(log)).into_owned();
             let mut files = tokio::task::spawn_blocking(move || describe_host(&config)).await.unwrap_or_default();
             files.extend([("metrics.txt", metrics), ("node.log", log)]);

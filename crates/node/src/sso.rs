@@ -1,6 +1,6 @@
 //! Connects the cluster's identity provider with operations and listeners.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
@@ -8,6 +8,7 @@ use auth::sso::{Callback, Challenge, Provider, Subject};
 use base::ErrorCode;
 use futures::future::BoxFuture;
 use operations::{Issuers, SsoClient};
+use parking_lot::Mutex;
 use rpc::OpError;
 use runtime::Clock;
 use sso::limits::SSO_KEYS_REFRESH;
@@ -24,7 +25,7 @@ pub(crate) struct CurrentIssuer(Mutex<Option<Arc<Issuer>>>);
 
 impl CurrentIssuer {
     fn get(&self, provider: &Provider) -> Result<Arc<Issuer>, OpError> {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         if let Some(issuer) = current.as_ref().filter(|issuer| issuer.provider() == provider) {
             return Ok(issuer.clone());
         }

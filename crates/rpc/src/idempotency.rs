@@ -5,9 +5,10 @@
 //! Of an input only a digest is kept: a thousand values of a mebibyte each would be a gibibyte.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base::{ErrorCode, Mono, limits};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::OpError;
@@ -46,7 +47,7 @@ pub(crate) struct Turn {
 impl Turn {
     /// Keeps the call's result.
     pub fn keep(mut self, result: &Value, now: Mono) {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         if let Some(entry) = self.key.take().and_then(|key| table.get_mut(&key)) {
             entry.result = Some(result.clone());
             entry.since = now;
@@ -57,7 +58,7 @@ impl Turn {
 impl Drop for Turn {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
-            self.table.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            self.table.lock().remove(&key);
         }
     }
 }
@@ -72,7 +73,7 @@ impl Results {
         now: Mono,
     ) -> Result<Claim, OpError> {
         let key = (principal.to_owned(), operation, key.to_owned());
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         if let Some(entry) = table.get(&key) {
             return match &entry.result {
                 _ if entry.call != call => Err(OpError::new(
@@ -148,7 +149,7 @@ mod tests {
             let Ok(Claim::First(turn)) = claim(&results, &n.to_string(), &json!({}), 0) else { panic!("{n}") };
             turn.keep(&json!(n), Mono(n as u64));
         }
-        assert_eq!(results.table.lock().unwrap().len(), crate::limits::IDEMPOTENCY_RESULTS_MAX);
+        assert_eq!(results.table.lock().len(), crate::limits::IDEMPOTENCY_RESULTS_MAX);
         assert!(matches!(claim(&results, "0", &json!({}), 1), Ok(Claim::First(_))));
     }
 }

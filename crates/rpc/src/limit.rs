@@ -1,9 +1,10 @@
 //! How much one principal may ask of one operation: calls at once, and calls per second (a token bucket).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base::{ErrorCode, Mono};
+use parking_lot::Mutex;
 
 use crate::{Limits, OpError};
 
@@ -29,7 +30,7 @@ pub(crate) struct Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         if let Some(bucket) = table.get_mut(&self.key) {
             bucket.under_way = bucket.under_way.saturating_sub(1);
         }
@@ -46,7 +47,7 @@ impl Limiter {
     ) -> Result<Permit, OpError> {
         let key = (principal.to_owned(), operation);
         let full = u64::from(limits.burst) * 1_000;
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         if !table.contains_key(&key) && table.len() >= crate::limits::OPERATION_LIMITS_TRACKED_MAX {
             // A bucket idle for a minute has refilled, whatever its rate (burst / per_second is below that).
             table.retain(|_, bucket| bucket.under_way > 0 || now.since(bucket.filled).0 < 60_000);
@@ -120,6 +121,6 @@ mod tests {
         }
         assert_eq!(limiter.admit("late", "op", &limits, Mono(0)).err().map(|e| e.code), Some(ErrorCode::Busy));
         assert!(limiter.admit("late", "op", &limits, Mono(0).plus(Millis(60_000))).is_ok());
-        assert_eq!(limiter.table.lock().unwrap().len(), 1);
+        assert_eq!(limiter.table.lock().len(), 1);
     }
 }

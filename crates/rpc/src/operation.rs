@@ -1,12 +1,13 @@
 //! An operation: its spec and its handler.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base::{ErrorCode, Mono};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -50,7 +51,7 @@ pub(crate) type Resolved = Arc<Mutex<Vec<(&'static str, String)>>>;
 impl<C> Call<C> {
     /// Tells the audit trail what an input field stands for, such as one that was left out.
     pub fn resolved(&self, field: &'static str, value: &str) {
-        self.resolved.lock().unwrap_or_else(PoisonError::into_inner).push((field, crate::authorize::excerpt(value)));
+        self.resolved.lock().push((field, crate::authorize::excerpt(value)));
     }
 }
 

@@ -1,8 +1,8 @@
 //! How every call is carried out, whichever interface it came through.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::task::Poll;
 
 use base::{ErrorCode, Millis, Mono, limits};
@@ -432,7 +432,7 @@ impl Account {
         if std::mem::replace(&mut self.closed, true) {
             return;
         }
-        for (field, value) in self.resolved.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for (field, value) in self.resolved.lock().drain(..) {
             self.record.input.retain(|(given, _)| *given != field);
             self.record.input.push((field, value));
         }

@@ -4,8 +4,10 @@
 //! (name, labels) gives the same series, so that a restarted task goes on counting where its predecessor stopped.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::exposition::{Exposition, Kind, Number, render_labels};
 
@@ -191,7 +193,7 @@ impl Registry {
     /// Forgets every series that carries the label `key="value"`, such as those of a peer that was removed.
     pub fn forget(&self, key: &str, value: &str) {
         let wanted = render_labels(&[(key, value)]);
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let mut removed = 0;
         for family in inner.families.values_mut() {
             let before = family.series.len();
@@ -204,7 +206,7 @@ impl Registry {
     /// The sums of a counter or gauge by the values of its label `key`. Series without that label count under "".
     #[must_use]
     pub fn totals(&self, name: &str, key: &str) -> BTreeMap<String, u64> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         let (prefix, mut totals) = (format!("{key}=\""), BTreeMap::new());
         for (labels, series) in inner.families.get(name).into_iter().flat_map(|family| &family.series) {
             let label = split_labels(labels).find_map(|label| label.strip_prefix(&prefix)?.strip_suffix('"'));
@@ -219,7 +221,7 @@ impl Registry {
 
     /// Adds everything to a text, sorted, so that equal states give equal texts.
     pub fn render_into(&self, out: &mut Exposition) {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         for (name, family) in inner.families.iter().filter(|(_, family)| !family.series.is_empty()) {
             let mut text = out.family(name, family.kind, family.help);
             for (labels, series) in &family.series {
@@ -250,7 +252,7 @@ impl Registry {
     fn series(&self, name: &'static str, help: &'static str, labels: &[(&str, &str)], fresh: Series) -> Option<Series> {
         debug_assert!(name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_'), "metric name {name:?}");
         let key = render_labels(labels);
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let full = inner.series >= SERIES_MAX;
         let family =
             inner.families.entry(name).or_insert_with(|| Family { help, kind: fresh.kind(), series: BTreeMap::new() });

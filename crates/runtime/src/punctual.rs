@@ -11,11 +11,12 @@
 //! ```
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::thread::{Pid, gettid};
 
 use crate::sys::{Policy, set_policy};
@@ -106,7 +107,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Resu
         loop {
             std::thread::sleep(if policy == Policy::Fair { pulse.left().max(LOOK_MIN) } else { LOOK });
             // Held while its policy is set: until then the thread does not end, and its number belongs to no other.
-            let thread = guarded.lock().unwrap_or_else(PoisonError::into_inner);
+            let thread = guarded.lock();
             let Some(thread) = *thread else {
                 // It has not begun, or it has ended: then this is the last owner.
                 if begun || Arc::strong_count(&guarded) == 1 {
@@ -129,14 +130,14 @@ struct Running(Arc<Mutex<Option<Pid>>>);
 
 impl Running {
     fn of_this_thread(guarded: Arc<Mutex<Option<Pid>>>) -> Running {
-        *guarded.lock().unwrap_or_else(PoisonError::into_inner) = Some(gettid());
+        *guarded.lock() = Some(gettid());
         Running(guarded)
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.lock() = None;
     }
 }
 

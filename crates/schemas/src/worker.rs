@@ -9,12 +9,12 @@ use std::io::{self, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitCode, Output, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use base::limits::SCHEMA_ENTRY_BYTES;
 use bytes::Bytes;
 use metadata::schemas::Digest;
+use parking_lot::Mutex;
 use rustix::process::{DumpableBehavior, Signal, set_dumpable_behavior};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -100,7 +100,7 @@ impl Workers {
             tracing::warn!(%error, "cannot run the process that checks schemas");
             Code::Store.because(format!("This node cannot run the process that checks schemas: {error}"))
         };
-        let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.cache.lock();
         let input = wire::encode(check);
         let key = digest(&input);
         let known = cache().verdicts.get(&key).cloned();

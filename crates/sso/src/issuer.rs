@@ -3,11 +3,12 @@
 //! Tokens are checked against the copy, so they keep working while the issuer is down. A token with an unknown key causes a
 //! fetch, because the issuer may have rotated its keys; all tokens that wait share one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::sso::{Provider, Subject};
 use base::Wall;
+use parking_lot::Mutex;
 use reqwest::Client;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -88,7 +89,7 @@ impl Issuer {
     }
 
     fn known(&self) -> Option<Arc<Discovery>> {
-        let (began, known) = self.fetched().good.clone()?;
+        let (began, known) = self.fetched.lock().good.clone()?;
         (began.elapsed() < Duration::from_millis(SSO_KEYS_AGE_MAX.0)).then_some(known)
     }
 
@@ -96,22 +97,18 @@ impl Issuer {
     async fn fetch(&self) -> Result<Arc<Discovery>, SsoError> {
         let asked = Instant::now();
         let mut turn = self.turn.lock().await;
-        if let Some((_, result)) = self.fetched().last.clone().filter(|(began, _)| *began >= asked) {
+        if let Some((_, result)) = self.fetched.lock().last.clone().filter(|(began, _)| *began >= asked) {
             return result;
         }
         tokio::time::sleep_until(*turn).await;
         let began = Instant::now();
         *turn = began + Duration::from_millis(SSO_KEYS_REFRESH_MIN.0);
         let result = Discovery::fetch(&self.client, &self.provider.issuer).await.map(Arc::new);
-        let mut fetched = self.fetched();
+        let mut fetched = self.fetched.lock();
         if let Ok(found) = &result {
             fetched.good = Some((began, found.clone()));
         }
         fetched.last = Some((began, result.clone()));
         result
-    }
-
-    fn fetched(&self) -> MutexGuard<'_, Fetched> {
-        self.fetched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,10 +3,11 @@
 //! A TLS connection begins with the byte 22. No HTTP request does, and a Kafka request would have to be larger than 352 MiB.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::Wall;
+use parking_lot::RwLock;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
@@ -99,7 +100,7 @@ impl Acceptor {
     pub fn install(&self, certificates: Certificates) -> Result<(), Error> {
         let config = server_config(&certificates, self.clock)?;
         let external = certificates.client_authorities.without(&certificates.authorities).verifier(&[])?;
-        *self.certificates.write().unwrap_or_else(PoisonError::into_inner) = certificates;
+        *self.certificates.write() = certificates;
         self.config.send_replace(config.map(|server| Installed { server: Arc::new(server), external }));
         Ok(())
     }
@@ -107,7 +108,7 @@ impl Acceptor {
     /// Whether one of the node's certificates is valid for this name.
     #[must_use]
     pub fn covers(&self, host: &str) -> bool {
-        let certificates = self.certificates.read().unwrap_or_else(PoisonError::into_inner);
+        let certificates = self.certificates.read();
         certificates.issued.iter().chain(&certificates.own).any(|identity| identity.covers(host))
     }
 

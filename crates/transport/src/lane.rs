@@ -5,11 +5,12 @@
 //! heartbeat.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::hash64;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use wire::{Channel, PeerMessage};
 
@@ -180,16 +181,12 @@ impl Lanes {
 }
 
 impl Lane {
-    fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, message: PeerMessage, urgent: bool, at: Instant) -> bool {
         let bytes = approximate_bytes(&message);
         let budget = if urgent { &self.urgent_budget } else { &self.budget };
         let fits = budget.take(bytes);
         if fits {
-            let mut queues = self.queues();
+            let mut queues = self.queues.lock();
             let queue = if urgent { &mut queues.urgent } else { &mut queues.rest };
             queue.push_back(Queued { message, bytes, at });
         }
@@ -207,7 +204,7 @@ impl Lane {
     }
 
     fn take_frame(&self) -> Option<Frame> {
-        let mut queues = self.queues();
+        let mut queues = self.queues.lock();
         let (queue, budget) = match queues.urgent.is_empty() {
             false => (&mut queues.urgent, &self.urgent_budget),
             true => (&mut queues.rest, &self.budget),
@@ -229,7 +226,7 @@ impl Lane {
     }
 
     fn retain(&self, keep: impl Fn(&Queued) -> bool) -> usize {
-        let mut queues = self.queues();
+        let mut queues = self.queues.lock();
         let Queues { urgent, rest } = &mut *queues;
         retain(urgent, &self.urgent_budget, &keep) + retain(rest, &self.budget, &keep)
     }

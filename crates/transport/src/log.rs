@@ -1,8 +1,9 @@
 //! One log line, not a thousand: repeated complaints about the same thing are held back for a while.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The same line again after this long.
 const QUIET: Duration = Duration::from_secs(30);
@@ -28,7 +29,7 @@ impl LogLimiter {
     }
 
     fn allow_at(&self, what: &str, now: Instant) -> Option<u64> {
-        let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut said = self.said.lock();
         if let Some(last) = said.get_mut(what) {
             if now.duration_since(last.at) < QUIET {
                 last.held_back += 1;

@@ -1,10 +1,11 @@
 //! What is kept of one other member: its queues, its connections, how it fares.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use base::{EndpointId, Incarnation, NodeId, Wall};
 use iroh::endpoint::Connection;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use wire::{Channel, NodeAddress, PeerMessage, Refusal};
 
@@ -132,11 +133,7 @@ impl Peer {
 
     /// The connection that this node dialled.
     pub fn outgoing(&self) -> Option<Connection> {
-        self.link().outgoing.clone()
-    }
-
-    fn link(&self) -> MutexGuard<'_, Link> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
+        self.link.lock().outgoing.clone()
     }
 
     pub fn lanes(&self, channel: Channel) -> &Lanes {
@@ -149,7 +146,7 @@ impl Peer {
     /// Queues what fits; counts the rest.
     pub fn send(&self, channel: Channel, messages: Vec<PeerMessage>) {
         let hopeless = {
-            let link = self.link();
+            let link = self.link.lock();
             link.outgoing.is_none() && link.lost_at.elapsed() > QUEUE_WITHOUT_CONNECTION
         };
         let count = messages.len();
@@ -158,12 +155,12 @@ impl Peer {
     }
 
     pub fn address(&self) -> NodeAddress {
-        self.link().address.clone()
+        self.link.lock().address.clone()
     }
 
     /// Takes a new address and dials again if it differs.
     pub fn set_address(&self, address: &NodeAddress) {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         let moved = link.address.direct != address.direct || link.address.relay_url != address.relay_url;
         link.address = address.clone();
         drop(link);
@@ -175,7 +172,7 @@ impl Peer {
     /// The peer welcomed `conn`: what is queued and not stale can go.
     pub fn connected(&self, conn: &Connection, process: Process) {
         self.drop_stale();
-        let mut link = self.link();
+        let mut link = self.link.lock();
         link.outgoing = Some(conn.clone());
         link.connected_since = Some(Clock.now().wall);
         link.process = Some(process);
@@ -185,7 +182,7 @@ impl Peer {
 
     /// The connection is gone.
     pub fn disconnected(&self, reason: &str) {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         link.outgoing = None;
         link.connected_since = None;
         link.lost_at = Instant::now();
@@ -198,7 +195,7 @@ impl Peer {
 
     /// A bulk lane has a TCP connection, or has none for that reason. Returns whether that is news.
     pub fn set_tcp(&self, lane: usize, state: Result<(), String>) -> bool {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         let news = link.tcp[lane].as_ref().map(Result::is_ok) != Some(state.is_ok());
         link.tcp[lane] = Some(state);
         self.metrics.tcp_connections.set(link.tcp.iter().flatten().flatten().count() as f64);
@@ -207,13 +204,13 @@ impl Peer {
 
     /// The session of the peer's call, if `caller` made it.
     pub fn session(&self, caller: Process) -> Option<Arc<Session>> {
-        let link = self.link();
+        let link = self.link.lock();
         link.session.upgrade().filter(|_| link.present()[0] == Some(caller))
     }
 
     /// An attempt to connect failed. What waits for a connection in vain must not wait for ever.
     pub fn unreachable(&self, reason: &str) {
-        self.link().last_error = Some(reason.to_owned());
+        self.link.lock().last_error = Some(reason.to_owned());
         self.drop_stale();
     }
 
@@ -230,7 +227,7 @@ impl Peer {
     /// # Errors
     /// If that process must not speak for the peer; nothing was changed.
     pub fn called(&self, conn: &Connection, caller: Process, session: Option<&Arc<Session>>) -> Result<(), Refusal> {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         let present = link.present();
         link.known.admit(caller, present)?;
         link.session = session.map(Arc::downgrade).unwrap_or_default();
@@ -252,14 +249,14 @@ impl Peer {
     /// # Errors
     /// If it must not speak for the peer.
     pub fn answered(&self, process: Process) -> Result<(), Refusal> {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         let present = link.present();
         link.known.admit(process, present)
     }
 
     /// The cluster has heard of a process of the peer: those before it are hung up on.
     pub fn heard_of(&self, incarnation: Incarnation) {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         link.known.heard_of(incarnation);
         let (known, reason) = (link.known, "a later process of this node was heard of");
         if let Some((old, _)) = link.incoming.take_if(|(_, caller)| known.is_past(caller.incarnation)) {
@@ -274,7 +271,7 @@ impl Peer {
 
     /// The connection that the peer dialled ended.
     pub fn call_ended(&self, conn: &Connection) {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         if link.incoming.as_ref().is_some_and(|(own, _)| own.stable_id() == conn.stable_id()) {
             link.incoming = None;
             link.forget_who_is_gone();
@@ -288,7 +285,7 @@ impl Peer {
     /// timed out yet, that path is the dead one, and stays so (iroh issue 3602; 1.4 forgets it with the last
     /// connection). So when nothing answers although the peer calls, everything is hung up on, and both start afresh.
     pub fn hang_up_on_caller(&self) {
-        let mut link = self.link();
+        let mut link = self.link.lock();
         if link.last_hang_up.is_some_and(|at| at.elapsed() < HANG_UP_INTERVAL) {
             return;
         }
@@ -301,7 +298,7 @@ impl Peer {
     /// The connection timed out, so the one from the peer is as dead, and must not outlive it (see
     /// [`hang_up_on_caller`](Self::hang_up_on_caller)).
     pub fn forget_caller(&self) {
-        if let Some((conn, _)) = self.link().incoming.take() {
+        if let Some((conn, _)) = self.link.lock().incoming.take() {
             close::close(&conn, close::GOODBYE, "this node lost its connection to you; call again");
         }
     }
@@ -309,7 +306,7 @@ impl Peer {
     /// The peer is no member any more: closes what there is and forgets what waits.
     pub fn remove(&self, reason: &str) {
         let (outgoing, incoming) = {
-            let mut link = self.link();
+            let mut link = self.link.lock();
             (link.outgoing.take(), link.incoming.take().map(|(conn, _)| conn))
         };
         for conn in [outgoing, incoming].iter().flatten() {
@@ -327,7 +324,7 @@ impl Peer {
     }
 
     pub fn status(&self) -> PeerStatus {
-        let link = self.link();
+        let link = self.link.lock();
         PeerStatus {
             node: self.node,
             endpoint: self.endpoint,

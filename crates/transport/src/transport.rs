@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::AtomicU16;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::{ClusterVersion, EndpointId, ErrorCode, Incarnation, NodeId, Wall};
@@ -13,6 +13,7 @@ use iroh::endpoint::{
     presets,
 };
 use iroh::{Endpoint, RelayMode, RelayUrl};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use runtime::{Clock, IoThreads, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -136,11 +137,11 @@ impl Gate {
     }
 
     pub fn roster(&self) -> RwLockReadGuard<'_, Roster> {
-        self.roster.read().unwrap_or_else(PoisonError::into_inner)
+        self.roster.read()
     }
 
     pub fn with_roster(&self, change: impl FnOnce(&mut Roster)) {
-        change(&mut self.roster.write().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.roster.write());
     }
 }
 
@@ -230,7 +231,7 @@ impl Transport {
         // The task owns it, so that the port is free when the task has ended.
         let (shared, listener) = (self.shared.clone(), Mutex::new(listener));
         self.start("transport/tcp".to_owned(), move |context| {
-            let listener = listener.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let listener = listener.lock().take();
             tcp::accept_connections(shared.clone(), listener, context)
         })
     }
@@ -264,7 +265,7 @@ impl Transport {
     /// Says who this node is, once it has formed or joined a cluster. Peers that were waiting are dialled.
     pub fn set_local(&self, local: Local) {
         self.shared.gate.with_roster(|roster| roster.set_local(local));
-        self.shared.peers().values().for_each(|peer| peer.wake.notify_one());
+        self.shared.peers.read().values().for_each(|peer| peer.wake.notify_one());
     }
 
     /// Says at which version the cluster is: from now on whoever cannot work at it is refused.
@@ -294,7 +295,7 @@ impl Transport {
         let mut gone = Vec::new();
         let mut fresh = Vec::new();
         {
-            let mut peers = shared.peers.write().unwrap_or_else(PoisonError::into_inner);
+            let mut peers = shared.peers.write();
             peers.retain(|node, peer| {
                 let stays = members.get(&peer.endpoint).is_some_and(|(id, _)| id == node);
                 if !stays {
@@ -349,19 +350,19 @@ impl Transport {
     /// How every other member fares, by node id.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
-        self.shared.peers().values().map(|peer| peer.status()).collect()
+        self.shared.peers.read().values().map(|peer| peer.status()).collect()
     }
 
     /// Brings what the registry says of the queues to peers up to date: counted when somebody asks, so that sending costs
     /// nothing more.
     pub fn count_waiting(&self) {
-        self.shared.peers().values().for_each(|peer| peer.count_waiting());
+        self.shared.peers.read().values().for_each(|peer| peer.count_waiting());
     }
 
     /// The last hellos that were refused, oldest first.
     #[must_use]
     pub fn refusals(&self) -> Vec<RefusalRecord> {
-        self.shared.refusals.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.shared.refusals.lock().iter().cloned().collect()
     }
 
     /// Drops every connection at once without a word to anybody, as if the process had been killed. Stopping properly
@@ -387,7 +388,7 @@ impl Transport {
 
 impl PeerLink for Transport {
     fn send(&self, to: NodeId, channel: Channel, messages: Vec<PeerMessage>) {
-        match self.shared.peers().get(&to) {
+        match self.shared.peers.read().get(&to) {
             Some(peer) => peer.send(channel, messages),
             None => self.shared.metrics.unknown.add(messages.len() as u64),
         }
@@ -395,12 +396,8 @@ impl PeerLink for Transport {
 }
 
 impl Shared {
-    fn peers(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Arc<Peer>>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers().get(&node).cloned()
+        self.peers.read().get(&node).cloned()
     }
 
     /// Logs (not too often) a call that did not get as far as a key. Who calls is not proven: the lines of all such
@@ -423,7 +420,7 @@ impl Shared {
                 tracing::warn!(%endpoint, from, %code, reason, held_back, "refused a peer");
             }
         }
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.refusals.lock();
         if refusals.len() == REFUSALS_MAX {
             refusals.pop_front();
         }

@@ -7,8 +7,10 @@
 //! because a node waits for the result before it is ready.
 
 use std::io;
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Where KVM lives.
 pub(crate) const DEVICE: &str = "/dev/kvm";
@@ -25,12 +27,12 @@ static LATE: Mutex<Option<Duration>> = Mutex::new(None);
 
 /// Whether [`self_test`] now knows better than it has said.
 pub(crate) fn has_late_result() -> bool {
-    LATE.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    LATE.lock().is_some()
 }
 
 /// How long the loop took, or why KVM cannot be used and what to do about it. Blocks for up to two seconds.
 pub(crate) fn self_test() -> Result<Duration, String> {
-    let late = LATE.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let late = LATE.lock().take();
     if let Err(error) = std::fs::OpenOptions::new().read(true).write(true).open(DEVICE) {
         return Err(cannot_open(&error));
     }
@@ -41,7 +43,7 @@ pub(crate) fn self_test() -> Result<Duration, String> {
     // A thread of its own, left behind if KVM never returns.
     let spawned = std::thread::Builder::new().name("kvm-self-test".into()).spawn(move || {
         if let Err(mpsc::SendError(Ok(took))) = answer.send(best_time()) {
-            *LATE.lock().unwrap_or_else(PoisonError::into_inner) = Some(took);
+            *LATE.lock() = Some(took);
         }
     });
     spawned.map_err(|error| format!("cannot start the KVM self-test: {error}"))?;

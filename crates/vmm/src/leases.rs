@@ -1,11 +1,12 @@
 //! The newest lease of each VM. Renewals go from here to the shim, past the supervisor, which may be waiting for a disk.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use base::{VmEpoch, VmId};
 use compute::VmLease;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The lease of one VM under one epoch.
@@ -36,12 +37,12 @@ impl Leases {
     }
 
     pub(crate) fn forget(&self, id: VmId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.0.lock().remove(&id);
     }
 
     /// An outdated epoch gets a slot that is connected to nothing.
     pub(crate) fn slot(&self, id: VmId, epoch: VmEpoch) -> Arc<LeaseSlot> {
-        let mut leases = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leases = self.0.lock();
         let (newest, slot) = leases.entry(id).or_default();
         if epoch > *newest {
             (*newest, *slot) = (epoch, Arc::default());

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::limits::{VM_CPUS_MAX, VM_MEMORY_MIB_MIN, VM_NAME_BYTES_MAX};
 use base::{VmEpoch, VmId, VmIncarnation};
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -223,7 +224,7 @@ impl Vmm {
 
     async fn close(&self, grace: Duration, spare_shims: bool) {
         self.stopping.store(true, Ordering::SeqCst);
-        let handles = std::mem::take(&mut *self.lock());
+        let handles = std::mem::take(&mut *self.vms.lock());
         for (id, handle) in &handles {
             if handle.requests.send(Request::Shutdown { grace, spare_shims }).await.is_err() {
                 tracing::debug!(vm = %id, "the VM has ended already");
@@ -262,7 +263,7 @@ impl Vmm {
 
     async fn adopt_one(&self, record: Record) -> Result<Option<AdoptedVm>, VmmError> {
         let id = record.id();
-        if self.lock().contains_key(&id) {
+        if self.vms.lock().contains_key(&id) {
             return Ok(None);
         }
         let (requests, queue) = mpsc::channel(REQUEST_QUEUE);
@@ -281,13 +282,13 @@ impl Vmm {
             }
         }
         let task = tokio::spawn(supervisor.run());
-        self.lock().insert(id, Handle { requests, task });
+        self.vms.lock().insert(id, Handle { requests, task });
         Ok(taken)
     }
 
     /// The VM's supervisor, begun if there is none.
     fn supervisor(&self, spec: &StartVm) -> Result<mpsc::Sender<Request>, VmmError> {
-        let mut vms = self.lock();
+        let mut vms = self.vms.lock();
         if self.stopping.load(Ordering::SeqCst) {
             return Err(VmmError::ShuttingDown(spec.id));
         }
@@ -312,13 +313,8 @@ impl Vmm {
         if self.stopping.load(Ordering::SeqCst) {
             return Err(VmmError::ShuttingDown(id));
         }
-        let requests = self.lock().get(&id).map(|handle| handle.requests.clone()).ok_or(VmmError::NotFound(id))?;
+        let requests = self.vms.lock().get(&id).map(|handle| handle.requests.clone()).ok_or(VmmError::NotFound(id))?;
         ask(&requests, id, request).await?.unwrap_or(Err(VmmError::NotFound(id)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<VmId, Handle>> {
-        // No code that can panic runs under this lock, so a poisoned one holds a whole table.
-        self.vms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

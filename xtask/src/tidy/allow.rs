@@ -16,6 +16,25 @@ pub struct Exception {
 /// Every exception. Keep it short.
 pub const EXCEPTIONS: &[Exception] = &[
     Exception {
+        rule: "poisoned-lock",
+        path: "crates/guest-agent/src/threads.rs",
+        item: "",
+        reason: "the agent is a small static binary, and this is its only lock",
+    },
+    Exception { rule: "poisoned-lock", path: "crates/backup/src/store/s3.rs", item: "", reason: "not converted yet" },
+    Exception { rule: "poisoned-lock", path: "crates/backup/src/writer.rs", item: "", reason: "not converted yet" },
+    Exception { rule: "poisoned-lock", path: "crates/node/src/backups/job.rs", item: "", reason: "not converted yet" },
+    Exception { rule: "poisoned-lock", path: "crates/node/src/beam/mod.rs", item: "", reason: "not converted yet" },
+    Exception { rule: "poisoned-lock", path: "crates/node/src/handle.rs", item: "", reason: "not converted yet" },
+    Exception { rule: "poisoned-lock", path: "crates/node/src/services.rs", item: "", reason: "not converted yet" },
+    Exception {
+        rule: "poisoned-lock",
+        path: "crates/node/src/start/core_thread.rs",
+        item: "",
+        reason: "not converted yet",
+    },
+    Exception { rule: "poisoned-lock", path: "crates/node/src/tasks.rs", item: "", reason: "not converted yet" },
+    Exception {
         rule: "sleep-in-test",
         path: "crates/testkit/src/wait.rs",
         item: "sleep(",

@@ -59,6 +59,12 @@ const BANS: &[Ban] = &[
         instead: "use a bounded channel whose size is a constant in a `limits.rs`; answer \"busy\" when it is full",
     },
     Ban {
+        rule: "poisoned-lock",
+        words: &["PoisonError"],
+        holds: Where::Product,
+        instead: "use the locks of `parking_lot`, which are never poisoned",
+    },
+    Ban {
         rule: "clock",
         words: &["Instant", "SystemTime", "UNIX_EPOCH", "clock_gettime"],
         holds: Where::Pure,

@@ -5,10 +5,11 @@ mod node;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::ErrorCode;
+use parking_lot::Mutex;
 use rpc::OpError;
 use rustix::process::Signal;
 
@@ -76,13 +77,13 @@ impl Cluster {
         command.env("ERL_CRASH_DUMP", self.lab.directory.0.join(format!("{name}.dump")));
         command.env("MUSTER_BEAM_SCRIPT", &self.script).env("MUSTER_BEAM_APPS", plan.applications.join(" "));
         let node = Node::start(name, command, &self.lab.children, &self.lab.directory)?;
-        self.nodes().insert(name.to_owned(), Arc::new(node));
+        self.nodes.lock().insert(name.to_owned(), Arc::new(node));
         Ok(())
     }
 
     /// Returns when each running node has had an answer from every other one that the rules let it reach.
     pub async fn connect(&self) -> Result<(), OpError> {
-        let nodes: Vec<_> = self.nodes().values().filter(|node| node.process.is_running()).cloned().collect();
+        let nodes: Vec<_> = self.nodes.lock().values().filter(|node| node.process.is_running()).cloned().collect();
         let mut problem = String::new();
         let connected = tokio::time::timeout(self.plan.timeout, async {
             for node in &nodes {
@@ -112,8 +113,8 @@ impl Cluster {
 
     /// Returns when the node is gone.
     pub async fn kill(&self, name: &str) -> Result<(), OpError> {
-        let node = self.nodes().get(without_host(name)).cloned();
-        let node = node.ok_or_else(|| unknown_node(name, self.nodes().keys()))?;
+        let node = self.nodes.lock().get(without_host(name)).cloned();
+        let node = node.ok_or_else(|| unknown_node(name, self.nodes.lock().keys()))?;
         self.lab.network.log(format!("{} killed", node.name));
         node.process.signal(Signal::KILL);
         node.process.ended().await;
@@ -130,13 +131,10 @@ impl Cluster {
     }
 
     pub fn pid(&self, name: &str) -> Option<i32> {
-        self.nodes()
+        self.nodes
+            .lock()
             .get(name)
             .filter(|node| node.process.is_running())
             .map(|node| node.process.pid.as_raw_nonzero().get())
-    }
-
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Node>>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

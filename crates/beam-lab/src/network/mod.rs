@@ -12,8 +12,9 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rpc::OpError;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -59,7 +60,7 @@ impl Network {
     }
 
     pub fn partition(&self, mut partition: Partition) -> Result<(), OpError> {
-        partition.groups = check_groups(&partition.groups, &self.state().known)?;
+        partition.groups = check_groups(&partition.groups, &self.state.lock().known)?;
         self.log(&partition);
         self.rules.send_modify(|rules| rules.partition = Some(partition));
         Ok(())
@@ -71,7 +72,7 @@ impl Network {
             return Err(OpError::new(base::ErrorCode::InvalidArgument, message));
         }
         if !delay.groups.is_empty() {
-            delay.groups = check_groups(&delay.groups, &self.state().known)?;
+            delay.groups = check_groups(&delay.groups, &self.state.lock().known)?;
         }
         self.log(&delay);
         self.rules.send_modify(|rules| rules.set_delay(&delay));
@@ -89,7 +90,7 @@ impl Network {
 
     /// The registered nodes.
     pub fn nodes(&self) -> Vec<NodeStatus> {
-        let (state, rules) = (self.state(), self.rules());
+        let (state, rules) = (self.state.lock(), self.rules());
         // A proxy may not have got round to closing its connection yet.
         let open = state.connections.iter().filter(|[from, to]| rules.link(from, to) != rules::Link::Closed);
         let status = |name: &String| {
@@ -102,10 +103,6 @@ impl Network {
     /// Appends to `network.log`. A full disk is no reason to cut the network.
     pub fn log(&self, event: impl Display) {
         let _ = (&self.log).write_all(format!("{:.3} {event}\n", jiff::Timestamp::now()).as_bytes());
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,8 +6,9 @@ use std::collections::HashMap;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rpc::OpError;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
@@ -39,7 +40,7 @@ impl Children {
         tokio::spawn(async move {
             while ended.recv().await.is_some() {
                 while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
-                    if let Some(waiting) = reaper.started().remove(&pid) {
+                    if let Some(waiting) = reaper.started.lock().remove(&pid) {
                         waiting.send_replace(Some(ExitStatus::from_raw(status.as_raw())));
                     }
                 }
@@ -54,7 +55,7 @@ impl Children {
         let child = command.spawn().map_err(cannot(format!("run {:?}", command.get_program())));
         let pid = Pid::from_child(&child.map_err(|error| error.hint("check that it is installed and on the PATH"))?);
         let (sender, status) = watch::channel(None);
-        self.started().insert(pid, sender);
+        self.started.lock().insert(pid, sender);
         Ok(Child { pid, status })
     }
 
@@ -70,10 +71,6 @@ impl Children {
                 let _ = waitpid(Some(pid), WaitOptions::empty());
             }
         }
-    }
-
-    fn started(&self) -> MutexGuard<'_, Started> {
-        self.started.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

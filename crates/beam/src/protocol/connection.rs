@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
@@ -68,13 +69,9 @@ impl Connection {
         let (id, serial) = (number as u32, (number >> 32) as u32);
         let owner = Pid { node: self.own.name.clone(), id, serial, creation: self.own.creation };
         let (sender, inbox) = mpsc::channel(signals_max);
-        self.links().insert(owner.clone(), Link { inbox: sender, remote: None, _permit: permit });
+        self.links.lock().insert(owner.clone(), Link { inbox: sender, remote: None, _permit: permit });
         self.write(signal::spawn_link(&owner, expression));
         self.is_open().then(|| Remote { owner, connection: self.clone(), inbox })
-    }
-
-    fn links(&self) -> MutexGuard<'_, BTreeMap<Pid, Link>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A frame must not be lost, so a node that does not read loses the connection.
@@ -94,7 +91,7 @@ impl Connection {
         tracing::debug!(node = self.peer.name, ?ended, "the connection to an Erlang node has closed");
         self.closed.cancel();
         self.permits.close();
-        self.links().clear();
+        self.links.lock().clear();
     }
 
     async fn read_frames(&self, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
@@ -110,7 +107,7 @@ impl Connection {
     }
 
     fn deliver(&self, owner: &Pid, signal: Signal) {
-        let mut links = self.links();
+        let mut links = self.links.lock();
         let Some(link) = links.get_mut(owner) else { return };
         if let Signal::Spawned(pid) = &signal {
             link.remote = Some(pid.clone());
@@ -126,7 +123,7 @@ impl Connection {
     }
 
     fn end(&self, owner: &Pid) {
-        let mut links = self.links();
+        let mut links = self.links.lock();
         if let Some(Link { remote: Some(remote), .. }) = links.get(owner) {
             self.write(signal::exit(owner, remote));
             links.remove(owner);
@@ -165,7 +162,7 @@ impl Remote {
 
     /// Has no effect before the process is spawned, or after it has ended.
     pub(crate) fn send(&self, message: Term) {
-        if let Some(Link { remote: Some(remote), .. }) = self.connection.links().get(&self.owner) {
+        if let Some(Link { remote: Some(remote), .. }) = self.connection.links.lock().get(&self.owner) {
             self.connection.write(signal::send(remote, message));
         }
     }

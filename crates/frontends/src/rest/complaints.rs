@@ -1,7 +1,8 @@
 //! One log line, not a thousand: what strangers send may fill a connection, but not the log.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// At most one line in this time.
 const QUIET: Duration = Duration::from_secs(1);
@@ -25,7 +26,7 @@ impl Complaints {
     }
 
     fn allow_at(&self, now: Instant) -> Option<u64> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if state.last.is_some_and(|last| now.duration_since(last) < QUIET) {
             state.held_back += 1;
             return None;

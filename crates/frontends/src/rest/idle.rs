@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// A connection is left alone for this long, so that clients of a busy node do not displace each other, ...
@@ -51,7 +52,7 @@ impl IdleConnections {
 
     /// Tells one to close, if any has to.
     pub fn evict(&self, now: Instant) -> Option<Source> {
-        let mut queues = lock(&self.0);
+        let mut queues = self.0.lock();
         let flood = queues.values().map(BTreeMap::len).sum::<usize>() >= FLOOD;
         let oldest = queues.iter().filter_map(|(source, queue)| Some((*source, queue.len(), *queue.keys().next()?)));
         let (source, _, key) = oldest
@@ -85,7 +86,7 @@ impl Activity {
     }
 
     fn set_idle(&self, idle: bool) {
-        let (mut since, mut queues) = (lock(&self.since), lock(&self.all.0));
+        let (mut since, mut queues) = (self.since.lock(), self.all.0.lock());
         if let Some(before) = std::mem::replace(&mut *since, idle.then(Instant::now)) {
             remove(&mut queues, self.source, (before, self.number));
         }
@@ -116,10 +117,6 @@ fn remove(queues: &mut Queues, source: Source, key: Key) -> Option<Arc<Notify>> 
     removed
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
@@ -136,6 +133,6 @@ mod tests {
         assert_eq!(next(start), None);
         assert_eq!([(); 4].map(|()| next(Instant::now() + GRACE)), [Some(2), Some(0), Some(3), None]);
         drop((busy, all));
-        assert!(lock(&idle.0).is_empty());
+        assert!(idle.0.lock().is_empty());
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use auth::AuditEntry;
 use auth::acl::{AclOperation, CLUSTER_NAME, Refusal, ResourceType};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use metadata::KafkaRights;
+use parking_lot::Mutex;
 
 use super::needs::needs;
 use super::report::{Reporter, shown};
@@ -126,7 +127,7 @@ impl Caller {
     }
 
     fn refuse(&self, operation: AclOperation, resource: ResourceType, name: &str, refusal: &Refusal) -> Denied {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         if reported.len() < KAFKA_REQUEST_REFUSALS_MAX && reported.insert((resource, shown(name))) {
             let name = shown(name);
             let reason = match refusal {

@@ -1,7 +1,6 @@
 //! What a connection has proved, and whether that still admits it.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use auth::acl::Subject;
 use auth::{AnonymousConnection, AuditEntry, Identity};
@@ -9,6 +8,7 @@ use base::{Millis, Mono};
 use engine::{Request, Target};
 use kafka_protocol::messages::ApiKey;
 use metadata::{KafkaRights, Metadata};
+use parking_lot::Mutex;
 use runtime::Clock;
 
 use super::{INTERFACE, PendingLogin, Reporter, Security, is_enforced, needs};
@@ -67,20 +67,16 @@ impl Login {
         Login { host, encrypted: stream.is_encrypted(), state: Mutex::new(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn is_pending(&self) -> bool {
-        self.state().pending.is_some()
+        self.state.lock().pending.is_some()
     }
 
     pub(crate) fn user(&self) -> Option<String> {
-        self.state().user.clone()
+        self.state.lock().user.clone()
     }
 
     pub(super) fn complete(&self, identity: Identity, user: String) {
-        *self.state() = State { identity, user: Some(user), pending: None, listed: None };
+        *self.state.lock() = State { identity, user: Some(user), pending: None, listed: None };
     }
 
     /// The rights for one request. A refusal is reported.
@@ -90,7 +86,7 @@ impl Login {
         api: ApiKey,
         reporter: &Reporter,
     ) -> Result<KafkaRights, NotAdmitted> {
-        let subject = match &self.state().identity {
+        let subject = match &self.state.lock().identity {
             Identity::Anonymous if is_enforced(metadata) => Err(NotAdmitted::Anonymous),
             Identity::Anonymous => Ok(None),
             identity => self.subject(metadata, identity).map(Some),
@@ -107,7 +103,7 @@ impl Login {
     }
 
     pub(super) fn entry(&self, api: ApiKey) -> AuditEntry {
-        AuditEntry::new(INTERFACE, format!("{api:?}"), self.state().user.as_deref(), Some(self.host))
+        AuditEntry::new(INTERFACE, format!("{api:?}"), self.state.lock().user.as_deref(), Some(self.host))
     }
 
     pub(super) fn subject(&self, metadata: &Metadata, identity: &Identity) -> Result<Subject, NotAdmitted> {
@@ -131,7 +127,7 @@ impl Login {
     /// Names the client among those without a login, until it logs in or leaves.
     pub(crate) fn list_as_anonymous(&self, security: &dyn Security, client_id: &str) {
         let enter = || security.anonymous().enter(INTERFACE, self.host, client_id, Clock.now().mono);
-        self.state().listed.get_or_insert_with(enter);
+        self.state.lock().listed.get_or_insert_with(enter);
     }
 }
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base::{Millis, Mono};
+use parking_lot::Mutex;
 use runtime::CancellationToken;
 
 #[derive(Default)]
@@ -43,12 +44,8 @@ pub(crate) struct PendingLogin {
 }
 
 impl PendingLogins {
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn enter(&self, host: IpAddr, now: Mono) -> PendingLogin {
-        let (mut table, host, close) = (self.table(), auth::network_of(host), CancellationToken::new());
+        let (mut table, host, close) = (self.0.lock(), auth::network_of(host), CancellationToken::new());
         let id = table.next_id;
         table.by_host.entry(host).or_default().insert(id, (now, close.clone()));
         table.next_id += 1;
@@ -58,7 +55,7 @@ impl PendingLogins {
 
     /// Closes one connection if there are more than `max`.
     pub(crate) fn make_room(&self, max: usize) {
-        let mut table = self.table();
+        let mut table = self.0.lock();
         let oldest = table.by_host.iter().filter_map(|(host, all)| Some((all.len(), *all.keys().next()?, *host)));
         if table.count > max
             && let Some((_, id, host)) = oldest.max_by_key(|(count, id, _)| (*count, std::cmp::Reverse(*id)))
@@ -69,7 +66,7 @@ impl PendingLogins {
     }
 
     pub(crate) fn close_older_than(&self, timeout: Millis, now: Mono) {
-        for all in self.table().by_host.values() {
+        for all in self.0.lock().by_host.values() {
             all.values().take_while(|(since, _)| now.since(*since) > timeout).for_each(|(_, close)| close.cancel());
         }
     }
@@ -77,7 +74,7 @@ impl PendingLogins {
 
 impl Drop for PendingLogin {
     fn drop(&mut self) {
-        self.all.table().remove(self.host, self.id);
+        self.all.0.lock().remove(self.host, self.id);
     }
 }
 
@@ -94,6 +91,6 @@ mod tests {
             login
         });
         assert_eq!(logins.map(|login| login.close.is_cancelled()), [false, true, true, false, false]);
-        assert_eq!(all.table().count, 0);
+        assert_eq!(all.0.lock().count, 0);
     }
 }

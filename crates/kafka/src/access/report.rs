@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use auth::AuditEntry;
 use base::Mono;
+use parking_lot::Mutex;
 use runtime::{Clock, Counter};
 use tracing::warn;
 
@@ -42,7 +43,7 @@ impl Reporter {
     }
 
     fn is_news(&self, entry: &AuditEntry) -> bool {
-        let (logged, since) = &mut *self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let (logged, since) = &mut *self.logged.lock();
         let now = Clock.now().mono;
         if now.since(*since) > KAFKA_REFUSAL_LOG_WINDOW {
             (*logged, *since) = (BTreeSet::new(), now);

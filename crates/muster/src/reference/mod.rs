@@ -19,7 +19,8 @@ mod limits;
 mod metrics;
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 const END: &str = "<!-- end -->";
 /// Parts of one page are compared, and rewritten, by tests that run at the same time.
@@ -34,7 +35,7 @@ fn sentence(text: &str) -> String {
 /// Compares the part called `part` of `docs/reference/PAGE.md` with `expected`, or writes it there.
 #[track_caller]
 fn check(page: &str, part: &str, expected: &str) {
-    let _alone = PAGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = PAGES.lock();
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page).with_extension("md");
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let begin = format!("<!-- generated: {part} -->\n");

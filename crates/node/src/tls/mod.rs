@@ -6,12 +6,13 @@
 mod files;
 mod names;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Millis, Wall};
 use metadata::AuthorityRecord;
 use operations::{CertificateReport, GetCertificate, ServedCertificate};
+use parking_lot::Mutex;
 use runtime::Clock;
 use tls::{Certificates, Identity};
 
@@ -66,7 +67,7 @@ impl Renewer {
         let renewer = Arc::new(Mutex::new(self));
         let refresh = move || {
             let (renewer, vault) = (renewer.clone(), vault.clone());
-            tokio::task::spawn_blocking(move || renewer.lock().unwrap_or_else(PoisonError::into_inner).refresh(&vault))
+            tokio::task::spawn_blocking(move || renewer.lock().refresh(&vault))
         };
         let on_request = refresh.clone();
         services.answer(move |GetCertificate| {

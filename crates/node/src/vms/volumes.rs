@@ -3,7 +3,7 @@
 //! Files are touched only for a task that is pending in the leader's state. Nothing follows from what the state lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{GroupId, Millis};
@@ -13,6 +13,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metadata::{Command, Metadata};
 use operations::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use vmm::{CopyProgress, Vmm, VolumeWork};
 
@@ -38,7 +39,7 @@ pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     let volumes = Arc::new(Volumes { handle, vmm, running: Mutex::default(), copies: Semaphore::new(COPIES_MAX) });
     let shared = volumes.clone();
     host.services.answer(move |VolumeProgress(task)| {
-        std::future::ready(Ok(shared.running().get(&task).map_or(0, |progress| progress.percent())))
+        std::future::ready(Ok(shared.running.lock().get(&task).map_or(0, |progress| progress.percent())))
     });
     let vmm = host.vmm.clone();
     host.services.answer(move |VolumeSpace| std::future::ready(Ok(vmm.volume_space())));
@@ -64,7 +65,7 @@ impl Volumes {
             if !table.ptr_eq(&seen) {
                 for volume in table.values().filter(|volume| volume.node == self.handle.me()) {
                     let Some(task) = &volume.task else { continue };
-                    self.running().entry(task.id).or_insert_with(|| {
+                    self.running.lock().entry(task.id).or_insert_with(|| {
                         let progress = Arc::<CopyProgress>::default();
                         tasks.push(self.carry_out(volume.name.clone(), task.id, progress.clone()));
                         progress
@@ -107,7 +108,7 @@ impl Volumes {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
-        self.running().remove(&task);
+        self.running.lock().remove(&task);
     }
 
     /// After a recovery, or with files put back by hand, there may be volumes that the cluster does not know.
@@ -129,10 +130,6 @@ impl Volumes {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         self.handle.metadata()
-    }
-
-    fn running(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<CopyProgress>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,10 +8,11 @@ mod task;
 mod types;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Incarnation, NodeId};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -61,13 +62,9 @@ impl Supervisor {
         Supervisor { inner: Arc::new(inner) }
     }
 
-    fn tree(&self) -> MutexGuard<'_, Tree> {
-        self.inner.tree.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Names the node, from now on, in every task's address.
     pub fn set_node(&self, node: NodeId, incarnation: Incarnation) {
-        self.tree().node = NodeName(Some((node, incarnation)));
+        self.inner.tree.lock().node = NodeName(Some((node, incarnation)));
     }
 
     /// Starts a task. `factory` makes each run; it is called again for each restart.
@@ -89,13 +86,13 @@ impl Supervisor {
         self.inner.runtime.spawn(async move {
             let failed = tree.clone();
             task.supervise(own, factory, move |spec, reason| failed.given_up(spec, reason)).await;
-            tree.tree().tasks.remove(&id);
+            tree.inner.tree.lock().tasks.remove(&id);
         });
         Ok(())
     }
 
     fn admit(&self, spec: TaskSpec) -> Result<(u64, Arc<Task>), SupervisorError> {
-        let mut tree = self.tree();
+        let mut tree = self.inner.tree.lock();
         if tree.stopping {
             return Err(SupervisorError::ShuttingDown);
         }
@@ -116,11 +113,11 @@ impl Supervisor {
 
     /// The node ends for a reason of its own. Tasks that fail from now on do so because of that, and are not logged.
     pub fn expect_failures(&self) {
-        self.tree().expects_failures = true;
+        self.inner.tree.lock().expects_failures = true;
     }
 
     fn given_up(&self, spec: &TaskSpec, reason: String) {
-        if !self.tree().expects_failures {
+        if !self.inner.tree.lock().expects_failures {
             tracing::error!(task = spec.name, critical = spec.critical, reason, "task given up");
         }
         if spec.critical {
@@ -133,7 +130,7 @@ impl Supervisor {
     /// Every task, in order of start.
     #[must_use]
     pub fn list(&self) -> Vec<TaskSnapshot> {
-        let tree = self.tree();
+        let tree = self.inner.tree.lock();
         tree.tasks.values().map(|task| task.snapshot(tree.node)).collect()
     }
 
@@ -163,7 +160,7 @@ impl Supervisor {
     }
 
     fn find(&self, name: &str) -> Result<Arc<Task>, SupervisorError> {
-        let tree = self.tree();
+        let tree = self.inner.tree.lock();
         let found = tree.tasks.values().rev().find(|task| task.spec.name == name && !task.cancel.is_cancelled());
         found.cloned().ok_or_else(|| SupervisorError::NotFound(name.to_owned()))
     }
@@ -191,7 +188,7 @@ impl Supervisor {
         let deadline = Instant::now() + deadline;
         let mut report = ShutdownReport::default();
         let tasks: Vec<_> = {
-            let mut tree = self.tree();
+            let mut tree = self.inner.tree.lock();
             tree.stopping = true;
             tree.tasks.values().rev().cloned().collect()
         };

@@ -3,11 +3,12 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::{Mono, Now};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinError};
@@ -79,12 +80,8 @@ impl Task {
         Task { spec, cancel, ended, orders: Notify::new(), busy_ns: Arc::default(), state: Mutex::new(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn snapshot(&self, node: NodeName) -> TaskSnapshot {
-        let state = self.state();
+        let state = self.state.lock();
         let stopping = self.cancel.is_cancelled();
         TaskSnapshot {
             address: node.address(&self.spec.name),
@@ -100,11 +97,11 @@ impl Task {
 
     /// A task that was given up holds no name and no place.
     pub fn is_live(&self) -> bool {
-        !self.ended.is_cancelled() && !self.cancel.is_cancelled() && self.state().phase != TaskState::Failed
+        !self.ended.is_cancelled() && !self.cancel.is_cancelled() && self.state.lock().phase != TaskState::Failed
     }
 
     pub fn order(&self, order: Order) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.order = Some(order);
         if order == Order::Kill
             && let Some(abort) = &state.abort
@@ -117,7 +114,7 @@ impl Task {
 
     /// Drops whatever runs, now.
     pub fn abort(&self) {
-        if let Some(abort) = &self.state().abort {
+        if let Some(abort) = &self.state.lock().abort {
             abort.abort();
         }
     }
@@ -162,13 +159,13 @@ impl Task {
             .await
         };
         let mut handle = self.spec.runtime.as_ref().unwrap_or(own).spawn(body);
-        self.state().abort = Some(handle.abort_handle());
+        self.state.lock().abort = Some(handle.abort_handle());
         let result = loop {
             tokio::select! {
                 result = &mut handle => break result,
                 () = self.orders.notified() => {
                     // A notice may be left over from an order that the previous run already obeyed.
-                    let Some(order) = self.state().order else { continue };
+                    let Some(order) = self.state.lock().order else { continue };
                     cancel.cancel();
                     if order == Order::Restart
                         && let Ok(result) = tokio::time::timeout(RESTART_GRACE, &mut handle).await
@@ -180,7 +177,7 @@ impl Task {
             }
         };
         let order = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.abort = None;
             state.order.take()
         };
@@ -192,7 +189,7 @@ impl Task {
     }
 
     fn begin(&self, cancel: CancellationToken) -> TaskContext {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.run += 1;
         state.phase = TaskState::Running;
         state.started = Clock.now();
@@ -203,7 +200,7 @@ impl Task {
     fn after(&self, cause: Cause) -> Next {
         let name = &self.spec.name;
         let now = Clock.now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let run = state.run;
         if state.history.len() == HISTORY_MAX {
             state.history.pop_front();
@@ -244,7 +241,7 @@ impl Task {
     /// A task that was given up lies still until somebody restarts or stops it.
     async fn wait_for_order(&self) {
         tokio::select! {
-            () = self.orders.notified() => { self.state().order = None; }
+            () = self.orders.notified() => { self.state.lock().order = None; }
             () = self.cancel.cancelled() => {}
         }
     }

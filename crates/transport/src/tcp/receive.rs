@@ -2,10 +2,11 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use iroh::endpoint::{Connection, RecvStream};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
@@ -81,7 +82,7 @@ impl Session {
 
     /// Reads the TCP connections, the latest of each lane, until one carries what it must not. Dropping this closes them.
     pub async fn serve(self: Arc<Self>, shared: Arc<Shared>, peer: Arc<Peer>) -> FrameError {
-        let arrived = self.arrived.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let arrived = self.arrived.lock().take();
         let mut arrived = arrived.expect("a session is served once");
         let mut readers = JoinSet::new();
         let mut latest = [const { None }; PEER_BULK_STREAMS];

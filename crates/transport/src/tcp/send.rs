@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use iroh::endpoint::{Connection, SendStream, WriteError};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -170,23 +171,19 @@ impl Window {
         Window { unconfirmed: Mutex::new(unconfirmed), opened: Notify::new(), confirmed: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Unconfirmed> {
-        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn into_inner(self) -> Unconfirmed {
-        self.unconfirmed.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.unconfirmed.into_inner()
     }
 
     async fn has_room(&self) {
-        while self.lock().bytes >= WINDOW_BYTES {
+        while self.unconfirmed.lock().bytes >= WINDOW_BYTES {
             self.confirmed.notified().await;
         }
     }
 
     /// Returns the frame's number.
     fn push(&self, body: Body) -> u64 {
-        let mut unconfirmed = self.lock();
+        let mut unconfirmed = self.unconfirmed.lock();
         if unconfirmed.frames.is_empty() {
             unconfirmed.since = Instant::now();
             self.opened.notify_one();
@@ -203,7 +200,7 @@ impl Window {
                 io::ErrorKind::UnexpectedEof => io::Error::other("the peer closed it"),
                 _ => error,
             })?;
-            let mut unconfirmed = self.lock();
+            let mut unconfirmed = self.unconfirmed.lock();
             unconfirmed.since = Instant::now();
             while unconfirmed.first < due {
                 let body = unconfirmed.frames.pop_front().ok_or_else(|| io::Error::other("a receipt is invalid"))?;
@@ -218,7 +215,7 @@ impl Window {
     /// Fails once a receipt is overdue. The kernel would try for a quarter of an hour.
     async fn watch(&self, silence_max: Duration) -> io::Result<Infallible> {
         loop {
-            let since = Some(self.lock()).filter(|it| !it.frames.is_empty()).map(|it| it.since);
+            let since = Some(self.unconfirmed.lock()).filter(|it| !it.frames.is_empty()).map(|it| it.since);
             match since {
                 None => self.opened.notified().await,
                 Some(since) if since.elapsed() < silence_max => sleep_until(since + silence_max).await,

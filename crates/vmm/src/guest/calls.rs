@@ -1,12 +1,13 @@
 //! Matches an agent's answers with the calls that wait for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::ErrorCode;
 use guest_protocol::limits::{CALLS_MAX, WAIT_MS_MAX};
 use guest_protocol::{Answer, Frame, Numbered, Refusal, Request, ToGuest};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{not_here, now_us};
@@ -36,7 +37,7 @@ impl Calls {
     pub(crate) async fn call(&self, body: Request) -> Result<Answer, Refusal> {
         let (reply, answer) = oneshot::channel();
         let number = {
-            let pending = &mut *self.lock();
+            let pending = &mut *self.pending.lock();
             pending.waiting.retain(|_, reply| !reply.is_closed());
             if pending.waiting.len() >= CALLS_MAX {
                 return Err(Refusal::new(ErrorCode::Busy, "too many calls wait for this guest"));
@@ -65,10 +66,6 @@ impl Calls {
                 printable(&message),
             )
         });
-        self.lock().waiting.remove(&answer.number).is_some_and(|reply| reply.send(body).is_ok())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock().waiting.remove(&answer.number).is_some_and(|reply| reply.send(body).is_ok())
     }
 }

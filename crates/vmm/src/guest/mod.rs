@@ -9,11 +9,12 @@ mod terminal;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use base::{ErrorCode, VmId};
 use guest_protocol::{Action, Answer, Refusal, Request};
+use parking_lot::Mutex;
 
 pub(crate) use calls::Calls;
 pub use secrets::SecretSource;
@@ -72,13 +73,13 @@ pub(crate) struct Guests(Mutex<BTreeMap<VmId, Weak<Guest>>>);
 
 impl Guests {
     pub(crate) fn insert(&self, id: VmId, guest: &Arc<Guest>) {
-        let mut guests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guests = self.0.lock();
         guests.retain(|_, guest| guest.strong_count() > 0);
         guests.insert(id, Arc::downgrade(guest));
     }
 
     pub(crate) fn get(&self, id: VmId) -> Result<Arc<Guest>, Refusal> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&id).and_then(Weak::upgrade).ok_or_else(not_here)
+        self.0.lock().get(&id).and_then(Weak::upgrade).ok_or_else(not_here)
     }
 }
 

@@ -5,7 +5,7 @@
 
 mod session;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -14,6 +14,7 @@ use axum::routing::{MethodRouter, get};
 use base::ErrorCode;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rpc::{OpError, Pipeline};
 use tokio::sync::Semaphore;
@@ -31,7 +32,7 @@ pub(super) struct AfterUpgrade(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 impl AfterUpgrade {
     pub async fn run(&self) {
-        let session = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let session = self.0.lock().take();
         if let Some(session) = session {
             session.await;
         }
@@ -60,7 +61,7 @@ async fn upgrade<C: Send + Sync + 'static>(
     })?;
     let connection = Connection::of(&parts.extensions);
     let (caller, activity) = (Caller { pipeline, credentials, waits, places }, connection.activity.clone());
-    *connection.after_upgrade.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(async move {
+    *connection.after_upgrade.0.lock() = Some(Box::pin(async move {
         if let Ok(stream) = upgraded.await {
             session::serve(TokioIo::new(stream), caller, activity).await;
         }

@@ -4,11 +4,11 @@
 //! rights, leadership and deleted records as any other does.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base::GroupId;
 use engine::{ReadLog, Reply, RequestError};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -34,16 +34,12 @@ struct Started {
 }
 
 impl ReadAhead {
-    fn started(&self) -> MutexGuard<'_, BTreeMap<GroupId, Started>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Has `ask` begin the read, if there is plenty of memory for its `bytes`.
     pub(super) fn start<F>(&self, read: ReadLog, mut lease: Lease, bytes: usize, ask: impl FnOnce(ReadLog) -> F)
     where
         F: Future<Output = Result<Reply, RequestError>> + Send + 'static,
     {
-        let mut started = self.started();
+        let mut started = self.0.lock();
         started.retain(|_, it| !it.claim.is_closed());
         if started.len() >= PARTITIONS_MAX || bytes > lease.room() / MEMORY_SHARE {
             return;
@@ -60,7 +56,7 @@ impl ReadAhead {
 
     /// `None` if that read was not started, has failed or was given up.
     pub(super) async fn take(&self, read: &ReadLog) -> Option<Reply> {
-        let Started { claim, reply, .. } = self.started().remove(&read.group).filter(|it| it.read == *read)?;
+        let Started { claim, reply, .. } = self.0.lock().remove(&read.group).filter(|it| it.read == *read)?;
         claim.send(()).ok()?;
         reply.await.ok()?
     }

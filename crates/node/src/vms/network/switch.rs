@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{NodeId, VmEpoch, VmId};
@@ -14,6 +14,7 @@ use guestnet::limits::BATCH_BYTES;
 use guestnet::protocol::{self, Guard, Payload, ToDaemon, ToShim};
 use guestnet::queue::{self, Budget};
 use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::watch;
 
@@ -86,8 +87,8 @@ impl Switch {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let (queue, mut queued) = queue::channel();
-        lock(&self.shims).retain(|_, (queue, _)| !queue.is_closed());
-        lock(&self.shims).insert((vm, epoch), (queue.clone(), Budget::default()));
+        self.shims.lock().retain(|_, (queue, _)| !queue.is_closed());
+        self.shims.lock().insert((vm, epoch), (queue.clone(), Budget::default()));
         guard.mark_changed();
         let write = async {
             loop {
@@ -138,7 +139,7 @@ impl Switch {
             tokio::task::coop::consume_budget().await;
             let packet: Routed = protocol::read(&mut stream).await?;
             if packet.is_current(node, self.handle.me(), |vm| self.assignment(vm))
-                && let Some((queue, budget)) = lock(&self.shims).get(&packet.to)
+                && let Some((queue, budget)) = self.shims.lock().get(&packet.to)
             {
                 budget.send_or_drop(queue, protocol::encode(&ToShim::Packet(packet.from.0, packet.payload)));
             }
@@ -151,7 +152,7 @@ impl Switch {
 
     /// Opens a stream if there is none.
     fn queue_to(&self, node: NodeId) -> queue::Sender {
-        let mut nodes = lock(&self.nodes);
+        let mut nodes = self.nodes.lock();
         if let Some(queue) = nodes.get(&node).filter(|queue| !queue.is_closed()) {
             return queue.clone();
         }
@@ -178,10 +179,6 @@ async fn write_node(services: &Services, node: NodeId, queued: &mut queue::Recei
             ended = stream.read_u8() => return ended.map(drop),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
