@@ -171,47 +171,48 @@ impl Listener {
         let enforced = || is_enforced(&self.shared.broker.metadata());
         loop {
             tokio::select! {
-                biased;
-                () = shutdown.cancelled() => break,
-                Some(ended) = connections.join_next_with_id() => {
-                    open.remove(ended.as_ref().map_or_else(|panic| panic.id(), |(task, ())| *task));
-                    if let Err(panic) = ended.map_err(|e| e.to_string()) {
-                        error!(%panic, "the task of a Kafka connection panicked");
-                    }
-                }
-                _ = sweep.tick(), if !connections.is_empty() => {
-                    sweep.reset();
-                    if enforced() {
-                        logins.close_older_than(self.shared.config.login_timeout, Clock.now().mono);
-                    }
-                }
-                accepted = self.socket.accept() => {
-                    let (stream, peer) = match accepted {
-                        Ok(accepted) => accepted,
-                        Err(error) => {
-                            warn!(%error, "cannot accept Kafka connections, trying again");
-                            tokio::time::sleep(ACCEPT_PAUSE).await;
-                            continue;
+                            biased;
+                            () = shutdown.cancelled() => break,
+                            Some(ended) = connections.join_next_with_id() => {
+                                open.remove(ended.as_ref().map_or_else(|panic| panic.id(), |(task, ())| *task));
+                                if let Err(panic) = ended.map_err(|e| e.to_string()) {
+                                    error!(%panic, "the task of a Kafka connection panicked");
+                                }
+                            }
+                            _ = sweep.tick(), if !connections.is_empty() => {
+                                sweep.reset();
+                                if enforced() {
+                                    logins.close_older_than(self.shared.config.login_timeout, Clock.now().mono);
+                                }
+                            }
+                            accepted = self.socket.accept() => {
+                                let (stream, peer) = match accepted {
+                                    Ok(accepted) => accepted,
+                                    Err(error) => {
+                                        warn!(%error, "cannot accept Kafka connections, trying again");
+                                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                                        continue;
+                                    }
+                                };
+                                if !open.has_room(peer.ip(), max) {
+                                    self.shared.metrics.refused.inc();
+                                    // Logged once each time the maximum is reached, not for every refused client.
+                                    if !full {
+            full = true;
+                                        warn!(%peer, max, "too many Kafka connections, in all or from this host: closing new ones");
+                                    }
+                                    continue;
+                                }
+                                full = false;
+                                self.shared.metrics.accepted.inc();
+                                let pending = logins.enter(peer.ip(), Clock.now().mono);
+                                if enforced() {
+                                    logins.make_room(KAFKA_PENDING_LOGINS_MAX.min(max / 2));
+                                }
+                                let served = serve(self.shared.clone(), stream, peer, pending, shutdown.clone());
+                                open.add(connections.spawn_on(served, threads.next()).id(), peer.ip());
+                            }
                         }
-                    };
-                    if !open.has_room(peer.ip(), max) {
-                        self.shared.metrics.refused.inc();
-                        // Logged once each time the maximum is reached, not for every refused client.
-                        if !std::mem::replace(&mut full, true) {
-                            warn!(%peer, max, "too many Kafka connections, in all or from this host: closing new ones");
-                        }
-                        continue;
-                    }
-                    full = false;
-                    self.shared.metrics.accepted.inc();
-                    let pending = logins.enter(peer.ip(), Clock.now().mono);
-                    if enforced() {
-                        logins.make_room(KAFKA_PENDING_LOGINS_MAX.min(max / 2));
-                    }
-                    let served = serve(self.shared.clone(), stream, peer, pending, shutdown.clone());
-                    open.add(connections.spawn_on(served, threads.next()).id(), peer.ip());
-                }
-            }
         }
         connections.shutdown().await;
         info!(listen = %self.shared.config.listen, "the Kafka listener stopped");

@@ -167,7 +167,8 @@ impl Writer<'_> {
             if error.code == ErrorCode::OutOfOrder {
                 // The partition has forgotten this producer.
                 (self.producers, self.sequence) = (self.producers + 1, 0);
-            } else if !std::mem::replace(&mut warned, true) {
+            } else if !warned {
+                warned = true;
                 tracing::warn!(%error, "the audit trail cannot be written: entries wait in memory");
             }
             let exists = self.handle.metadata().audit_started;

@@ -16,6 +16,7 @@
 mod clock;
 mod exposition;
 mod io_threads;
+mod log_limiter;
 mod metrics;
 mod punctual;
 mod supervisor;
@@ -26,6 +27,7 @@ mod ticker;
 pub use clock::Clock;
 pub use exposition::{Exposition, Family, Kind, Labels};
 pub use io_threads::{IoThreads, adopt_socket};
+pub use log_limiter::LogLimiter;
 pub use metrics::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
 pub use punctual::{Pulse, spawn_punctual_thread};
 pub use supervisor::{

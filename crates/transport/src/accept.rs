@@ -228,7 +228,7 @@ impl Caller {
     /// One line about a connection that is being closed for what it sent.
     fn complain(&self, reason: &str) {
         self.shared.metrics.violations.inc();
-        if let Some(held_back) = self.shared.log.allow(&format!("violation {} {reason}", self.endpoint)) {
+        if let Some(held_back) = self.shared.log.allow(format!("violation {} {reason}", self.endpoint)) {
             let (endpoint, from) = (self.endpoint, &self.from);
             tracing::warn!(%endpoint, from, reason, held_back, "closing a peer connection that sent invalid data");
         }
@@ -289,7 +289,7 @@ pub async fn deliver(shared: &Shared, peer: &Peer, channel: Channel, bytes: Vec<
     let PeerFrame { messages, unknown } = PeerFrame::decode_shared(&bytes.into())?;
     if unknown > 0 {
         metrics.not_understood.add(unknown);
-        if let Some(held_back) = shared.log.allow(&format!("unknown messages {}", peer.node)) {
+        if let Some(held_back) = shared.log.allow(format!("unknown messages {}", peer.node)) {
             tracing::warn!(peer = %peer.node, unknown, held_back, "ignored messages that only a newer muster knows");
         }
     }

@@ -162,7 +162,7 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
                 if matches!(error, DialError::Timeout) {
                     peer.hang_up_on_caller();
                 }
-                if let Some(held_back) = shared.log.allow(&format!("dial {} {reason}", peer.node)) {
+                if let Some(held_back) = shared.log.allow(format!("dial {} {reason}", peer.node)) {
                     let addresses = peer.address().direct.join(", ");
                     // That the peer has no cluster yet is part of every start.
                     if matches!(&error, DialError::Refused(refusal) if refusal.code == ErrorCode::FailedPrecondition) {

@@ -38,7 +38,6 @@ mod join;
 mod lane;
 pub mod limits;
 mod link;
-mod log;
 mod metrics;
 mod outgoing;
 mod peer;

@@ -14,7 +14,9 @@ use iroh::endpoint::{
 };
 use iroh::{Endpoint, RelayMode, RelayUrl};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use runtime::{Clock, IoThreads, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
+use runtime::{
+    Clock, IoThreads, LogLimiter, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec,
+};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -25,13 +27,17 @@ use crate::error::{JoinError, TransportError};
 use crate::inbox::{Delivery, Inbox, Split};
 use crate::limits::{HANDSHAKES_MAX, STRANGERS_MAX};
 use crate::link::PeerLink;
-use crate::log::LogLimiter;
 use crate::metrics::NodeMetrics;
 use crate::peer::{Peer, PeerStatus};
 use crate::roster::{Departed, Local, Members, Roster};
 use crate::streams::{self, Acceptor, PeerStream};
 use crate::tcp::{self, Listener, Tls};
 use crate::{ALPN, Identity, accept, close, dial, join};
+
+/// The same warning is logged again after this long.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// Different warnings that are logged in that time.
+const LOG_LINES_MAX: usize = 256;
 
 /// A peer that sends nothing for this long is lost. Well above the keep-alive, well below an election timeout plus
 /// the time to elect.
@@ -97,7 +103,7 @@ pub struct Shared {
     pub gate: Arc<Gate>,
     pub delivery: Delivery,
     pub metrics: NodeMetrics,
-    pub log: LogLimiter,
+    pub log: LogLimiter<String>,
     /// Where bulk is encoded, decoded and queued.
     pub bulk: IoThreads,
     /// Where TCP connections are accepted.
@@ -184,7 +190,7 @@ impl Transport {
             gate,
             delivery,
             metrics: NodeMetrics::new(registry),
-            log: LogLimiter::default(),
+            log: LogLimiter::with_keys(LOG_INTERVAL, LOG_LINES_MAX),
             bulk: IoThreads::start().map_err(TransportError::Thread)?,
             ordinary: Handle::current(),
             hints: config.hints,
@@ -403,7 +409,7 @@ impl Shared {
     /// Logs (not too often) a call that did not get as far as a key. Who calls is not proven: the lines of all such
     /// callers count as one, so that made-up addresses do not crowd out other complaints.
     pub fn handshake_failed(&self, from: &str, reason: &str) {
-        if let Some(held_back) = self.log.allow("handshake") {
+        if let Some(held_back) = self.log.allow("handshake".to_owned()) {
             tracing::warn!(from, reason, held_back, "an incoming connection failed in its handshake");
         }
     }
@@ -411,7 +417,7 @@ impl Shared {
     /// Counts, remembers and (not too often) logs a refusal.
     pub fn refused(&self, endpoint: EndpointId, from: &str, refusal: &Refusal) {
         self.metrics.refused.inc();
-        if let Some(held_back) = self.log.allow(&format!("refused {endpoint} {}", refusal.code)) {
+        if let Some(held_back) = self.log.allow(format!("refused {endpoint} {}", refusal.code)) {
             let (code, reason) = (refusal.code, &refusal.reason);
             // That this node has no cluster yet is part of every start.
             if code == ErrorCode::FailedPrecondition {

@@ -14,7 +14,6 @@
 mod body;
 mod browser;
 mod caller;
-mod complaints;
 mod fixed;
 mod handler;
 mod idle;

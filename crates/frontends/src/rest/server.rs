@@ -11,17 +11,20 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use runtime::LogLimiter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::RestFrontend;
-use super::complaints::Complaints;
 use super::handler::{ProbesOnly, router};
 use super::idle::{Activity, IdleConnections};
 use super::listener::{Accepted, Listener};
 use super::service::Mounted;
 use super::waits::Waits;
 use crate::limits::{API_CONNECTIONS_RESERVED, API_HEAD_BYTES_MAX, API_HEADER_TIMEOUT};
+
+/// At most one warning about clients is logged in this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Bounds of one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +94,7 @@ async fn listen(
     let (stopping, watching) = watch::channel(false);
     let waits = Waits::new(limits.waits_max, watching.clone());
     let router = router(&waits);
-    let complaints = Arc::new(Complaints::default());
+    let complaints = Arc::new(LogLimiter::new(LOG_INTERVAL));
     let admission = Admission::new(limits);
     let mut connections = JoinSet::new();
     let mut served = Served::default();
@@ -135,7 +138,7 @@ async fn listen(
             // In this order, so that whatever is evicted still has a place to give up.
             drop((activity, permit));
             if let Err(reason) = ended
-                && let Some(held_back) = complaints.allow()
+                && let Some(held_back) = complaints.allow(())
             {
                 tracing::warn!(%peer, reason, held_back, "API connection closed: it did not send a valid HTTP request");
             }
@@ -162,7 +165,7 @@ struct Pool {
 struct Admission {
     /// The ordinary one, then the reserve.
     pools: [Pool; 2],
-    complaints: Complaints,
+    complaints: LogLimiter,
 }
 
 impl Admission {
@@ -174,7 +177,7 @@ impl Admission {
         };
         Admission {
             pools: [pool(limits.connections_max, false), pool(limits.reserved, true)],
-            complaints: Complaints::default(),
+            complaints: LogLimiter::new(LOG_INTERVAL),
         }
     }
 
@@ -183,7 +186,7 @@ impl Admission {
         for pool in &self.pools {
             if pool.places.available_permits() == 0 {
                 let Some(source) = pool.idle.evict(Instant::now()) else { continue };
-                if let Some(held_back) = self.complaints.allow() {
+                if let Some(held_back) = self.complaints.allow(()) {
                     tracing::warn!(?source, held_back, "idle API connection closed: too many connections");
                 }
             }
@@ -195,7 +198,7 @@ impl Admission {
     /// Answers that there are too many connections, without waiting for the client to read it.
     fn turn_away(&self, accepted: Accepted) {
         const BODY: &str = r#"{"type":"urn:muster:error:busy","title":"busy","status":503,"detail":"too many connections","code":"busy","hint":"try again later"}"#;
-        if let Some(held_back) = self.complaints.allow() {
+        if let Some(held_back) = self.complaints.allow(()) {
             tracing::warn!(peer = %accepted.peer(), held_back, "API connection refused: too many connections");
         }
         accepted.close_with(&format!(

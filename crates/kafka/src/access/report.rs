@@ -1,13 +1,11 @@
 //! Refusals go to the log and the audit trail, changes to the audit trail.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::AuditEntry;
-use base::Mono;
-use parking_lot::Mutex;
-use runtime::{Clock, Counter};
+use runtime::{Counter, LogLimiter};
 use tracing::warn;
 
 use super::{INTERFACE, Security};
@@ -16,13 +14,14 @@ use crate::limits::{KAFKA_LOGGED_REFUSALS_MAX, KAFKA_REFUSAL_LOG_WINDOW};
 pub(crate) struct Reporter {
     security: Arc<dyn Security>,
     refusals: Counter,
-    /// What was logged, and since when. Clients repeat a refused request many times a second.
-    logged: Mutex<(BTreeSet<AuditEntry>, Mono)>,
+    /// Clients repeat a refused request many times a second.
+    log: LogLimiter<AuditEntry>,
 }
 
 impl Reporter {
     pub(crate) fn new(security: Arc<dyn Security>, refusals: Counter) -> Reporter {
-        Reporter { security, refusals, logged: Mutex::default() }
+        let log = LogLimiter::with_keys(Duration::from_millis(KAFKA_REFUSAL_LOG_WINDOW.0), KAFKA_LOGGED_REFUSALS_MAX);
+        Reporter { security, refusals, log }
     }
 
     pub(crate) fn audit(&self, entry: AuditEntry) {
@@ -31,7 +30,7 @@ impl Reporter {
 
     pub(crate) fn refused(&self, entry: AuditEntry) {
         self.refusals.inc();
-        if self.is_news(&entry) {
+        if self.log.allow(entry.clone()).is_some() {
             let (user, host) = (entry.who.as_deref(), &entry.from);
             warn!(user, host, request = entry.action, reason = entry.reason, "refused a Kafka client");
         }
@@ -40,15 +39,6 @@ impl Reporter {
 
     pub(crate) fn connection_refused(&self, host: IpAddr, reason: String) {
         self.refused(AuditEntry::new(INTERFACE, "Connect", None, Some(host)).refused(reason));
-    }
-
-    fn is_news(&self, entry: &AuditEntry) -> bool {
-        let (logged, since) = &mut *self.logged.lock();
-        let now = Clock.now().mono;
-        if now.since(*since) > KAFKA_REFUSAL_LOG_WINDOW {
-            (*logged, *since) = (BTreeSet::new(), now);
-        }
-        logged.len() < KAFKA_LOGGED_REFUSALS_MAX && logged.insert(entry.clone())
     }
 }
 

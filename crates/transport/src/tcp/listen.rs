@@ -96,7 +96,7 @@ async fn accept_one(shared: Arc<Shared>, acceptor: TlsAcceptor, socket: TcpStrea
     };
     shared.metrics.tcp_rejected.inc();
     // No warning: load balancers and port scanners do this, and a member says on its side why it stays on QUIC.
-    if let Some(held_back) = shared.log.allow("tcp handshake") {
+    if let Some(held_back) = shared.log.allow("tcp handshake".to_owned()) {
         tracing::info!(%from, reason, held_back, "closed a TCP connection to the peer port");
     }
 }

@@ -97,7 +97,7 @@ impl Route {
     fn without_tcp(&self, reason: String) {
         // Once, not with each attempt: a firewall may be meant to stay as it is.
         if self.peer.set_tcp(self.lane, Err(reason.clone()))
-            && let Some(held_back) = self.shared.log.allow(&format!("tcp {}", self.peer.node))
+            && let Some(held_back) = self.shared.log.allow(format!("tcp {}", self.peer.node))
         {
             tracing::info!(peer = %self.peer.node, reason, held_back, "sending bulk data over QUIC instead of TCP");
         }
