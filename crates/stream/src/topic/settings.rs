@@ -296,21 +296,6 @@ pub fn nearest(key: &str, known: impl Iterator<Item = &'static str>) -> Option<&
         return None;
     }
     let key = key.to_ascii_lowercase().replace(['_', '-'], ".");
-    let scored = known.map(|known| (edit_distance(&key, known), known));
+    let scored = known.map(|known| (strsim::levenshtein(&key, known), known));
     scored.min().filter(|(distance, known)| *distance <= known.len() / 3).map(|(_, known)| known)
-}
-
-/// Levenshtein's distance, over bytes.
-fn edit_distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.bytes().enumerate() {
-            let replaced = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
