@@ -18,11 +18,11 @@ pub(super) async fn serve(network: Arc<Network>, mut stream: TcpStream) -> io::R
     let response = match Request::decode(&message).ok_or(io::ErrorKind::InvalidData)? {
         Request::Register(registration) => return register(network, stream, registration).await,
         Request::Port(name) => {
-            port_response(network.state().registered.get(&name).map(|node| (&node.registration, node.proxy_port)))
+            port_response(network.state.lock().registered.get(&name).map(|node| (&node.registration, node.proxy_port)))
         }
         Request::Names => names_response(
             network.epmd_port,
-            network.state().registered.iter().map(|(name, node)| (name, node.proxy_port)),
+            network.state.lock().registered.iter().map(|(name, node)| (name, node.proxy_port)),
         ),
     };
     stream.write_all(&response).await
@@ -35,7 +35,7 @@ async fn register(network: Arc<Network>, mut stream: TcpStream, registration: Re
     let listener =
         listener.inspect_err(|error| network.log(format!("{name} refused: no port for its proxy: {error}")))?;
     let creation =
-        network.state().register(Registered { registration: registration.clone(), proxy_port: listener.port });
+        network.state.lock().register(Registered { registration: registration.clone(), proxy_port: listener.port });
     let response = registration.response(creation);
     if creation.is_none() {
         network.log(format!("{name} refused: the name is in use"));
@@ -48,7 +48,7 @@ async fn register(network: Arc<Network>, mut stream: TcpStream, registration: Re
             () = listener.serve(|caller| proxy::serve(network.clone(), caller, registration.clone())) => {}
         }
     }
-    network.state().registered.remove(name);
+    network.state.lock().registered.remove(name);
     network.log(format!("{name} unregistered"));
     Ok(())
 }

@@ -21,7 +21,7 @@ const UNNAMED: &str = "(unnamed)";
 
 pub(super) async fn serve(network: Arc<Network>, mut caller: TcpStream, target: Registration) -> io::Result<()> {
     let (name, first) = timeout(FIRST_MESSAGE_TIMEOUT, identify(&network, &mut caller)).await??;
-    network.state().known.extend(name.clone());
+    network.state.lock().known.extend(name.clone());
     let ends = [name.unwrap_or_else(|| UNNAMED.to_owned()), target.name];
     let [from, to] = &ends;
     let mut rules = network.rules.subscribe();
@@ -41,7 +41,7 @@ pub(super) async fn serve(network: Arc<Network>, mut caller: TcpStream, target: 
     let ((from_caller, to_caller), (from_node, to_node)) = (caller.split(), node.split());
 
     network.log(format!("{from} connected to {to}"));
-    network.state().connections.push(ends.clone());
+    network.state.lock().connections.push(ends.clone());
     let closed_by = tokio::select! {
         biased;
         _ = wait_for(&mut rules, &ends, |link| link == Link::Closed) => "the partition",
@@ -49,7 +49,7 @@ pub(super) async fn serve(network: Arc<Network>, mut caller: TcpStream, target: 
         () = forward(from_node, to_caller, network.rules.subscribe(), &ends) => to,
     };
     network.log(format!("{from} to {to} closed by {closed_by}"));
-    let connections = &mut network.state().connections;
+    let connections = &mut network.state.lock().connections;
     if let Some(at) = connections.iter().position(|open| *open == ends) {
         connections.swap_remove(at);
     }
@@ -63,7 +63,7 @@ async fn identify(network: &Network, caller: &mut TcpStream) -> io::Result<(Opti
     if first == [TLS_HANDSHAKE] {
         let ports = (caller.peer_addr()?.port(), caller.local_addr()?.port());
         let listening = tokio::task::spawn_blocking(move || owner::listening_ports(ports)).await?;
-        let state = network.state();
+        let state = network.state.lock();
         let node = state.registered.iter().find(|(_, node)| listening.contains(&node.registration.port));
         return Ok((node.map(|(name, _)| name.clone()), Vec::new()));
     }
