@@ -125,7 +125,10 @@ pub(crate) fn config(file: &Section, layers: usize) -> Result<(ImageConfig, Vec<
     let lists = [&config.entrypoint, &config.command, &config.env].into_iter().flatten();
     let texts = lists.chain([&config.user, &config.workdir, &config.stop_signal]);
     if texts.map(|text| text.len() + 1).sum::<usize>() > CONFIG_BYTES_MAX {
-        return Err(Error::TooLarge(format!("its command and environment exceed {} KiB", CONFIG_BYTES_MAX >> 10)));
+        return Err(Error::TooLarge(format!(
+            "its command and environment exceed {}",
+            rpc::human::limit(CONFIG_BYTES_MAX as u64)
+        )));
     }
     Ok((config, diff_ids))
 }
@@ -149,7 +152,7 @@ pub(crate) fn parse<T: DeserializeOwned>(json: &[u8], what: &str) -> Result<T> {
 
 pub(crate) fn check_document(bytes: u64, what: &str) -> Result<()> {
     if bytes > DOCUMENT_BYTES_MAX {
-        return Err(Error::TooLarge(format!("its {what} is larger than {} MiB", DOCUMENT_BYTES_MAX >> 20)));
+        return Err(Error::TooLarge(format!("its {what} is larger than {}", rpc::human::limit(DOCUMENT_BYTES_MAX))));
     }
     Ok(())
 }

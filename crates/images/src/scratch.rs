@@ -98,7 +98,7 @@ impl Write for Scratch {
 
 pub(crate) fn check_size(bytes: u64) -> Result<()> {
     if bytes > IMAGE_BYTES_MAX {
-        return Err(Error::TooLarge(format!("it is larger than {} GiB, the limit", IMAGE_BYTES_MAX >> 30)));
+        return Err(Error::TooLarge(format!("it is larger than {}, the limit", rpc::human::limit(IMAGE_BYTES_MAX))));
     }
     Ok(())
 }

@@ -5,6 +5,8 @@ use unicode_width::UnicodeWidthChar;
 
 use crate::{Cell, Column};
 
+pub use crate::sizes::{bytes, grouped, limit, mebibytes, size, size_rounded_up};
+
 /// A cell that is wider than this does not widen its column; the rest of its row moves to the right instead.
 const COLUMN_WIDTH_MAX: usize = 64;
 /// Cells and fields are shortened to this. The longest names, those of keys, fit.
@@ -159,34 +161,6 @@ pub fn duration(ms: u64) -> String {
         3_600..86_400 => format!("{}h{}m", seconds / 3_600, seconds % 3_600 / 60),
         _ => format!("{}d{}h", seconds / 86_400, seconds % 86_400 / 3_600),
     }
-}
-
-/// Mebibytes as MiB, GiB or TiB.
-#[must_use]
-pub fn mebibytes(mib: u64) -> String {
-    match mib {
-        0..1_024 => format!("{mib} MiB"),
-        1_024..1_048_576 => format!("{:.1} GiB", mib as f64 / 1_024.0),
-        _ => format!("{:.1} TiB", mib as f64 / 1_048_576.0),
-    }
-}
-
-/// A number of bytes: `3 MiB` if it is that exactly, otherwise `1,048,577 bytes`.
-#[must_use]
-pub fn bytes(bytes: usize) -> String {
-    const MIB: usize = 1 << 20;
-    if bytes > 0 && bytes.is_multiple_of(MIB) {
-        return format!("{} MiB", bytes / MIB);
-    }
-    let digits = bytes.to_string();
-    let mut grouped = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    format!("{grouped} bytes")
 }
 
 #[cfg(test)]

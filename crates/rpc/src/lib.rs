@@ -29,6 +29,7 @@ mod quantity;
 mod registry;
 pub mod retry;
 mod schema;
+mod sizes;
 mod spec;
 mod text;
 mod validate;

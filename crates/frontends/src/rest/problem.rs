@@ -109,7 +109,10 @@ pub fn refusals() -> impl Iterator<Item = (u16, Option<ErrorCode>, String)> {
 }
 
 pub(crate) fn head_too_large() -> String {
-    format!("the request head, which includes path and query, is larger than {} KiB", API_HEAD_BYTES_MAX >> 10)
+    format!(
+        "the request head, which includes path and query, is larger than {}",
+        rpc::human::limit(API_HEAD_BYTES_MAX as u64)
+    )
 }
 
 /// What an operation's call can meet before it is one.

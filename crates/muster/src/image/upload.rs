@@ -32,7 +32,7 @@ pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Prog
         if total.unwrap_or(offset) > IMAGE_BYTES_MAX {
             return Err(OpError::new(
                 ErrorCode::TooLarge,
-                format!("{path} is larger than {} GiB, the limit", IMAGE_BYTES_MAX >> 30),
+                format!("{path} is larger than {}, the limit", rpc::human::limit(IMAGE_BYTES_MAX)),
             ));
         }
         if shown.elapsed() >= PROGRESS_EVERY {

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use base::Millis;
+use rpc::human;
 
 /// The value of a limit as people write it.
 trait Value {
@@ -36,27 +37,13 @@ macro_rules! numbers {
 numbers!(u32 u64 usize);
 
 fn number(value: u64, name: &str) -> String {
-    let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    let large = units.into_iter().find(|(unit, _)| value >= *unit && value.is_multiple_of(*unit));
-    match large {
-        Some((unit, unit_name)) if name.contains("_BYTES") => format!("{} {unit_name}", grouped(value / unit)),
-        _ if name.contains("_BYTES") => format!("{} bytes", grouped(value)),
-        _ if name.contains("_MIB") => format!("{} MiB", grouped(value)),
-        _ => grouped(value),
+    if name.contains("_BYTES") {
+        human::limit(value)
+    } else if name.contains("_MIB") {
+        format!("{} MiB", human::grouped(value))
+    } else {
+        human::grouped(value)
     }
-}
-
-/// `65,536`.
-fn grouped(value: u64) -> String {
-    let digits = value.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 /// The doc comment of a constant in a crate's `limits.rs`.

@@ -6,10 +6,7 @@ use serde_json::Value;
 use crate::common::count;
 
 pub(super) fn size(bytes: &Value) -> String {
-    match bytes.as_u64().unwrap_or(0) {
-        bytes @ ..1_048_576 => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        bytes => human::mebibytes(bytes.div_ceil(1 << 20)),
-    }
+    human::size_rounded_up(bytes.as_u64().unwrap_or(0))
 }
 
 /// Such as `2 topics, 1 VM`.

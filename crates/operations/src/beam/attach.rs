@@ -113,7 +113,10 @@ fn check(input: &Input) -> Result<(), OpError> {
     }
     for (field, pem) in [("tls_ca", &input.tls_ca), ("tls_cert", &input.tls_cert), ("tls_key", &input.tls_key)] {
         if pem.as_ref().is_some_and(|pem| pem.len() > ATTACHMENT_PEM_BYTES_MAX) {
-            return Err(OpError::field(field, format!("is larger than {} KiB", ATTACHMENT_PEM_BYTES_MAX >> 10)));
+            return Err(OpError::field(
+                field,
+                format!("is larger than {}", rpc::human::limit(ATTACHMENT_PEM_BYTES_MAX as u64)),
+            ));
         }
     }
     if input.tls_cert.is_some() != input.tls_key.is_some() {

@@ -62,7 +62,7 @@ fn render(it: Inspection) -> String {
         ("initial call", process.initial_call),
         ("application", it.application.unwrap_or_default()),
         ("parent", it.parent.unwrap_or_default()),
-        ("memory", text::size(process.memory_bytes)),
+        ("memory", rpc::human::size(process.memory_bytes)),
         ("reductions", process.reductions.to_string()),
         ("queue", process.queue.to_string()),
         ("priority", it.priority),

@@ -129,7 +129,7 @@ fn row(node: &NodeSample, status: &Status) -> Vec<String> {
         node.node.clone(),
         format!("OTP {}{elixir}", node.otp),
         human::duration(node.uptime_ms),
-        text::size(node.memory.total_bytes),
+        rpc::human::size(node.memory.total_bytes),
         usage(&node.processes),
         usage(&node.ports),
         usage(&node.atoms),

@@ -34,10 +34,3 @@ pub(super) fn process(name: Option<&str>, pid: &str, node: &str) -> String {
 pub(super) fn affected(done: &str, it: &Affected) -> String {
     format!("{done} {}", process(it.name.as_deref(), &it.pid, &it.node))
 }
-
-/// `2.7 KiB`, `41.0 MiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    let (shift, unit) =
-        [(30, "GiB"), (20, "MiB")].into_iter().find(|(shift, _)| bytes >> shift > 0).unwrap_or((10, "KiB"));
-    format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64)
-}

@@ -60,7 +60,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Top, OpError> {
 
 fn render(top: Top) -> String {
     let row = |it: Process| {
-        let (name, memory) = (it.name.unwrap_or(it.initial_call), text::size(it.memory_bytes));
+        let (name, memory) = (it.name.unwrap_or(it.initial_call), rpc::human::size(it.memory_bytes));
         vec![it.node, it.pid, name, memory, it.reductions.to_string(), it.queue.to_string(), it.current_function]
     };
     let rows: Vec<_> = top.processes.into_iter().map(row).collect();

@@ -4,7 +4,7 @@ use rpc::human;
 use serde_json::Value;
 
 use super::{Listing, NodeLoad, Process, Silent};
-use crate::beam::text::{paragraphs, section, size, typed};
+use crate::beam::text::{paragraphs, section, typed};
 
 /// Silent nodes come early, because a screen shows only the first lines.
 pub(super) fn top(output: &Value) -> String {
@@ -71,5 +71,5 @@ fn percent(percent: f64) -> String {
 }
 
 fn bytes(bytes: u64) -> String {
-    if bytes < 1 << 10 { format!("{bytes} B") } else { size(bytes) }
+    if bytes < 1 << 10 { format!("{bytes} B") } else { rpc::human::size(bytes) }
 }
