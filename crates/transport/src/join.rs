@@ -60,17 +60,15 @@ async fn ask(shared: &Shared, seed: &TokenSeed, hello: &Hello) -> Result<JoinAcc
 /// Whether another member would say the same. What depends on this one member, or on the moment, is worth a try
 /// elsewhere.
 fn is_final(code: ErrorCode) -> bool {
-    !matches!(
+    let depends_on_member = matches!(
         code,
-        ErrorCode::Busy
-            | ErrorCode::NotLeader
+        ErrorCode::NotLeader
             | ErrorCode::NoLeader
             | ErrorCode::LeaderChanged
-            | ErrorCode::DeadlineExceeded
-            | ErrorCode::Unreachable
             | ErrorCode::ShuttingDown
             | ErrorCode::FailedPrecondition
             | ErrorCode::DiskFull
             | ErrorCode::Internal
-    )
+    );
+    !(code.is_transient() || depends_on_member)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use base::ErrorCode::{Busy, DeadlineExceeded, LeaderChanged, NoLeader, NotLeader, ShuttingDown, Unreachable};
+use base::ErrorCode::{Busy, LeaderChanged, NoLeader, NotLeader, ShuttingDown};
 use clap::ArgMatches;
 use frontends::cli::as_typed;
 use operations::Ports;
@@ -51,22 +51,22 @@ impl Api {
 
     /// For calls that may be repeated.
     pub fn retrying(&self, operation: &str, input: &Value) -> Result<Value, OpError> {
-        let (mut failing_since, mut told) = (None, false);
+        let mut failing_since = None;
+        let mut told = false;
         loop {
             let error = match self.once(operation, input) {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let outage = matches!(
-                error.code,
-                Unreachable | DeadlineExceeded | ShuttingDown | NoLeader | NotLeader | LeaderChanged
-            );
+            let outage =
+                error.code.is_transient() || matches!(error.code, ShuttingDown | NoLeader | NotLeader | LeaderChanged);
             let may_pass = error.code == Busy || (outage && self.reached.load(Ordering::SeqCst));
             let lasted = failing_since.get_or_insert_with(Instant::now).elapsed();
             if !may_pass || lasted > OUTAGE_MAX {
                 return Err(error);
             }
-            if lasted > OUTAGE_TOLD_AFTER && !std::mem::replace(&mut told, true) {
+            if lasted > OUTAGE_TOLD_AFTER && !told {
+                told = true;
                 terminal::complain(&format!("muster: still trying: {error}"));
             }
             std::thread::sleep(RETRY_PAUSE);

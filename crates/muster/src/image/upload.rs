@@ -47,7 +47,7 @@ pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Prog
         let mut first_failure = None;
         loop {
             match client.value(spec, &input) {
-                Err(error) if offset > 0 && is_passing(&error) => {
+                Err(error) if offset > 0 && error.code.is_transient() => {
                     let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
                     std::thread::sleep(rpc::retry::pause(failing_for, RETRY_MAX, None).ok_or(error)?);
                 }
@@ -64,10 +64,6 @@ pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Prog
     read.map_err(|error| super::unreadable(path, &error))?;
     (parts.send)(parts.offset, &parts.part)?;
     Ok(id.clone())
-}
-
-fn is_passing(error: &OpError) -> bool {
-    matches!(error.code, ErrorCode::Unreachable | ErrorCode::Busy | ErrorCode::DeadlineExceeded)
 }
 
 /// Sends each part as soon as it is full.
