@@ -133,7 +133,7 @@ async fn shutdown_goes_backwards_and_drops_who_does_not_listen() {
             let order = order.clone();
             async move {
                 context.cancel.cancelled().await;
-                order.lock().expect("not poisoned").push(name);
+                order.lock().push(name);
                 if name == "second" {
                     std::future::pending::<()>().await;
                 }
@@ -144,7 +144,7 @@ async fn shutdown_goes_backwards_and_drops_who_does_not_listen() {
         until(&tree, name, |task| task.run == 1).await;
     }
     let report = tree.shutdown(Duration::from_millis(200)).await;
-    assert_eq!(*order.lock().expect("not poisoned"), ["third", "second", "first"]);
+    assert_eq!(*order.lock(), ["third", "second", "first"]);
     assert_eq!(report.stopped, ["third", "first"]);
     assert_eq!(report.aborted, ["second"]);
     assert!(tree.root().is_cancelled());
