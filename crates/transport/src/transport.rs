@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::AtomicU16;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::{ClusterVersion, EndpointId, ErrorCode, Incarnation, NodeId, Wall};
@@ -13,7 +13,10 @@ use iroh::endpoint::{
     presets,
 };
 use iroh::{Endpoint, RelayMode, RelayUrl};
-use runtime::{Clock, IoThreads, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use runtime::{
+    Clock, IoThreads, LogLimiter, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec,
+};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -24,13 +27,17 @@ use crate::error::{JoinError, TransportError};
 use crate::inbox::{Delivery, Inbox, Split};
 use crate::limits::{HANDSHAKES_MAX, STRANGERS_MAX};
 use crate::link::PeerLink;
-use crate::log::LogLimiter;
 use crate::metrics::NodeMetrics;
 use crate::peer::{Peer, PeerStatus};
 use crate::roster::{Departed, Local, Members, Roster};
 use crate::streams::{self, Acceptor, PeerStream};
 use crate::tcp::{self, Listener, Tls};
 use crate::{ALPN, Identity, accept, close, dial, join};
+
+/// The same warning is logged again after this long.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// Different warnings that are logged in that time.
+const LOG_LINES_MAX: usize = 256;
 
 /// A peer that sends nothing for this long is lost. Well above the keep-alive, well below an election timeout plus
 /// the time to elect.
@@ -96,7 +103,7 @@ pub struct Shared {
     pub gate: Arc<Gate>,
     pub delivery: Delivery,
     pub metrics: NodeMetrics,
-    pub log: LogLimiter,
+    pub log: LogLimiter<String>,
     /// Where bulk is encoded, decoded and queued.
     pub bulk: IoThreads,
     /// Where TCP connections are accepted.
@@ -136,11 +143,11 @@ impl Gate {
     }
 
     pub fn roster(&self) -> RwLockReadGuard<'_, Roster> {
-        self.roster.read().unwrap_or_else(PoisonError::into_inner)
+        self.roster.read()
     }
 
     pub fn with_roster(&self, change: impl FnOnce(&mut Roster)) {
-        change(&mut self.roster.write().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.roster.write());
     }
 }
 
@@ -183,7 +190,7 @@ impl Transport {
             gate,
             delivery,
             metrics: NodeMetrics::new(registry),
-            log: LogLimiter::default(),
+            log: LogLimiter::with_keys(LOG_INTERVAL, LOG_LINES_MAX),
             bulk: IoThreads::start().map_err(TransportError::Thread)?,
             ordinary: Handle::current(),
             hints: config.hints,
@@ -230,7 +237,7 @@ impl Transport {
         // The task owns it, so that the port is free when the task has ended.
         let (shared, listener) = (self.shared.clone(), Mutex::new(listener));
         self.start("transport/tcp".to_owned(), move |context| {
-            let listener = listener.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let listener = listener.lock().take();
             tcp::accept_connections(shared.clone(), listener, context)
         })
     }
@@ -264,7 +271,7 @@ impl Transport {
     /// Says who this node is, once it has formed or joined a cluster. Peers that were waiting are dialled.
     pub fn set_local(&self, local: Local) {
         self.shared.gate.with_roster(|roster| roster.set_local(local));
-        self.shared.peers().values().for_each(|peer| peer.wake.notify_one());
+        self.shared.peers.read().values().for_each(|peer| peer.wake.notify_one());
     }
 
     /// Says at which version the cluster is: from now on whoever cannot work at it is refused.
@@ -294,7 +301,7 @@ impl Transport {
         let mut gone = Vec::new();
         let mut fresh = Vec::new();
         {
-            let mut peers = shared.peers.write().unwrap_or_else(PoisonError::into_inner);
+            let mut peers = shared.peers.write();
             peers.retain(|node, peer| {
                 let stays = members.get(&peer.endpoint).is_some_and(|(id, _)| id == node);
                 if !stays {
@@ -349,19 +356,19 @@ impl Transport {
     /// How every other member fares, by node id.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
-        self.shared.peers().values().map(|peer| peer.status()).collect()
+        self.shared.peers.read().values().map(|peer| peer.status()).collect()
     }
 
     /// Brings what the registry says of the queues to peers up to date: counted when somebody asks, so that sending costs
     /// nothing more.
     pub fn count_waiting(&self) {
-        self.shared.peers().values().for_each(|peer| peer.count_waiting());
+        self.shared.peers.read().values().for_each(|peer| peer.count_waiting());
     }
 
     /// The last hellos that were refused, oldest first.
     #[must_use]
     pub fn refusals(&self) -> Vec<RefusalRecord> {
-        self.shared.refusals.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.shared.refusals.lock().iter().cloned().collect()
     }
 
     /// Drops every connection at once without a word to anybody, as if the process had been killed. Stopping properly
@@ -387,7 +394,7 @@ impl Transport {
 
 impl PeerLink for Transport {
     fn send(&self, to: NodeId, channel: Channel, messages: Vec<PeerMessage>) {
-        match self.shared.peers().get(&to) {
+        match self.shared.peers.read().get(&to) {
             Some(peer) => peer.send(channel, messages),
             None => self.shared.metrics.unknown.add(messages.len() as u64),
         }
@@ -395,18 +402,14 @@ impl PeerLink for Transport {
 }
 
 impl Shared {
-    fn peers(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Arc<Peer>>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers().get(&node).cloned()
+        self.peers.read().get(&node).cloned()
     }
 
     /// Logs (not too often) a call that did not get as far as a key. Who calls is not proven: the lines of all such
     /// callers count as one, so that made-up addresses do not crowd out other complaints.
     pub fn handshake_failed(&self, from: &str, reason: &str) {
-        if let Some(held_back) = self.log.allow("handshake") {
+        if let Some(held_back) = self.log.allow("handshake".to_owned()) {
             tracing::warn!(from, reason, held_back, "an incoming connection failed in its handshake");
         }
     }
@@ -414,7 +417,7 @@ impl Shared {
     /// Counts, remembers and (not too often) logs a refusal.
     pub fn refused(&self, endpoint: EndpointId, from: &str, refusal: &Refusal) {
         self.metrics.refused.inc();
-        if let Some(held_back) = self.log.allow(&format!("refused {endpoint} {}", refusal.code)) {
+        if let Some(held_back) = self.log.allow(format!("refused {endpoint} {}", refusal.code)) {
             let (code, reason) = (refusal.code, &refusal.reason);
             // That this node has no cluster yet is part of every start.
             if code == ErrorCode::FailedPrecondition {
@@ -423,7 +426,7 @@ impl Shared {
                 tracing::warn!(%endpoint, from, %code, reason, held_back, "refused a peer");
             }
         }
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.refusals.lock();
         if refusals.len() == REFUSALS_MAX {
             refusals.pop_front();
         }

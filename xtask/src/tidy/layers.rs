@@ -65,6 +65,9 @@ const WITHIN_LAYER: &[(&str, &str, &str)] = &[
     ("workers", "operations", "workers answer the calls that operations send to hosts, and share their ports"),
     ("coordinator", "auth", "what a pattern matches depends on who has subscribed to it"),
     ("coordinator", "wire", "its commands and requests are encoded as `wire` does it"),
+    ("sso", "tls", "it has the one HTTP client"),
+    ("images", "tls", "it has the one HTTP client"),
+    ("backup", "tls", "it sets up TLS for the HTTP client of `object_store`"),
 ];
 
 /// Crates that must not import any other: they see muster only from outside.
@@ -83,6 +86,7 @@ const SOLE_USERS: &[(&str, &[&str])] = &[
     ("axum", &["frontends"]),
     ("apache-avro", &["schemas"]),
     ("protox", &["schemas"]),
+    ("ureq", &["testkit"]),
 ];
 
 /// What a pure crate must not depend on, not even indirectly.
