@@ -170,7 +170,9 @@ soak-sim:
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
 		--nodes $$nodes --engines 3 --seconds 60 --compaction --transactions --keep-going || failed=1; \
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
-		--nodes $$nodes --seconds 90 --clients 1 --failover --keep-going || failed=1; done; exit $$failed
+		--nodes $$nodes --seconds 90 --clients 1 --failover --keep-going || failed=1; \
+		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
+		--nodes $$nodes --seconds 30 --background --transactions --keep-going || failed=1; done; exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some
 FUZZ_SECONDS ?= 60

@@ -1,7 +1,7 @@
 //! Real Erlang nodes for tests, with a network that can be cut.
 //!
 //! A [`Lab`] answers as EPMD on a port of its own. It tells nodes the ports of its proxies, so that every connection
-//! passes through it, and runs either a test command or a cluster. docs/contribute/design/erlang-tests.md has the reasons.
+//! passes through it, and runs either a test command or a cluster. docs/contribute/design/erlang.md has the reasons.
 //!
 //! Invariants: it needs no privileges and no muster node, and signals only its own children.
 

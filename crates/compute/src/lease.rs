@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The node counts from when it asked, the leader from when it granted, and a new leader from when it began to lead. So no
-//! delay shortens the time between pause and expiry. docs/contribute/design/vm-failover.md has the whole argument.
+//! delay shortens the time between pause and expiry. docs/contribute/design/virtual-machines.md has the whole argument.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Replicas that an operator has placed, and reassignments (docs/contribute/design/reassignment.md).
+//! Replicas that an operator has placed, and reassignments (docs/contribute/design/membership.md).
 //!
 //! An assignment only says where replicas belong. They get there as all others do: by the partition's [`ReplicaPlan`].
 

@@ -1,5 +1,5 @@
 //! What becomes of the state when the majority is gone for good and one survivor goes on alone, as a new incarnation of the
-//! cluster (docs/contribute/design/recovery.md). Only what it holds is there. Whatever those that are gone may have given
+//! cluster (docs/contribute/design/membership.md). Only what it holds is there. Whatever those that are gone may have given
 //! out since is not given out again: every id, index and epoch goes up by more than they can have used.
 
 use std::collections::{BTreeMap, BTreeSet};

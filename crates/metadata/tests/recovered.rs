@@ -1,4 +1,4 @@
-//! What a survivor of a lost majority goes on with (docs/contribute/design/recovery.md).
+//! What a survivor of a lost majority goes on with (docs/contribute/design/membership.md).
 
 use std::collections::BTreeSet;
 

@@ -222,7 +222,33 @@ fn log_filter(told: &str) -> Result<EnvFilter, String> {
             ));
         }
     }
-    EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())
+    EnvFilter::try_new(with_current_parts(&directives).join(",")).map_err(|error| error.to_string())
+}
+
+/// Adds a directive for the current name of each part that a directive calls by its name in release 0.2.0.
+fn with_current_parts(directives: &[&str]) -> Vec<String> {
+    const RENAMED: [(&str, &str); 9] = [
+        ("doors", "frontends"),
+        ("ops", "rpc"),
+        ("node", "workers"),
+        ("node::alerts", "workers::alerts"),
+        ("node::backups", "workers::backups"),
+        ("node::beam", "workers::attachments"),
+        ("node::vms::images", "workers::images"),
+        ("node::vms::volumes", "workers::volumes"),
+        ("node::webhooks", "workers::webhooks"),
+    ];
+    let mut all = Vec::new();
+    for directive in directives {
+        for (old, current) in RENAMED {
+            if let Some(rest) = directive.strip_prefix(old).filter(|rest| rest.starts_with(['=', ':'])) {
+                all.push(format!("{current}{rest}"));
+            }
+        }
+    }
+    // The user's own directives come last, so that they win.
+    all.extend(directives.iter().map(|directive| (*directive).to_owned()));
+    all
 }
 
 /// Says what listens where and what to try next.
@@ -259,6 +285,13 @@ mod tests {
     fn the_clusters_level_keeps_the_levels_of_parts() {
         assert_eq!(with_level("", "debug"), "debug,iroh=warn,noq=warn");
         assert_eq!(with_level("kafka=trace, WARN", "info"), "info,kafka=trace");
+    }
+
+    #[test]
+    fn parts_keep_their_earlier_names() {
+        let told = ["info", "doors::rest=debug", "node::beam=trace", "nodes=off"];
+        let current = ["frontends::rest=debug", "workers::beam=trace", "workers::attachments=trace"];
+        assert_eq!(with_current_parts(&told), [&current[..], &told].concat());
     }
 
     #[test]

@@ -229,6 +229,8 @@ pub struct SimConfig {
     pub reassignments: bool,
     /// There are VMs with leases, and outages that outlast them.
     pub failover: bool,
+    /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
+    pub background: bool,
     pub plant: Option<Mistake>,
     /// Keep the trace.
     pub trace: bool,
@@ -255,6 +257,7 @@ impl SimConfig {
             transactions: false,
             reassignments: false,
             failover: false,
+            background: false,
             plant: None,
             trace: false,
         }

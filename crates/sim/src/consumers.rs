@@ -274,50 +274,44 @@ impl World {
         let Some(reader) = self.consumers.readers.get(&(node, read.group)) else {
             return self.tell(node, Event::Answered { ticket, outcome: Err(failed()) });
         };
-        let (high_watermark, log_start_offset) = (reader.high_watermark(), reader.log_start_offset());
-        let offset = read.offset.max(log_start_offset);
-        let batches = match reader.plan_fetch(Isolation::ReadUncommitted, offset, read.bytes_max as usize, None, true) {
+        let high_watermark = reader.high_watermark();
+        let log_start_offset = reader.log_start_offset();
+        let read = ReadPartition { offset: read.offset.max(log_start_offset), ..read };
+        let owner = Owner::Driver { node, boot: self.nodes[node].boot, ticket, read, high_watermark, log_start_offset };
+        let isolation =
+            if read.read_committed == Some(true) { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        let batches = match reader.plan_fetch(isolation, read.offset, read.bytes_max as usize, None, true) {
             FetchPlan::Tail(batches) => batches,
             FetchPlan::Wait | FetchPlan::OutOfRange => Vec::new(),
             FetchPlan::ReadLog { low, high, bytes_max, seek, .. } => {
                 let request = Request::ReadLog(ReadLog { group: read.group, low, high, bytes_max, seek });
-                let boot = self.nodes[node].boot;
-                let owner = Owner::Driver { node, boot, ticket, high_watermark, log_start_offset };
                 return self.ask(owner, node, Target::Here, request, What::ReadLog(read.group), TIMEOUT);
             }
             _ => return self.tell(node, Event::Answered { ticket, outcome: Err(failed()) }),
         };
-        let reply = Reply::PartitionBatches(PartitionBatches {
-            batches,
-            high_watermark,
-            log_start_offset,
-            begin: None,
-            aborted: None,
-        });
-        self.tell(node, Event::Answered { ticket, outcome: Ok(reply) });
+        self.driver_read(owner, &Outcome::Ok(Reply::Batches { indexes: Vec::new(), batches }));
     }
 
     /// The log was read for somebody on another node.
     pub fn driver_read(&mut self, owner: Owner, outcome: &Outcome) {
-        let Owner::Driver { node, boot, ticket, high_watermark, log_start_offset } = owner else { return };
+        let Owner::Driver { node, boot, ticket, read, high_watermark, log_start_offset } = owner else { return };
         if self.nodes[node].boot != boot {
             return;
         }
-        let outcome = match outcome {
-            Outcome::Ok(Reply::Batches { batches, .. }) => {
-                let batches = batches.clone();
-                Ok(Reply::PartitionBatches(PartitionBatches {
-                    batches,
-                    high_watermark,
-                    log_start_offset,
-                    begin: None,
-                    aborted: None,
-                }))
-            }
-            Outcome::Failed(error) => Err(error.clone()),
+        let mut batches = match outcome {
+            Outcome::Ok(Reply::Batches { batches, .. }) => batches.clone(),
+            Outcome::Failed(error) => return self.tell(node, Event::Answered { ticket, outcome: Err(error.clone()) }),
             Outcome::Ok(_) | Outcome::Lost => return,
         };
-        self.tell(node, Event::Answered { ticket, outcome });
+        let mut aborted = None;
+        if read.read_committed == Some(true) {
+            let Some(reader) = self.consumers.readers.get(&(node, read.group)) else { return };
+            let decided = reader.decided(read.offset, batches);
+            batches = decided.0;
+            aborted = Some(decided.1);
+        }
+        let read = PartitionBatches { batches, high_watermark, log_start_offset, begin: None, aborted };
+        self.tell(node, Event::Answered { ticket, outcome: Ok(Reply::PartitionBatches(read)) });
     }
 }
 

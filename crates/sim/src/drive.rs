@@ -14,6 +14,7 @@ use multiraft::Role;
 use wire::{Channel, Entry, EntryKind, PeerFrame, PeerMessage};
 
 use crate::check::{Held, Seen};
+use crate::command_names;
 use crate::config::Fault;
 use crate::disk::BROKEN;
 use crate::engines::Process;
@@ -134,6 +135,7 @@ impl World {
                 let verdict = self.checks.partitions.published(node, group, &update, &self.rules_of(group));
                 self.check("partitions", verdict);
                 self.applications_see(group, &update);
+                self.background_sees_records(group, &update);
                 let taken = self.consumers.published(node, group, update);
                 self.check("partitions", taken.map_err(|why| format!("n{node}, group {group}: {why}")));
             }
@@ -151,7 +153,8 @@ impl World {
             }
             Effect::Metadata { at_once } => self.nodes[node].changed(at_once),
             Effect::Warning(what) => self.warned(node, &what),
-            Effect::Outdone { .. } | Effect::Unreachable(_) | Effect::Lagging(_) => {}
+            Effect::Unreachable(nodes) => self.nodes[node].unreachable = nodes,
+            Effect::Outdone { .. } | Effect::Lagging(_) => {}
             Effect::Members { members, departed } => self.members_told(node, members, departed),
             Effect::Vm(action) => self.vm_action(node, &action),
             Effect::Work(work) => self.work(node, work),
@@ -252,7 +255,11 @@ impl World {
         self.count_reassignments(entry.index, before.as_ref());
         self.failover_sees_command(entry.index);
         self.took_note(entry.index, before.as_ref());
+        self.background_sees_command(entry.index, before.as_ref());
         if let Some(command) = self.checks.commands.command(entry.index) {
+            for name in BTreeSet::from([command, command.body()].map(command_names::name_of)) {
+                *self.stats.commands.entry(name).or_default() += 1;
+            }
             let verdict = self.checks.leases.committed(command, self.queue.now);
             self.check("leases live as long as their holders were told", verdict);
         }

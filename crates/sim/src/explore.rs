@@ -75,6 +75,7 @@ impl Explorer {
             compaction: seed % 5 < 2,
             locks: seed.is_multiple_of(2),
             transactions: seed.is_multiple_of(3),
+            background: seed % 11 < 3,
             ..SimConfig::new(seed)
         }
     }

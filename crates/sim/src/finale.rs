@@ -167,7 +167,8 @@ impl World {
     }
 
     fn await_silence(&mut self) {
-        if self.applications_done() && self.compaction_done() && self.outstanding() == 0 {
+        let background_done = self.background_done();
+        if self.applications_done() && background_done && self.compaction_done() && self.outstanding() == 0 {
             self.trace.line(self.queue.now, "**", || "the clients are done".into());
             self.finale.quiet_since = Some(self.queue.now);
         }

@@ -4,7 +4,8 @@
 //! the VM planner and reconciler; the codec of peer frames (every frame is encoded and decoded).
 //!
 //! With clients that contend for locks also the operations that they call, and the pipeline that carries those out (`api.rs`).
-//! With transactions and consumer groups also their coordinators (`applications/`).
+//! With transactions and consumer groups also their coordinators (`applications/`). With background work also the crates
+//! `workers` and `backup` (`background/`).
 //!
 //! **Simulated:** the machines' clocks, disks, network connections and hypervisors; the driver that carries out effects
 //! (`drive.rs`, which decides nothing, like the real one); clients. A run knows no real clock, no thread and no
@@ -35,7 +36,9 @@
 
 mod api;
 mod applications;
+mod background;
 pub mod check;
+mod command_names;
 mod config;
 mod consumers;
 mod coverage;
@@ -77,6 +80,7 @@ mod workload;
 mod world;
 
 pub use check::Violation;
+pub use command_names::COMMANDS;
 pub use config::{Fault, FaultSet, Only, SimConfig};
 pub use coverage::marks_table;
 pub use explore::Explorer;

@@ -142,6 +142,9 @@ struct WorldArgs {
     /// There are VMs with leases, and outages that outlast them.
     #[arg(long)]
     failover: bool,
+    /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
+    #[arg(long)]
+    background: bool,
     /// Plants a mistake (`muster-sim plants` names them).
     #[arg(long)]
     plant: Option<Mistake>,
@@ -162,6 +165,7 @@ impl WorldArgs {
             transactions,
             reassignments,
             failover,
+            background,
             plant,
         } = self;
         let only = only.map(|only| only.0);
@@ -178,6 +182,7 @@ impl WorldArgs {
             transactions,
             reassignments,
             failover,
+            background,
             plant,
             trace,
         }

@@ -151,6 +151,22 @@ const OF_FAILOVER: [Plant; 9] = [
     Plant::StaleConsoleAccepted,
 ];
 
+/// Mistakes that only runs with background work can show.
+const OF_BACKGROUND: [Plant; 12] = [
+    Plant::BackupSkipsBatchAtEnd,
+    Plant::BackupEndsAtOpenTransaction,
+    Plant::BackupReusesOldSnapshot,
+    Plant::WebhookResumesAtEnd,
+    Plant::WebhookTimeoutCounts,
+    Plant::AlertRaisedAgain,
+    Plant::SilentNodeClearsAlert,
+    Plant::ImagesCollectedByOldState,
+    Plant::ImageCollectedDuringImport,
+    Plant::ImagesOfVmsNotNeeded,
+    Plant::HolderNotFenced,
+    Plant::FormerHolderStaysConnected,
+];
+
 /// Plants a mistake in the product's code on this thread, until it is dropped.
 pub struct Planted(());
 
@@ -187,6 +203,19 @@ impl SimConfig {
             // Such runs bring their own outages.
             let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));
             return SimConfig { seconds: 24, faults, clients: Some(0), failover: true, plant, ..SimConfig::new(seed) };
+        }
+        if let Mistake::Code(plant) = mistake
+            && OF_BACKGROUND.contains(&plant)
+        {
+            return SimConfig {
+                seconds: 10,
+                faults: FaultSet([Fault::Kill, Fault::Partition, Fault::Transfer].into()),
+                clients: Some(0),
+                background: true,
+                transactions: plant == Plant::BackupEndsAtOpenTransaction,
+                plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
         }
         let transactions = matches!(mistake, Mistake::Code(plant) if OF_APPLICATIONS.contains(&plant));
         let nodes = match mistake {

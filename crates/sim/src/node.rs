@@ -65,6 +65,8 @@ pub struct SimNode {
     pub members: Vec<Member>,
     /// Who leads what, as its core said.
     pub leaders: BTreeMap<GroupId, LeaderInfo>,
+    /// The nodes that its core does not hear from.
+    pub unreachable: BTreeSet<NodeId>,
     /// The cluster's state as this process showed it last.
     pub shown: Metadata,
     /// It is to be shown with the next tick.
@@ -175,6 +177,7 @@ impl SimNode {
             known: BTreeSet::new(),
             members: Vec::new(),
             leaders: BTreeMap::new(),
+            unreachable: BTreeSet::new(),
             shown: Metadata::default(),
             unshown: false,
             disk: VirtualDisk::new(salt(1)),
@@ -330,6 +333,7 @@ impl SimNode {
         self.awake = false;
         self.recovered = false;
         self.leaders.clear();
+        self.unreachable.clear();
         (self.shown, self.unshown) = (Metadata::default(), false);
         self.known_departed.clear();
     }

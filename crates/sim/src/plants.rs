@@ -109,7 +109,7 @@ impl fmt::Display for Hunt {
     }
 }
 
-/// The hunts as `docs/contribute/simulation-plants.md`.
+/// The hunts as `crates/sim/tests/fixtures/plants.md`.
 #[must_use]
 pub fn markdown(hunts: &[Hunt]) -> String {
     let usual = usual_faults(hunts);
@@ -130,13 +130,13 @@ fn introduction(usual: &str) -> String {
     format!(
         "# Planted mistakes\n\n\
          Mistakes are planted one at a time, to show that the simulator would find them. The tables say after how many \
-         seeds\n(counted from 1) a check failed, and which one. [Testing](testing.md#marks-and-planted-mistakes) explains \
+         seeds\n(counted from 1) a check failed, and which one. docs/contribute/testing.md explains \
          how it works.\n\n\
          `make plants` looks for those in the code, and `make test` for those in the simulator's seams.\n\n\
          To see one again, set the faults that most of them need, and pass the last column to `muster-sim replay`:\n\n\
          ```\nUSUAL={usual}\n```\n\n\
          This page is generated:\n\n\
-         ```\nmuster-sim plants --markdown > docs/contribute/simulation-plants.md\n```\n\n"
+         ```\nmuster-sim plants --markdown > crates/sim/tests/fixtures/plants.md\n```\n\n"
     )
 }
 
@@ -164,7 +164,7 @@ fn row(hunt: &Hunt, usual: &str) -> String {
 mod tests {
     use super::*;
 
-    const PAGE: &str = include_str!("../../../docs/contribute/simulation-plants.md");
+    const PAGE: &str = include_str!("../tests/fixtures/plants.md");
 
     /// The tables take hours to make; what can be compared at once is.
     #[test]

@@ -85,6 +85,19 @@ pub struct Decoded {
 /// # Errors
 /// What is wrong with it.
 pub fn decode(data: &[u8]) -> Result<Decoded, String> {
+    let decoded = decode_with_gap(data)?;
+    let last_delta = decoded.last_offset - decoded.base_offset;
+    if decoded.values.len() as i64 != last_delta + 1 {
+        return Err(format!("{} records, last offset delta {last_delta}", decoded.values.len()));
+    }
+    Ok(decoded)
+}
+
+/// The same for a batch that may cover offsets behind its last record, as a restore writes it.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn decode_with_gap(data: &[u8]) -> Result<Decoded, String> {
     let mut at = Reader { data };
     let base_offset = i64::from_be_bytes(at.take("base offset")?);
     let length = i32::from_be_bytes(at.take("length")?);
@@ -107,7 +120,7 @@ pub fn decode(data: &[u8]) -> Result<Decoded, String> {
     let last_delta = i32::from_be_bytes(at.take("last offset delta")?);
     at.take::<30>("timestamps and producer")?;
     let count = i32::from_be_bytes(at.take("count")?);
-    if count != last_delta + 1 {
+    if count > last_delta + 1 {
         return Err(format!("{count} records, last offset delta {last_delta}"));
     }
     let mut values = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{ErrorCode, GroupId, LeaseId, RequestId};
 use compute::VmDesired;
-use engine::{Event, Reply, Request, RequestError, Target};
+use engine::{Event, ReadPartition, Reply, Request, RequestError, Target};
 use metadata::{Command, CommandResult};
 
 use crate::check::{Ack, AckedCommand, NameRequest};
@@ -29,11 +29,14 @@ pub enum Owner {
     Operation(u64),
     /// A client with transactions or in a group, by ticket.
     Application(u64),
+    /// Background work or one of its clients, by ticket.
+    Worker(u64),
     /// A node's driver, which reads a log for another node, with what else belongs into its answer.
     Driver {
         node: NodeIx,
         boot: u64,
         ticket: u64,
+        read: ReadPartition,
         high_watermark: i64,
         log_start_offset: i64,
     },
@@ -177,7 +180,7 @@ impl World {
         }
         let deadline = self.nodes[node].now(self.queue.now).mono.plus(base::Millis(timeout / 1_000_000));
         // What operations ask for may take so long that a slow clock counts.
-        let slow = if matches!(owner, Owner::Operation(_)) { timeout / 40 } else { 0 };
+        let slow = if matches!(owner, Owner::Operation(_) | Owner::Worker(_)) { timeout / 40 } else { 0 };
         self.queue.after(timeout + slow + OVERDUE, Ev::Overdue { request: id });
         self.tell(node, Event::Request { id: RequestId(id), deadline, target, request });
     }
@@ -263,6 +266,7 @@ impl World {
             Owner::Pipelined(producer) => self.pipelined_answered(producer, &pending, &outcome),
             Owner::Operation(ticket) => self.operation_answered(ticket, &pending, &outcome),
             Owner::Application(ticket) => self.application_answered(ticket, pending.node, outcome),
+            Owner::Worker(ticket) => self.worker_answered(ticket, outcome),
             Owner::Driver { .. } => self.driver_read(pending.owner, &outcome),
             Owner::Nemesis => self.disturbed(),
             Owner::Operator => {}

@@ -125,6 +125,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         transactions,
         reassignments,
         failover,
+        background,
         plant,
         trace: _,
     } = cfg;
@@ -149,6 +150,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *failover {
         command += " --failover";
+    }
+    if *background {
+        command += " --background";
     }
     if *reassignments {
         command += " --reassignments";

@@ -56,6 +56,10 @@ pub struct Stats {
     pub locks_left: u64,
     /// What the clients with transactions and groups got done.
     pub applications: BTreeMap<&'static str, u64>,
+    /// The results and faults of background work.
+    pub background: BTreeMap<&'static str, u64>,
+    /// Committed commands, by name.
+    pub commands: BTreeMap<&'static str, u64>,
     pub faults: BTreeMap<&'static str, u64>,
     pub writes_torn: u64,
     pub frames_doubled: u64,
@@ -173,7 +177,12 @@ impl Stats {
         self.max_term_meta = self.max_term_meta.max(other.max_term_meta);
         self.formed_after = self.formed_after.max(other.formed_after);
         self.accepted_after = self.accepted_after.max(other.accepted_after);
-        for (sum, more) in [(&mut self.faults, &other.faults), (&mut self.applications, &other.applications)] {
+        for (sum, more) in [
+            (&mut self.faults, &other.faults),
+            (&mut self.applications, &other.applications),
+            (&mut self.background, &other.background),
+            (&mut self.commands, &other.commands),
+        ] {
             more.iter().for_each(|(name, count)| *sum.entry(name).or_default() += count);
         }
         for (mark, count) in &other.marks {
@@ -241,6 +250,14 @@ impl fmt::Display for Stats {
             "locks               {} acquired, {} not renewed in time; {} calls joined an earlier one, {} hung up, {} left",
             self.locks_acquired, self.locks_lapsed, self.locks_joined, self.locks_hung_up, self.locks_left
         )?;
+        if !self.background.is_empty() {
+            let counts: Vec<_> = self.background.iter().map(|(name, count)| format!("{count} {name}")).collect();
+            writeln!(f, "background          {}", counts.join(", "))?;
+        }
+        let unused: Vec<_> = crate::COMMANDS.iter().copied().filter(|name| !self.commands.contains_key(name)).collect();
+        if !unused.is_empty() {
+            writeln!(f, "commands not used   {}", unused.join(", "))?;
+        }
         if !self.applications.is_empty() {
             let counts: Vec<_> = self.applications.iter().map(|(name, count)| format!("{count} {name}")).collect();
             writeln!(f, "applications        {}", counts.join(", "))?;

@@ -8,6 +8,7 @@ use engine::Event;
 use stream::topic::Retention;
 
 use crate::applications::{Applications, Step};
+use crate::background::Background;
 use crate::check::{Checks, Rules, Violation};
 use crate::config::{Fault, FaultSet, SimConfig};
 use crate::consumers::Consumers;
@@ -52,6 +53,7 @@ pub struct World {
     pub pipelined: Vec<Pipelined>,
     pub locks: LockClients,
     pub applications: Applications,
+    pub background: Background,
     pub failover: Failover,
     /// Topics made under contended names.
     pub shared_topics_made: u64,
@@ -105,6 +107,7 @@ impl World {
             pipelined: Pipelined::all(seed, cfg.nodes),
             locks: LockClients::new(seed),
             applications: Applications::new(seed),
+            background: Background::new(&cfg),
             failover: Failover::default(),
             shared_topics_made: 0,
             shared_value: None,
@@ -168,6 +171,9 @@ impl World {
         }
         if self.cfg.locks {
             self.queue.after(ms(600), Ev::Locks);
+        }
+        if self.cfg.background {
+            self.queue.after(0, Ev::Background);
         }
         if self.cfg.transactions {
             self.queue.after(ms(400), Ev::Applications(Step::Prepare));
@@ -247,6 +253,7 @@ impl World {
             Ev::Failover => self.failover_step(),
             Ev::Reassign => self.reassign_step(),
             Ev::Applications(step) => self.applications_step(step),
+            Ev::Background => self.background_step(),
             Ev::Overdue { request } => self.overdue(request),
             Ev::Heal => self.heal(),
             Ev::Finale => self.finale_step(),

@@ -1,5 +1,6 @@
 //! The integration tests of `sim`, in one program, which is linked once.
 
+mod background;
 mod common;
 mod compaction;
 mod consensus_stats;

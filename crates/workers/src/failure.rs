@@ -33,8 +33,8 @@ impl Failure {
 
     /// Whether the same request may succeed later, or at another leader.
     pub(crate) fn is_transient(&self) -> bool {
-        use ErrorCode::{Busy, DeadlineExceeded, LeaderChanged, NoLeader, NotLeader, ShuttingDown, Unreachable};
-        matches!(self.code, Busy | DeadlineExceeded | LeaderChanged | NoLeader | NotLeader | ShuttingDown | Unreachable)
+        use ErrorCode::{LeaderChanged, NoLeader, NotLeader, ShuttingDown};
+        self.code.is_transient() || matches!(self.code, LeaderChanged | NoLeader | NotLeader | ShuttingDown)
     }
 }
 

@@ -112,8 +112,8 @@ impl Transfer {
     }
 
     /// The blocks of a file of `length` bytes, as they arrive. Only the plain encoding needs the length.
-    fn blocks<'a>(self, reader: impl AsyncRead + Send + Unpin + 'a, length: u64) -> BoxStream<'a, Result<Block>> {
-        let next = move |(transfer, mut reader, offset): (Transfer, _, u64)| async move {
+    fn blocks<'a, R: AsyncRead + Send + Unpin + 'a>(self, reader: R, length: u64) -> BoxStream<'a, Result<Block>> {
+        let next = move |(transfer, mut reader, offset): (Transfer, R, u64)| async move {
             let block = match transfer.encoding {
                 Encoding::Sparse => decode_block(transfer.step(read_frame(&mut reader)).await?),
                 Encoding::Plain if offset >= length => None,

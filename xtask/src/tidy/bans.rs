@@ -16,6 +16,8 @@ enum Where {
     Pure,
     /// In layers 0 to 4, except in their tests.
     PureProduct,
+    /// In the crate `workers`.
+    Workers,
 }
 
 /// One ban: any of the words, where it holds, and what to do instead.
@@ -108,6 +110,29 @@ const BANS: &[Ban] = &[
         instead: "the pure layers start nothing by themselves: move the task to `runtime` or `node`",
     },
     Ban {
+        rule: "worker-ports",
+        words: &[
+            "Instant",
+            "SystemTime",
+            "getrandom",
+            "std::fs",
+            "std::thread",
+            "tokio::fs",
+            "tokio::net",
+            "tokio::spawn",
+            "tokio::task",
+            "tokio::time",
+        ],
+        holds: Where::Workers,
+        instead: "use `Context` or a port, so that the simulator can run this code",
+    },
+    Ban {
+        rule: "worker-order",
+        words: &["select!", "watch::", "HashMap", "HashSet"],
+        holds: Where::Workers,
+        instead: "its order is random, so a seed would not replay: use `race`, `Context::wait_for` or a `BTreeMap`",
+    },
+    Ban {
         rule: "print",
         words: &["println!", "eprintln!", "print!", "eprint!"],
         holds: Where::PureProduct,
@@ -132,7 +157,7 @@ pub fn check(source: &Source) -> Vec<Finding> {
                     continue;
                 }
                 let test = if ban.holds == Where::Tests { is_test_support(source, at) } else { source.is_test(at) };
-                if holds(ban.holds, pure, test) {
+                if holds(ban.holds, source.krate(), pure, test) {
                     let message = format!("`{}`: {}", word.trim_end_matches('('), ban.instead);
                     findings.push(finding(source, at, ban.rule, word, message));
                 }
@@ -151,13 +176,14 @@ fn is_test_support(source: &Source, at: usize) -> bool {
     source.is_test(at) || source.krate() == "testkit"
 }
 
-fn holds(place: Where, pure: bool, test: bool) -> bool {
+fn holds(place: Where, krate: &str, pure: bool, test: bool) -> bool {
     match place {
         Where::Everywhere => true,
         Where::Product => !test,
         Where::Tests => test,
         Where::Pure => pure,
         Where::PureProduct => pure && !test,
+        Where::Workers => krate == "workers",
     }
 }
 

@@ -14,7 +14,7 @@ use super::source::Source;
 const DEPENDENCIES: &str = "docs/contribute/dependencies.md";
 const ARCHITECTURE: &str = "ARCHITECTURE.md";
 /// What `muster-sim plants --markdown` wrote.
-const PLANTS: &str = "docs/contribute/simulation-plants.md";
+const PLANTS: &str = "crates/sim/tests/fixtures/plants.md";
 /// Where the mistakes of the simulator's own seams get their names; those of the code do in [`MISTAKES`].
 const SEAMS: &str = "crates/sim/src/mistake.rs";
 

@@ -1,4 +1,4 @@
-//! Several cores in one node, each with its own thread and journal (docs/contribute/design/engines.md).
+//! Several cores in one node, each with its own thread and journal (docs/contribute/design/consensus.md).
 //!
 //! Every group belongs to one engine. The first has `__meta`, and does everything that concerns the node as a whole; the others
 //! hold partitions only. What is for a partition goes straight to its engine ([`Engines`]); the rest is [`Mail`].

@@ -1,4 +1,4 @@
-//! The majority is gone for good: one survivor becomes the whole cluster (docs/contribute/design/recovery.md).
+//! The majority is gone for good: one survivor becomes the whole cluster (docs/contribute/design/membership.md).
 //!
 //! It is an election that the survivor wins without the others: all of its log counts as committed, as it would if it led.
 //! What it finds is written into a new journal, under new ids and in terms that nobody can have reached; the old journal

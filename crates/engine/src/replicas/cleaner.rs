@@ -1,4 +1,4 @@
-//! Compaction of this node's replicas, one at a time (docs/contribute/design/compaction.md).
+//! Compaction of this node's replicas, one at a time (docs/contribute/design/storage.md).
 //!
 //! A round has the archiver move the partition's log to the archive, collects the keys of the dirty records, and copies what
 //! stays of the archive into a draft. The draft replaces what it was made of, and Raft's log begins behind it. The partition's

@@ -1,4 +1,4 @@
-//! The node that a package installed as `muster.service` (docs/contribute/design/packages.md).
+//! The node that a package installed as `muster.service` (docs/contribute/design/encodings-and-versions.md).
 
 mod data;
 mod join;

@@ -1,5 +1,5 @@
 //! `muster recover`: the majority is gone for good, and this node's data directory is to be the whole cluster
-//! (docs/contribute/design/recovery.md). Works on a directory that no process runs on, and holds its lock meanwhile.
+//! (docs/contribute/design/membership.md). Works on a directory that no process runs on, and holds its lock meanwhile.
 //!
 //! The new journal is written beside the old one, which is only read. The record of the cluster names the one that counts:
 //! replacing that file is the moment at which the recovery happens, as a whole or not at all.

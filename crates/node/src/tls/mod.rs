@@ -1,7 +1,7 @@
 //! Keeps the certificates of this node's listeners current.
 //!
 //! Every member can open the authority's key, so a node issues its own certificate, also without a quorum. That certificate's
-//! key exists only in memory. docs/contribute/design/tls.md has the reasons.
+//! key exists only in memory. docs/contribute/design/security.md has the reasons.
 
 mod files;
 mod names;

@@ -1,5 +1,5 @@
 //! Seals and opens secrets with the cluster's keys, and hands those to new members.
-//! docs/contribute/design/secrets.md has the reasons.
+//! docs/contribute/design/security.md has the reasons.
 
 mod cipher;
 mod key_file;

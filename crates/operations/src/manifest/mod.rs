@@ -1,4 +1,4 @@
-//! Manifests: files that declare settings, topics, volumes, VMs, users and ACLs (docs/contribute/design/manifests.md).
+//! Manifests: files that declare settings, topics, volumes, VMs, users and ACLs (docs/contribute/design/interfaces.md).
 //!
 //! What an entry means is up to its noun, in a file `declared.rs` beside the noun's operations.
 

@@ -1,4 +1,4 @@
-//! Turns to restart: one node at a time, and only if no Raft group needs it (docs/contribute/design/packages.md).
+//! Turns to restart: one node at a time, and only if no Raft group needs it (docs/contribute/design/encodings-and-versions.md).
 //!
 //! The turn is a key that names a process of a node. It does not expire, so a release that does not start takes down
 //! one node and no more.

@@ -37,7 +37,7 @@ pub fn encode(values: &[u64], timestamp: i64, producer: Producer) -> Bytes {
 
 /// Reads a batch, or says what is wrong with it.
 pub fn decode(data: &[u8]) -> Result<Batch, String> {
-    let decoded = records::decode(data)?;
+    let decoded = records::decode_with_gap(data)?;
     let mut producer = &data[PRODUCER_ID..];
     let (producer_id, epoch) = (producer.get_i64(), producer.get_i16());
     // A marker's value ends with the number of its transaction.

@@ -10,7 +10,7 @@
 //! an answer or its time has come, and carries out what it asked for through its [`Port`].
 
 mod auditor;
-mod batches;
+pub mod batches;
 mod connections;
 mod membership;
 mod port;
@@ -40,7 +40,7 @@ use crate::queue::Ev;
 use crate::time::{Nanos, ms};
 use crate::world::World;
 
-const TOPIC: &str = "ledger";
+pub const TOPIC: &str = "ledger";
 const PARTITIONS: i32 = 3;
 /// The group that commits its offsets in transactions.
 const EXACTLY_ONCE: &str = "exactly-once";

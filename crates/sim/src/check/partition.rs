@@ -49,6 +49,8 @@ struct Log {
     /// The last value of each producer that keeps order.
     last_values: BTreeMap<u64, u64>,
     unique: bool,
+    /// A restore has written it.
+    has_gaps: bool,
     /// Values of requests that were refused: nothing was written, said the answer.
     refused: BTreeSet<u64>,
     /// The values of a partition that no client writes to.
@@ -107,6 +109,11 @@ impl Partitions {
     /// A clock is about to jump. What its node has decided by it may be committed only afterwards.
     pub fn clock_said(&mut self, wall: Wall) {
         self.wall = self.wall.max(wall);
+    }
+
+    /// A restore fills this partition, so its batches may cover offsets without records.
+    pub fn expect_gaps(&mut self, group: GroupId) {
+        self.logs.entry(group).or_default().has_gaps = true;
     }
 
     /// A node has news for readers.
@@ -387,7 +394,8 @@ impl Log {
         if base != self.end {
             return Err(format!("a batch at offset {base} lies inside another one (the log ends at {})", self.end));
         }
-        let decoded = records::decode(&batch.data).map_err(|why| format!("the batch at offset {base}: {why}"))?;
+        let decode = if self.has_gaps { records::decode_with_gap } else { records::decode };
+        let decoded = decode(&batch.data).map_err(|why| format!("the batch at offset {base}: {why}"))?;
         let said = (base, batch.last_offset, batch.leader_epoch);
         if (decoded.base_offset, decoded.last_offset, decoded.leader_epoch) != said {
             return Err(format!("the batch at offset {base} says of itself {decoded:?}, the node says {said:?}"));

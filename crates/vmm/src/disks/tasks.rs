@@ -162,7 +162,7 @@ mod tests {
     use std::os::unix::fs::FileExt;
 
     use base::{NodeId, Wall};
-    use compute::{VolumeMount, VolumeSnapshot};
+    use compute::{VolumeMount, VolumeRecord, VolumeSnapshot, VolumeTask};
 
     use super::*;
 

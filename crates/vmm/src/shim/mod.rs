@@ -7,7 +7,7 @@
 //! ```
 //!
 //! [`link`] is the daemon's side, and [`protocol`] is shared. Everything else runs in the shim. The reasons are in
-//! docs/contribute/design/shim.md.
+//! docs/contribute/design/virtual-machines.md.
 
 mod console;
 mod fence;

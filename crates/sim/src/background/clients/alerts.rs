@@ -1,0 +1,40 @@
+//! Fills the disks of hosts and frees them again, as far as their health reports go.
+
+use base::NodeId;
+
+use super::Client;
+use crate::background::outside::Outside;
+use crate::check::background::alerts::{DISK, ONCE};
+
+pub async fn run(client: Client) {
+    while !client.is_closing() {
+        let Some(node) = client.some_member() else {
+            client.pause(50, 100).await;
+            continue;
+        };
+        set_full(&client, node, true);
+        // Some of these are over before an alert is due.
+        client.pause(200, 6_000).await;
+        set_full(&client, node, false);
+        client.pause(200, 2_000).await;
+    }
+    let Some(node) = client.some_member() else { return };
+    let is_raised = move |outside: &Outside| {
+        outside.state.alerts.values().any(|it| it.alert.key.kind == DISK && it.alert.reported_by == Some(node))
+    };
+    set_full(&client, node, true);
+    client
+        .eventually(ONCE, |it| (!is_raised(it)).then(|| format!("the full disk of node {node} raises no alert")))
+        .await;
+    set_full(&client, node, false);
+    client.eventually(ONCE, |it| is_raised(it).then(|| format!("the alert of node {node} is not cleared"))).await;
+    client.count("alerts awaited");
+}
+
+fn set_full(client: &Client, node: NodeId, is_full: bool) {
+    let mut outside = client.lock();
+    outside.host(node).disk_full = is_full;
+    if is_full {
+        outside.alerts.disk_filled(node);
+    }
+}

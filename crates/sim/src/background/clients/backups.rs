@@ -1,0 +1,227 @@
+//! Makes, verifies, deletes and restores backups while others write, and compares each restore with the original.
+
+use base::{ErrorCode, Millis};
+use compute::VolumeChange;
+use coordinator::{GroupsReply, GroupsRequest};
+use engine::{Reply, Request, RequestError};
+use futures::future::{Either, select};
+use futures::{FutureExt, StreamExt};
+use metadata::{BackupChange, BackupSchedule, Command, CoordinatorKind};
+use operations::{
+    BackupAction, BackupOptions, BackupRequest, BackupStep, Hosts, RestoreOptions, Restored, RunBackup, StoreAccess,
+};
+
+use super::{Client, images, writers};
+use crate::background::twins::{SparseFile, sealed};
+use crate::check::background::backups::EQUAL;
+
+/// The second one exists in runs with transactions.
+pub const TOPICS: [&str; 2] = [writers::TOPIC, crate::applications::TOPIC];
+/// Begins the name of everything that is restored.
+pub const RESTORED: &str = "restored-";
+const STORE: &str = "s3://backups";
+const POSSIBLE: &str = "backups and restores succeed after the last fault";
+
+fn access() -> StoreAccess {
+    StoreAccess { store: Some(STORE.to_owned()), ..StoreAccess::default() }
+}
+
+pub async fn run(client: Client) {
+    let mut operator = Operator { client, restores: 0 };
+    operator.client.pause(300, 600).await;
+    let mut is_scheduled = operator.client.chance(50);
+    while !operator.client.is_closing() {
+        let created = operator.create(false).await;
+        if created.is_ok() && is_scheduled {
+            is_scheduled = false;
+            operator.schedule().await;
+        }
+        operator.use_some_backup(created.ok().and_then(|step| step.backup).map(|backup| backup.name)).await;
+        operator.client.pause(20, 500).await;
+    }
+
+    let unschedule = Command::ChangeBackups { change: BackupChange::Schedule(None) };
+    operator.client.reach(|state| state.backups.schedule.is_some().then(|| unschedule.clone())).await;
+    while let Err(error) = operator.last_round().await {
+        operator.client.with(|outside| outside.awaited.insert(POSSIBLE, error.message));
+        operator.client.pause(500, 1_000).await;
+    }
+    operator.client.with(|outside| outside.awaited.remove(POSSIBLE));
+}
+
+struct Operator {
+    client: Client,
+    restores: u64,
+}
+
+fn broke_off() -> RequestError {
+    RequestError { code: ErrorCode::Unreachable, message: "the call broke off".to_owned(), leader: None }
+}
+
+impl Operator {
+    /// Calls one node, which has another one do the work. Now and then the caller hangs up.
+    async fn call(&self, action: BackupAction) -> Result<BackupStep, RequestError> {
+        let worker = self.client.some_member().ok_or_else(broke_off)?;
+        let request = serde_json::to_string(&BackupRequest { access: access(), action }).expect("it has only texts");
+        let hangs_up = self.client.fault("callers of backups hung up", 100);
+        let outside = self.client.0.clone();
+        let call = self.client.on_some_node(move |node| async move {
+            let mut steps = <dyn Hosts>::follow(&node.services, worker, &RunBackup(request));
+            let last_step = async {
+                loop {
+                    let step = steps.next().await.ok_or_else(broke_off)??;
+                    let step: BackupStep = serde_json::from_str(&step).expect("the node sends steps");
+                    if step.done {
+                        return Ok(step);
+                    }
+                }
+            };
+            if !hangs_up {
+                return last_step.await;
+            }
+            match select(last_step.boxed(), outside.pause(0, 300).boxed()).await {
+                Either::Left((last, _)) => last,
+                Either::Right(_) => Err(broke_off()),
+            }
+        });
+        let outcome = call.await.ok_or_else(broke_off)?;
+        if let Err(error) = &outcome
+            && (error.code == ErrorCode::Internal || error.message.contains("the store is damaged"))
+        {
+            self.client.with(|outside| {
+                let is_explained = outside.store.has_rotted && error.code != ErrorCode::Internal;
+                outside
+                    .check("a sound store shows no damage", if is_explained { Ok(()) } else { Err(error.to_string()) });
+            });
+        }
+        outcome
+    }
+
+    async fn create(&self, full: bool) -> Result<BackupStep, RequestError> {
+        // A backup would wait a minute for a host that is gone.
+        let without_volumes = self.client.with(|outside| {
+            outside.state.volumes.values().any(|volume| outside.calm && !outside.processes.contains_key(&volume.node))
+        });
+        let options = BackupOptions {
+            keep: self.client.chance(50).then_some(2),
+            keep_for_ms: None,
+            full: full || self.client.chance(10),
+            without_volumes,
+            unencrypted_secrets: true,
+        };
+        let created = self.call(BackupAction::Create(options)).await?;
+        self.client.count("backups made");
+        Ok(created)
+    }
+
+    async fn schedule(&self) {
+        let schedule = BackupSchedule {
+            store: STORE.to_owned(),
+            access: sealed(&serde_json::to_vec(&access()).expect("it has only texts")),
+            every: Millis(3_000),
+            keep: 2,
+            unencrypted_secrets: true,
+            ..BackupSchedule::default()
+        };
+        let change = BackupChange::Schedule(Some(Box::new(schedule)));
+        self.client.command(Command::ChangeBackups { change }).await;
+    }
+
+    /// Without a name, the latest backup is used.
+    async fn use_some_backup(&mut self, name: Option<String>) {
+        let name = name.filter(|_| self.client.chance(70));
+        // Under faults, any of these may fail.
+        let _ = match (self.client.below(10), name) {
+            (0, name) => self.call(BackupAction::Verify(name)).await.map(drop),
+            (1, Some(name)) => self.call(BackupAction::Delete(name)).await.map(drop),
+            (2, name) => self.restore_vm(name).await,
+            (3..6, name) => self.restore_volume(name).await,
+            (_, name) => self.restore_topics(name).await,
+        };
+    }
+
+    async fn last_round(&mut self) -> Result<(), RequestError> {
+        let backup =
+            self.create(self.client.with(|outside| outside.store.has_rotted)).await?.backup.unwrap_or_default();
+        self.restore_topics(Some(backup.name.clone())).await?;
+        if backup.volumes > 0 && self.client.state().volumes.contains_key(writers::VOLUME) {
+            match self.restore_volume(Some(backup.name)).await {
+                Err(error) if error.code == ErrorCode::NotFound => {}
+                restored => restored?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the new name, and the date of the backup.
+    async fn restore(&mut self, backup: Option<String>, what: Restored) -> Result<(String, i64), RequestError> {
+        self.restores += 1;
+        let name = format!("{RESTORED}{}", self.restores);
+        let options = RestoreOptions { backup, what, new_name: Some(name.clone()), without_groups: false };
+        let restored = self.call(BackupAction::Restore(options)).await?;
+        Ok((name, restored.backup.unwrap_or_default().created_ms))
+    }
+
+    async fn restore_topics(&mut self, backup: Option<String>) -> Result<(), RequestError> {
+        for topic in TOPICS {
+            let Some(original) = self.client.state().topics.get(topic).cloned() else { continue };
+            let (name, created_ms) = self.restore(backup.clone(), Restored::Topic(topic.to_owned())).await?;
+            let restored = self.client.state().topics[&name].clone();
+            self.client.with(|outside| {
+                for (original, restored) in original.partitions.iter().zip(&restored.partitions) {
+                    let verdict = outside.backups.compare(created_ms, *original, *restored);
+                    if verdict.as_ref().is_ok_and(|records| *records > 0) {
+                        outside.counts.push("partitions compared");
+                    }
+                    outside.check(EQUAL, verdict.map(drop));
+                }
+            });
+            if topic == writers::TOPIC {
+                self.compare_offset(&name, created_ms).await;
+            }
+            self.client.command(Command::DeleteTopic { name }).await;
+        }
+        Ok(())
+    }
+
+    async fn compare_offset(&self, topic: &str, created_ms: i64) {
+        let state = self.client.state();
+        let Some(group) = state.coordinator(CoordinatorKind::ConsumerGroups, writers::GROUP) else { return };
+        let request = GroupsRequest::Offsets { group: writers::GROUP.into(), topics: None };
+        let reply = self.client.ask(group, Request::Groups { group, request }).await;
+        let Some(Reply::Groups(GroupsReply::Offsets(offsets))) = reply else { return };
+        let offset = offsets.get(topic).and_then(|topic| topic.partitions.get(&0)).map_or(0, |it| it.offset);
+        self.client.count("offsets compared");
+        self.client.with(|outside| {
+            let promised = outside.backups.promise(created_ms).map_or(0, |promise| promise.group_offset);
+            if offset < promised {
+                outside.check(EQUAL, Err(format!("the group is at offset {offset} of {topic}, and was at {promised}")));
+            }
+        });
+    }
+
+    async fn restore_volume(&mut self, backup: Option<String>) -> Result<(), RequestError> {
+        let (name, created_ms) = self.restore(backup, Restored::Volume(writers::VOLUME.to_owned())).await?;
+        let Some(volume) = self.client.state().volumes.get(&name).cloned() else { return Ok(()) };
+        self.client.count("volumes compared");
+        self.client.with(|outside| {
+            let found = outside.host(volume.node).volumes.get(&(volume.id, None)).and_then(SparseFile::number);
+            let promised = outside.backups.promise(created_ms).map_or(0, |promise| promise.volume_writes);
+            if found.is_none_or(|found| found < promised) {
+                outside
+                    .check(EQUAL, Err(format!("volume {name} has write {found:?}, and the original had {promised}")));
+            }
+        });
+        self.client.command(Command::ChangeVolume { name, change: VolumeChange::Delete }).await;
+        Ok(())
+    }
+
+    async fn restore_vm(&mut self, backup: Option<String>) -> Result<(), RequestError> {
+        let original = self.client.state().vm_names.keys().find(|name| name.starts_with(images::VM)).cloned();
+        let Some(original) = original else { return Ok(()) };
+        let (name, _) = self.restore(backup, Restored::Vm(original)).await?;
+        self.client.count("VMs restored");
+        self.client.command(Command::DeleteVm { name }).await;
+        Ok(())
+    }
+}

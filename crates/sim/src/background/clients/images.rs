@@ -1,0 +1,90 @@
+//! Imports images, boots VMs from them, and deletes names and VMs in any order.
+
+use compute::{ImageRef, VmDesired, VmOptions, VmSpec};
+use metadata::{Command, ImageChange, Metadata};
+use workers::ports::BLOCK_BYTES;
+
+use super::Client;
+use crate::background::twins::SparseFile;
+
+/// Begins the name of each VM with an image.
+pub const VM: &str = "booted-";
+const IMAGES_MAX: usize = 3;
+
+pub async fn run(client: Client) {
+    let mut number = 0;
+    while !client.is_closing() {
+        number += 1;
+        let state = client.state();
+        let named = state.images.iter().nth(client.below(IMAGES_MAX as u64) as usize);
+        match (named, client.below(5)) {
+            (None, _) => import(&client, number).await,
+            (Some((name, record)), 0) => {
+                let options = VmOptions { image: Some(record.image.clone()), ..VmOptions::default() };
+                let options = Some(Box::new(options));
+                let spec = VmSpec { cpus: 1, memory_mib: 128, image: name.clone(), node: None, options };
+                client.command(Command::CreateVm { name: format!("{VM}{number}"), spec }).await;
+            }
+            (Some((name, _)), 1) => {
+                client.command(Command::ChangeImages { change: ImageChange::Delete { name: name.clone() } }).await;
+            }
+            (Some((_, record)), 2) => {
+                let image = record.image.clone();
+                client.on_some_node(|node| async move { node.images.fetch_for_vm(&image).await }).await;
+            }
+            (Some((_, record)), 3) if client.fault("image files damaged", 300) => {
+                let node = client.some_member().unwrap_or_default();
+                if let Some(file) = client.lock().host(node).images.get_mut(&record.image.digest) {
+                    file.damage();
+                }
+            }
+            (Some(_), _) => {
+                if let Some(delete) = delete_vm(&state).filter(|_| client.chance(50)) {
+                    client.command(delete).await;
+                }
+            }
+        }
+        client.pause(20, 400).await;
+    }
+
+    client.reach(|state| delete_vm(state).or_else(|| delete_name(state))).await;
+    client
+        .eventually("images that nobody uses are removed", |outside| {
+            let needed = outside.state.needed_images();
+            super::running_members(outside).into_iter().find_map(|node| {
+                let digest = outside.hosts.get(&node)?.images.keys().find(|it| !needed.contains_key(it.as_str()))?;
+                Some(format!("node {node} keeps {digest}"))
+            })
+        })
+        .await;
+}
+
+async fn import(client: &Client, number: u64) {
+    let length = if client.chance(10) { 2 * BLOCK_BYTES + 100 } else { 100 };
+    let file = SparseFile::numbered(number, length);
+    let image = ImageRef { digest: file.digest(), kind: Default::default(), bytes: length, config: Default::default() };
+    let outside = client.0.clone();
+    let imported = client.on_some_node(|node| async move {
+        let store = async {
+            outside.with(|outside| outside.host(node.id()).images.insert(image.digest.clone(), file));
+            // The file is there before its directory is synced.
+            outside.pause(1, 400).await;
+            Ok(image.clone())
+        };
+        node.images.add(format!("image-{number}"), "simulated".to_owned(), None, store).await?;
+        node.images.replicate(&image).await
+    });
+    if imported.await == Some(Ok(())) {
+        client.count("images imported and copied");
+    }
+}
+
+fn delete_vm(state: &Metadata) -> Option<Command> {
+    let vm = state.vms.values().find(|vm| vm.name.starts_with(VM) && vm.desired != VmDesired::Deleted)?;
+    Some(Command::DeleteVm { name: vm.name.clone() })
+}
+
+fn delete_name(state: &Metadata) -> Option<Command> {
+    let name = state.images.keys().next()?.clone();
+    Some(Command::ChangeImages { change: ImageChange::Delete { name } })
+}

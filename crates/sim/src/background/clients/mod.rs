@@ -1,0 +1,130 @@
+//! The users of background work. Each is an `async` function that acts at random until faults have stopped. It then waits for
+//! what must hold in the end, and removes what would keep the cluster busy.
+
+mod administrator;
+mod alerts;
+mod attachments;
+mod backups;
+mod images;
+mod webhooks;
+mod writers;
+
+use base::{ClusterVersion, GroupId, NodeId};
+use engine::{Reply, Request};
+use futures::FutureExt;
+use futures::channel::oneshot;
+use metadata::{Command, Metadata, NodeLifecycle};
+use workers::ports::Node;
+
+use super::outside::{Outside, Shared};
+use super::process::ProcessHandle;
+use super::tasks::Tasks;
+
+pub fn start(outside: &Shared, tasks: &mut Tasks) {
+    let client = || Client(outside.clone());
+    let clients = [
+        administrator::run(client()).boxed(),
+        alerts::run(client()).boxed(),
+        attachments::run(client()).boxed(),
+        backups::run(client()).boxed(),
+        images::run(client()).boxed(),
+        webhooks::run(client()).boxed(),
+        writers::write_records(client()).boxed(),
+        writers::write_volume(client()).boxed(),
+    ];
+    for run in clients {
+        let client = client();
+        tasks.spawn(Box::pin(async move {
+            if client.await_version().await {
+                run.await;
+            }
+        }));
+    }
+}
+
+/// Whether restores are compared with this topic, or it is one.
+pub fn is_compared(topic: &str) -> bool {
+    backups::TOPICS.contains(&topic) || topic.starts_with(backups::RESTORED)
+}
+
+struct Client(Shared);
+
+impl std::ops::Deref for Client {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl Client {
+    /// Returns false if an upgrade keeps the cluster at an old version for the whole run.
+    async fn await_version(&self) -> bool {
+        while self.state().cluster_version < ClusterVersion::V3 {
+            if self.is_closing() {
+                return false;
+            }
+            self.pause(50, 100).await;
+        }
+        true
+    }
+
+    /// An active member whose process runs.
+    fn some_member(&self) -> Option<NodeId> {
+        let members = self.with(|outside| running_members(outside));
+        members.get(self.below(members.len().max(1) as u64) as usize).copied()
+    }
+
+    /// Runs `work` in the process of some member, as a call of its API does. `None` if the process dies first.
+    async fn on_some_node<T, F>(&self, work: impl FnOnce(ProcessHandle) -> F) -> Option<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + Send + 'static,
+    {
+        let (outcome_tx, outcome_rx) = oneshot::channel();
+        let process = self.some_member().and_then(|node| self.lock().processes.get(&node).cloned());
+        let Some(process) = process else {
+            self.pause(20, 50).await;
+            return None;
+        };
+        process.port.clone().spawn(work(process).map(|outcome| drop(outcome_tx.send(outcome))).boxed());
+        outcome_rx.await.ok()
+    }
+
+    /// Asks the leader of a Raft group. `None` if that fails, which may have been carried out all the same.
+    async fn ask(&self, group: GroupId, request: Request) -> Option<Reply> {
+        self.on_some_node(move |node| async move { node.port.ask(group, request).await }).await?.ok()
+    }
+
+    async fn command(&self, command: Command) -> Option<Reply> {
+        self.ask(GroupId::META, Request::Command(command)).await
+    }
+
+    /// Sends the commands that `next` finds for the committed state, until it finds none.
+    async fn reach(&self, next: impl Fn(&Metadata) -> Option<Command>) {
+        while let Some(command) = next(&self.state()) {
+            self.with(|outside| outside.awaited.insert(COMMANDS, format!("{command:?} has no effect")));
+            if self.command(command).await.is_none() {
+                self.pause(50, 200).await;
+            }
+            self.with(|outside| outside.awaited.remove(COMMANDS));
+        }
+    }
+
+    /// Waits until `missing` finds nothing. If the run ends first, its last finding is a violation of `invariant`.
+    async fn eventually(&self, invariant: &'static str, missing: impl Fn(&mut Outside) -> Option<String>) {
+        while let Some(detail) = self.with(&missing) {
+            self.with(|outside| outside.awaited.insert(invariant, detail));
+            self.pause(50, 100).await;
+        }
+        self.with(|outside| outside.awaited.remove(invariant));
+    }
+}
+
+const COMMANDS: &str = "commands of users take effect";
+
+fn running_members(outside: &Outside) -> Vec<NodeId> {
+    let is_active =
+        |node: &NodeId| outside.state.nodes.get(node).is_some_and(|it| it.lifecycle == NodeLifecycle::Active);
+    outside.processes.keys().copied().filter(is_active).collect()
+}

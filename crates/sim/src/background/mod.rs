@@ -1,0 +1,201 @@
+//! Background work (`--background`): each process runs the real crate `workers`, under all faults of the run.
+//!
+//! | part | where |
+//! |---|---|
+//! | the workers' view of their process, and its tasks | `process.rs`, `tasks.rs` |
+//! | streams between nodes, which stall and break with the simulated network | `streams.rs` |
+//! | faulty stores, receivers, host files and Erlang clusters | `twins/` |
+//! | users who ask for backups, images, webhooks and the like | `clients/` |
+//! | checkers | [`crate::check::background`] |
+//!
+//! Every [`STEP`], the world shows each running process its time and state, polls the tasks that were woken, and passes their
+//! requests to its core.
+
+mod clients;
+mod outside;
+mod process;
+mod streams;
+mod tasks;
+mod twins;
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use base::{GroupId, hash64};
+use engine::RequestError;
+use metadata::Metadata;
+use stream::Update;
+
+use self::outside::Shared;
+use self::process::WorkerProcess;
+use self::streams::LinkState;
+use self::tasks::Tasks;
+use crate::api::Answer;
+use crate::config::SimConfig;
+use crate::queue::{Ev, NodeIx};
+use crate::requests::{Outcome, Owner, What};
+use crate::time::{Nanos, ms};
+use crate::world::World;
+
+const STEP: Nanos = ms(3);
+/// From when everything accepts writes until all clients are done. A backup may wait a minute for a lost node, the leader
+/// another one before it gives that backup up, and a webhook a third one before its next attempt.
+const FINISH: Nanos = ms(240_000);
+
+/// See the module.
+pub struct Background {
+    outside: Shared,
+    processes: BTreeMap<NodeIx, WorkerProcess>,
+    clients: Tasks,
+    /// The workers' requests to cores, by ticket.
+    waiting: BTreeMap<u64, Answer>,
+    tickets: u64,
+    finish_by: Option<Nanos>,
+}
+
+impl Background {
+    #[must_use]
+    pub fn new(cfg: &SimConfig) -> Background {
+        let outside = Shared::new(hash64(&[cfg.seed, 95]), !cfg.faults.0.is_empty());
+        let mut clients = Tasks::default();
+        if cfg.background {
+            clients::start(&outside, &mut clients);
+        }
+        Background {
+            outside,
+            processes: BTreeMap::new(),
+            clients,
+            waiting: BTreeMap::new(),
+            tickets: 0,
+            finish_by: None,
+        }
+    }
+}
+
+impl World {
+    pub fn background_step(&mut self) {
+        if self.background.clients.is_empty() {
+            self.background.processes.clear();
+            return;
+        }
+        self.queue.after(STEP, Ev::Background);
+        self.follow_processes();
+        self.show_outside();
+        self.background.clients.run();
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].runs() {
+                self.run_workers(node);
+            }
+        }
+        let mut outside = self.background.outside.lock();
+        let violation = outside.violation.take();
+        for what in take(&mut outside.counts) {
+            *self.stats.background.entry(what).or_default() += 1;
+        }
+        drop(outside);
+        if let Some((invariant, detail)) = violation {
+            self.fail(invariant, detail);
+        }
+    }
+
+    /// Workers start and die with their process.
+    fn follow_processes(&mut self) {
+        let Background { processes, outside, .. } = &mut self.background;
+        processes.retain(|node, process| self.nodes[*node].boot == process.boot);
+        for node in self.nodes.iter().filter(|node| node.core.is_some()) {
+            processes
+                .entry(node.ix)
+                .or_insert_with(|| WorkerProcess::start(node, self.cfg.seed, self.queue.now, outside));
+        }
+    }
+
+    fn show_outside(&mut self) {
+        let Background { processes, outside, .. } = &self.background;
+        let mut links = BTreeMap::new();
+        for &from in processes.keys() {
+            for &to in processes.keys().filter(|to| **to != from) {
+                let passes = self.net.open(from, to) && self.net.open(to, from);
+                let link = self.net.link(from, to);
+                if link.alive {
+                    links.insert(
+                        (self.nodes[from].id(), self.nodes[to].id()),
+                        LinkState { session: link.session, passes },
+                    );
+                }
+            }
+        }
+        let mut outside = outside.lock();
+        outside.calm = self.finale.began.is_some();
+        outside.closing = self.finale.quiet;
+        outside.processes = processes.values().map(|process| (process.handle.id(), process.handle.clone())).collect();
+        outside.links.update(links);
+        outside.advance_to(self.queue.now);
+    }
+
+    fn run_workers(&mut self, node: NodeIx) {
+        let Some(process) = self.background.processes.get_mut(&node) else { return };
+        let now = self.nodes[node].now(self.queue.now).mono;
+        for call in process.run(&self.nodes[node], self.queue.now) {
+            self.background.tickets += 1;
+            let ticket = self.background.tickets;
+            self.background.waiting.insert(ticket, call.answer);
+            let timeout = call.deadline.0.saturating_sub(now.0);
+            self.ask(Owner::Worker(ticket), node, call.target, call.request, What::Other, timeout);
+        }
+    }
+
+    /// A core has answered a worker, or has died with it.
+    pub fn worker_answered(&mut self, ticket: u64, outcome: Outcome) {
+        let Some(answer) = self.background.waiting.remove(&ticket) else { return };
+        let outcome: Result<_, RequestError> = match outcome {
+            Outcome::Ok(reply) => Ok(reply),
+            Outcome::Failed(error) => Err(error),
+            Outcome::Lost => return,
+        };
+        // The worker may have given up.
+        drop(answer.send(outcome));
+    }
+
+    /// Tells the checkers of the command at `index`, which was committed just now.
+    pub fn background_sees_command(&mut self, index: u64, before: Option<&Metadata>) {
+        let (Some(before), Some(after)) = (before, self.checks.commands.last()) else { return };
+        if !self.cfg.background {
+            return;
+        }
+        for topic in after.restoring().into_iter().flat_map(|staged| &staged.topics) {
+            for group in &topic.partitions {
+                self.checks.partitions.expect_gaps(*group);
+            }
+        }
+        self.background.outside.lock().committed(self.checks.commands.command(index), before, after);
+    }
+
+    /// Tells the checkers of records that a node shows to its readers.
+    pub fn background_sees_records(&mut self, group: GroupId, update: &Update) {
+        if self.cfg.background {
+            self.background.outside.lock().published(group, update);
+        }
+    }
+
+    /// Whether all clients have finished. They must, in time, once everything accepts writes again.
+    pub fn background_done(&mut self) -> bool {
+        let background = &mut self.background;
+        if background.clients.is_empty() {
+            return background.processes.is_empty();
+        }
+        if self.queue.now > *background.finish_by.get_or_insert(self.queue.now + FINISH) {
+            let awaited = background.outside.lock().awaited.pop_first();
+            let (invariant, detail) = awaited.unwrap_or(("background work finishes", "a client hangs".to_owned()));
+            self.fail(invariant, detail);
+        }
+        false
+    }
+}
+
+impl Drop for Background {
+    /// The processes and the outside refer to each other.
+    fn drop(&mut self) {
+        let processes = take(&mut self.outside.lock().processes);
+        drop(processes);
+    }
+}

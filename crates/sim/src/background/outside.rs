@@ -1,0 +1,179 @@
+//! Everything around the workers that outlives a process: stores, files, links, and the checkers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{GroupId, NodeId, SplitMix64};
+use futures::channel::oneshot;
+use metadata::{Command, ImageChange, Metadata};
+use parking_lot::{Mutex, MutexGuard};
+use stream::Update;
+
+use super::process::ProcessHandle;
+use super::streams::Links;
+use super::twins::{ErlangNodes, Host, StoreFiles};
+use crate::check::background::{Alerts, Backups, Holders, Images, Webhooks, alerts, images};
+use crate::time::{Nanos, ms};
+
+pub struct Outside {
+    pub now: Nanos,
+    random: SplitMix64,
+    has_faults: bool,
+    /// Faults have stopped.
+    pub calm: bool,
+    /// The clients are to make their last checks, and finish.
+    pub closing: bool,
+    /// The cluster's state after the last committed command.
+    pub state: Arc<Metadata>,
+    pub processes: BTreeMap<NodeId, ProcessHandle>,
+    pub links: Links,
+    pub hosts: BTreeMap<NodeId, Host>,
+    pub store: StoreFiles,
+    pub erlang: ErlangNodes,
+
+    pub alerts: Alerts,
+    pub backups: Backups,
+    pub holders: Holders,
+    pub images: Images,
+    pub webhooks: Webhooks,
+    pub violation: Option<(&'static str, String)>,
+    /// The invariants that clients wait for in the end, each with what is still missing.
+    pub awaited: BTreeMap<&'static str, String>,
+    pub counts: Vec<&'static str>,
+    timers: BTreeMap<Nanos, Vec<oneshot::Sender<()>>>,
+}
+
+/// Clones share one [`Outside`].
+#[derive(Clone)]
+pub struct Shared(Arc<Mutex<Outside>>);
+
+impl Shared {
+    pub fn new(seed: u64, has_faults: bool) -> Shared {
+        Shared(Arc::new(Mutex::new(Outside {
+            now: 0,
+            random: SplitMix64::new(seed),
+            has_faults,
+            calm: false,
+            closing: false,
+            state: Arc::default(),
+            processes: BTreeMap::new(),
+            links: Links::default(),
+            hosts: BTreeMap::new(),
+            store: StoreFiles::default(),
+            erlang: ErlangNodes::default(),
+            alerts: Alerts::default(),
+            backups: Backups::default(),
+            holders: Holders::default(),
+            images: Images::default(),
+            webhooks: Webhooks::default(),
+            violation: None,
+            awaited: BTreeMap::new(),
+            counts: Vec::new(),
+            timers: BTreeMap::new(),
+        })))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, Outside> {
+        self.0.lock()
+    }
+
+    /// Calls `act` under the lock. Async code uses this, so that it cannot hold the lock while it waits.
+    pub fn with<T>(&self, act: impl FnOnce(&mut Outside) -> T) -> T {
+        act(&mut self.lock())
+    }
+
+    /// Lets some virtual time pass.
+    pub async fn pause(&self, min_ms: u64, max_ms: u64) {
+        let (timer, fired) = oneshot::channel();
+        self.with(|outside| {
+            let at = outside.now + outside.random.between(ms(min_ms), ms(max_ms));
+            outside.timers.entry(at).or_default().push(timer);
+        });
+        let _ = fired.await;
+    }
+
+    /// A number below `bound`.
+    pub fn below(&self, bound: u64) -> u64 {
+        self.lock().random.below(bound)
+    }
+
+    pub fn chance(&self, percent: u64) -> bool {
+        self.below(100) < percent
+    }
+
+    /// Whether a fault with this chance strikes now. It is counted under `name`.
+    pub fn fault(&self, name: &'static str, per_mille: u64) -> bool {
+        let mut outside = self.lock();
+        let strikes = outside.has_faults && !outside.calm && outside.random.below(1_000) < per_mille;
+        if strikes {
+            outside.counts.push(name);
+        }
+        strikes
+    }
+
+    pub fn count(&self, what: &'static str) {
+        self.lock().counts.push(what);
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.lock().closing
+    }
+
+    pub fn state(&self) -> Arc<Metadata> {
+        self.lock().state.clone()
+    }
+}
+
+impl Outside {
+    pub fn advance_to(&mut self, now: Nanos) {
+        self.now = now;
+        while let Some(due) = self.timers.first_entry().filter(|timers| *timers.key() <= now) {
+            // Dropping a timer fires it.
+            due.remove();
+        }
+    }
+
+    pub fn host(&mut self, node: NodeId) -> &mut Host {
+        self.hosts.entry(node).or_default()
+    }
+
+    /// Ends the run if a checker objects.
+    pub fn check(&mut self, invariant: &'static str, verdict: Result<(), String>) {
+        if let Err(detail) = verdict {
+            self.violation.get_or_insert((invariant, detail));
+        }
+    }
+
+    /// An entry of `__meta` has changed the state from `before` to `after`.
+    pub fn committed(&mut self, command: Option<&Command>, before: &Metadata, after: &Metadata) {
+        self.state = Arc::new(after.clone());
+        for (sequence, event) in after.outbox.range(before.outbox_next..) {
+            let event = serde_json::from_str(&event.json).expect("events are JSON");
+            self.webhooks.happened(*sequence, &event);
+            let verdict = self.alerts.announced(&event, after);
+            self.check(alerts::ONCE, verdict);
+        }
+        self.webhooks.committed(after);
+        self.holders.committed(after);
+        self.images.committed(after);
+        if let Some(job) = &after.backups.job
+            && before.backups.job.is_none()
+        {
+            self.backups.began(job.began);
+        }
+        if let Some(Command::ChangeImages { change: ImageChange::Put { name, record, node } }) = command
+            && !before.images.contains_key(name)
+            && !self.host(*node).images.contains_key(&record.image.digest)
+        {
+            self.check(images::KEPT, Err(format!("node {node} removed the file of {name} before it got that name")));
+        }
+    }
+
+    pub fn published(&mut self, group: GroupId, update: &Update) {
+        let Some(topic) = self.state.partitions.get(&group).map(|partition| &partition.topic) else { return };
+        let is_staged = !self.state.topics.get(topic).is_some_and(|record| record.partitions.contains(&group));
+        if is_staged || super::clients::is_compared(topic) {
+            self.backups.published(group, update);
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The workers of one simulated process, and their ports to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use std::io;
+use std::mem::take;
+use std::sync::Arc;
+
+use base::{ClusterId, ErrorCode, GroupId, Millis, Mono, NodeId, Now};
+use engine::{Reply, Request, RequestError, Target};
+use futures::channel::{mpsc, oneshot};
+use futures::future::{BoxFuture, pending};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
+use metadata::Metadata;
+use operations::{Core, GetHealth, HealthReport, Random};
+use parking_lot::Mutex;
+use rpc::Clock;
+use workers::{Context, Failure, Images, Services, Stream, Workers};
+
+use super::outside::Shared;
+use super::tasks::Tasks;
+use super::twins;
+use crate::api::CoreCall;
+use crate::node::{SimNode, cluster_id};
+use crate::time::Nanos;
+
+/// An alert must hold, or be gone, for so long.
+const ALERT_DELAY: Millis = Millis(1_000);
+
+pub struct WorkerProcess {
+    pub boot: u64,
+    pub handle: ProcessHandle,
+    tasks: Tasks,
+}
+
+/// The parts of a process that clients and other processes use.
+#[derive(Clone)]
+pub struct ProcessHandle {
+    pub port: Arc<Port>,
+    pub services: Services,
+    pub images: Arc<Images>,
+}
+
+impl ProcessHandle {
+    pub fn id(&self) -> NodeId {
+        self.port.me
+    }
+}
+
+impl WorkerProcess {
+    pub fn start(node: &SimNode, seed: u64, world: Nanos, outside: &Shared) -> WorkerProcess {
+        let me = node.id();
+        let view = View { now: node.now(world), ..View::default() };
+        let port = Arc::new(Port { me, cluster: cluster_id(seed), outside: outside.clone(), view: Mutex::new(view) });
+        let context = Context { clock: port.clone(), core: port.clone(), node: port.clone(), random: port.clone() };
+        let services = Services::new(context.clone());
+        let workers = Workers::new(&context, &services, &twins::ports(&port, outside), ALERT_DELAY);
+        let host = outside.clone();
+        services.answer(move |GetHealth| {
+            ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, ..HealthReport::default() }))
+        });
+        let mut tasks = Tasks::default();
+        for (_, task) in workers.tasks {
+            tasks.spawn(task);
+        }
+        WorkerProcess { boot: node.boot, handle: ProcessHandle { port, services, images: workers.images }, tasks }
+    }
+
+    /// Runs the tasks until all of them wait, and returns their requests to the core.
+    pub fn run(&mut self, node: &SimNode, world: Nanos) -> Vec<CoreCall> {
+        let view = &self.handle.port.view;
+        view.lock().follow(node, world);
+        loop {
+            self.tasks.run();
+            let spawned = take(&mut view.lock().spawned);
+            if spawned.is_empty() {
+                return take(&mut view.lock().calls);
+            }
+            for task in spawned {
+                self.tasks.spawn(task);
+            }
+        }
+    }
+}
+
+impl Drop for WorkerProcess {
+    fn drop(&mut self) {
+        self.handle.services.close();
+        let view = take(&mut *self.handle.port.view.lock());
+        drop(view);
+    }
+}
+
+/// A process as its workers see it.
+pub struct Port {
+    me: NodeId,
+    cluster: ClusterId,
+    outside: Shared,
+    view: Mutex<View>,
+}
+
+#[derive(Default)]
+struct View {
+    now: Now,
+    metadata: Arc<Metadata>,
+    leading_term: Option<u64>,
+    unreachable: BTreeSet<NodeId>,
+    watchers: Vec<mpsc::Sender<()>>,
+    timers: BTreeMap<Mono, Vec<oneshot::Sender<()>>>,
+    spawned: Vec<BoxFuture<'static, ()>>,
+    calls: Vec<CoreCall>,
+}
+
+impl View {
+    fn follow(&mut self, node: &SimNode, world: Nanos) {
+        self.now = node.now(world);
+        while let Some(due) = self.timers.first_entry().filter(|timers| *timers.key() <= self.now.mono) {
+            // Dropping a timer fires it.
+            due.remove();
+        }
+        let leader = node.leaders.get(&GroupId::META);
+        let leading_term = leader.filter(|info| info.leader == Some(node.id())).map(|info| info.term);
+        let is_newer = node.shown.applied != self.metadata.applied;
+        if is_newer {
+            self.metadata = Arc::new(node.shown.clone());
+        }
+        if is_newer || leading_term != self.leading_term || node.unreachable != self.unreachable {
+            self.leading_term = leading_term;
+            self.unreachable.clone_from(&node.unreachable);
+            self.watchers.retain_mut(|watcher| !watcher.try_send(()).is_err_and(|error| error.is_disconnected()));
+        }
+    }
+}
+
+impl Port {
+    /// Asks the leader of a Raft group.
+    pub async fn ask(&self, group: GroupId, request: Request) -> Result<Reply, RequestError> {
+        self.request(Target::Leader(group), self.now().mono.plus(Millis(2_000)), request).await
+    }
+}
+
+impl Core for Port {
+    fn me(&self) -> NodeId {
+        self.me
+    }
+
+    fn request(
+        &self,
+        target: Target,
+        deadline: Mono,
+        request: Request,
+    ) -> BoxFuture<'static, Result<Reply, RequestError>> {
+        let (answer, answered) = oneshot::channel();
+        self.view.lock().calls.push(CoreCall { target, deadline, request, answer });
+        let stopping = |_| Err(Failure::new(ErrorCode::ShuttingDown, "this node is stopping").into());
+        answered.map(move |answer| answer.unwrap_or_else(stopping)).boxed()
+    }
+
+    fn metadata(&self) -> Arc<Metadata> {
+        self.view.lock().metadata.clone()
+    }
+
+    /// Only operations wait in this way.
+    fn metadata_after(&self, _: u64) -> BoxFuture<'static, Arc<Metadata>> {
+        pending().boxed()
+    }
+}
+
+impl Clock for Port {
+    fn now(&self) -> Now {
+        self.view.lock().now
+    }
+
+    fn sleep_until(&self, deadline: Mono) -> BoxFuture<'static, ()> {
+        let (timer, fired) = oneshot::channel();
+        let mut view = self.view.lock();
+        if deadline > view.now.mono {
+            view.timers.entry(deadline).or_default().push(timer);
+        }
+        fired.map(drop).boxed()
+    }
+}
+
+impl Random for Port {
+    fn fill(&self, bytes: &mut [u8]) -> Result<(), RequestError> {
+        bytes.fill_with(|| self.outside.below(256) as u8);
+        Ok(())
+    }
+}
+
+impl workers::ports::Node for Port {
+    fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    fn leading_term(&self) -> Option<u64> {
+        self.view.lock().leading_term
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        !self.view.lock().unreachable.contains(&node)
+    }
+
+    fn changes(&self) -> BoxStream<'static, ()> {
+        let (watcher, changes) = mpsc::channel(0);
+        self.view.lock().watchers.push(watcher);
+        changes.boxed()
+    }
+
+    fn connect(&self, node: NodeId) -> BoxFuture<'_, io::Result<Stream>> {
+        Box::pin(async move {
+            self.outside.pause(0, 5).await;
+            let opened = self.outside.with(|outside| {
+                let peer = outside.processes.get(&node)?.services.clone();
+                Some((peer, outside.links.open_stream(self.me, node)?))
+            });
+            let (peer, [near, far]) = opened.ok_or(io::ErrorKind::NotConnected)?;
+            peer.accept(self.me, far);
+            Ok(near)
+        })
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.view.lock().spawned.push(task);
+    }
+
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
+}

@@ -1,0 +1,224 @@
+//! The files of images and volumes on one host. Its disk is slow, fails and fills up.
+
+use std::collections::BTreeMap;
+
+use base::{ErrorCode, NodeId};
+use compute::{ImageRef, VolumeChange, VolumeWork};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use workers::ports::{Block, Files, IncomingFile, OutgoingFile, Volumes};
+use workers::{Failure, Result};
+
+use crate::background::outside::Shared;
+use crate::check::background::images;
+
+/// A machine's files and health. A machine that is set up anew is another host.
+#[derive(Default)]
+pub struct Host {
+    pub images: BTreeMap<String, SparseFile>,
+    /// By the id of the volume, and of the snapshot if it is one.
+    pub volumes: BTreeMap<(u64, Option<u64>), SparseFile>,
+    pub disk_full: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SparseFile {
+    pub length: u64,
+    /// By offset, without the zeros at their ends.
+    blocks: BTreeMap<u64, Vec<u8>>,
+}
+
+impl SparseFile {
+    /// A file with `number` in its first and last block, and zeros between them.
+    pub fn numbered(number: u64, length: u64) -> SparseFile {
+        let mut file = SparseFile { length, blocks: BTreeMap::new() };
+        for offset in [0, (length - 1) / workers::ports::BLOCK_BYTES * workers::ports::BLOCK_BYTES] {
+            file.write(Block { offset, data: number.to_string().into_bytes() });
+        }
+        file
+    }
+
+    /// The number of a file that [`SparseFile::numbered`] has made; 0 for one with only zeros.
+    pub fn number(&self) -> Option<u64> {
+        let Some(first) = self.blocks.get(&0) else { return self.blocks.is_empty().then_some(0) };
+        let number = std::str::from_utf8(first).ok()?.parse().ok()?;
+        (*self == SparseFile::numbered(number, self.length)).then_some(number)
+    }
+
+    pub fn digest(&self) -> String {
+        self.number().map_or_else(|| "damaged".to_owned(), |number| format!("file:{number}"))
+    }
+
+    pub fn damage(&mut self) {
+        self.write(Block { offset: 0, data: b"?".to_vec() });
+    }
+
+    fn write(&mut self, mut block: Block) {
+        block.data.truncate(block.data.iter().position(|byte| *byte == 0).unwrap_or(block.data.len()));
+        if !block.data.is_empty() {
+            self.blocks.insert(block.offset, block.data);
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct HostFiles {
+    pub node: NodeId,
+    pub outside: Shared,
+}
+
+fn missing() -> Failure {
+    Failure::new(ErrorCode::FailedPrecondition, "no such file")
+}
+
+impl HostFiles {
+    async fn disk<T>(&self, act: impl FnOnce(&mut Host) -> Result<T>) -> Result<T> {
+        self.outside.pause(0, if self.outside.fault("slow files", 10) { 1_500 } else { 5 }).await;
+        if self.outside.fault("errors of files", 5) {
+            return Err(Failure::new(ErrorCode::FailedPrecondition, "input/output error"));
+        }
+        self.outside.with(|outside| act(outside.host(self.node)))
+    }
+
+    fn outgoing(&self, file: Option<&SparseFile>) -> Result<Box<dyn OutgoingFile>> {
+        Ok(Box::new(Outgoing { host: self.clone(), file: file.ok_or_else(missing)?.clone() }))
+    }
+
+    fn incoming(&self, name: FileName, length: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
+        let file = SparseFile { length, ..SparseFile::default() };
+        let incoming: Box<dyn IncomingFile> = Box::new(Incoming { host: self.clone(), name, file });
+        let is_full = self.outside.fault("hosts without room for a file", 20);
+        let full = || Failure::new(ErrorCode::DiskFull, "the node's disk is too full");
+        self.disk(move |_| if is_full { Err(full()) } else { Ok(incoming) }).boxed()
+    }
+}
+
+impl Files for HostFiles {
+    fn list_images(&self) -> Result<BTreeMap<String, u64>> {
+        let mut outside = self.outside.lock();
+        Ok(outside.host(self.node).images.iter().map(|(digest, file)| (digest.clone(), file.length)).collect())
+    }
+
+    fn has_image(&self, image: &ImageRef) -> bool {
+        self.outside.lock().host(self.node).images.get(&image.digest).is_some_and(|file| file.length == image.bytes)
+    }
+
+    fn is_image_sound(&self, digest: String) -> BoxFuture<'_, Result<bool>> {
+        self.disk(move |host| Ok(host.images.get(&digest).ok_or_else(missing)?.digest() == digest)).boxed()
+    }
+
+    fn remove_image(&self, digest: String) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let file = self.disk(|host| host.images.remove(&digest).ok_or_else(missing)).await?;
+            if file.digest() == digest {
+                self.outside.count("image files removed");
+                self.outside.with(|outside| {
+                    let verdict = outside.images.removed(self.node, &digest);
+                    outside.check(images::KEPT, verdict);
+                });
+            }
+            Ok(())
+        })
+    }
+
+    fn open_image(&self, image: ImageRef) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>> {
+        self.disk(move |host| self.outgoing(host.images.get(&image.digest))).boxed()
+    }
+
+    fn open_snapshot(&self, volume: u64, snapshot: u64) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>> {
+        self.disk(move |host| self.outgoing(host.volumes.get(&(volume, Some(snapshot))))).boxed()
+    }
+
+    fn create_image(&self, image: ImageRef, _: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
+        self.incoming(FileName::Image(image.digest), image.bytes)
+    }
+
+    fn create_volume(&self, id: u64, bytes: u64, _: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
+        self.incoming(FileName::Volume(id), bytes)
+    }
+}
+
+impl Volumes for HostFiles {
+    fn change(&self, work: VolumeWork) -> BoxFuture<'_, Result<()>> {
+        let id = work.volume.id;
+        let snapshot_id = move |name: &str| work.volume.snapshot(name).map(|snapshot| snapshot.id);
+        let change = move |host: &mut Host| {
+            match &work.task.change {
+                VolumeChange::Create { size_mib, .. } => {
+                    let empty = SparseFile { length: size_mib << 20, ..SparseFile::default() };
+                    host.volumes.entry((id, None)).or_insert(empty);
+                }
+                VolumeChange::Snapshot(_) => {
+                    let copy = host.volumes.get(&(id, None)).ok_or_else(missing)?.clone();
+                    host.volumes.entry((id, Some(work.task.id))).or_insert(copy);
+                }
+                VolumeChange::DeleteSnapshot(name) => {
+                    host.volumes.remove(&(id, Some(snapshot_id(name).ok_or_else(missing)?)));
+                }
+                VolumeChange::Delete => host.volumes.retain(|(volume, _), _| *volume != id),
+                VolumeChange::Clone { .. } | VolumeChange::Grow(_) | VolumeChange::Restore(_) => {
+                    unreachable!("no simulated client asks for that")
+                }
+            }
+            Ok(())
+        };
+        self.disk(change).boxed()
+    }
+
+    fn list(&self) -> BTreeMap<u64, String> {
+        self.outside.lock().host(self.node).volumes.keys().map(|(id, _)| (*id, id.to_string())).collect()
+    }
+}
+
+struct Outgoing {
+    host: HostFiles,
+    file: SparseFile,
+}
+
+impl OutgoingFile for Outgoing {
+    fn length(&self) -> u64 {
+        self.file.length
+    }
+
+    fn next_block(&self, offset: u64) -> BoxFuture<'_, Result<Option<Block>>> {
+        let next = self.file.blocks.range(offset..).next();
+        let block = next.map(|(offset, data)| Block { offset: *offset, data: data.clone() });
+        self.host.disk(|_| Ok(block)).boxed()
+    }
+}
+
+enum FileName {
+    Image(String),
+    Volume(u64),
+}
+
+struct Incoming {
+    host: HostFiles,
+    name: FileName,
+    file: SparseFile,
+}
+
+impl IncomingFile for Incoming {
+    fn write(mut self: Box<Self>, block: Block) -> BoxFuture<'static, Result<Box<dyn IncomingFile>>> {
+        Box::pin(async move {
+            self.host.disk(|_| Ok(())).await?;
+            self.file.write(block);
+            Ok(self as Box<dyn IncomingFile>)
+        })
+    }
+
+    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
+        let Incoming { host, name, file } = *self;
+        let keep = move |host: &mut Host| {
+            match name {
+                FileName::Image(digest) if file.digest() != digest => {
+                    return Err(Failure::new(ErrorCode::InvalidArgument, "its copy is damaged"));
+                }
+                FileName::Image(digest) => host.images.insert(digest, file),
+                FileName::Volume(id) => host.volumes.insert((id, None), file),
+            };
+            Ok(())
+        };
+        Box::pin(async move { host.disk(keep).await })
+    }
+}

@@ -1,0 +1,32 @@
+//! Simulated twins of the workers' ports. Each takes virtual time, and fails in the ways of the real thing.
+
+mod erlang;
+mod files;
+mod receivers;
+mod secrets;
+mod store;
+
+use std::sync::Arc;
+
+use operations::Core;
+use workers::ports::Ports;
+
+pub use self::erlang::ErlangNodes;
+pub use self::files::{Host, SparseFile};
+pub use self::secrets::sealed;
+pub use self::store::StoreFiles;
+use super::outside::Shared;
+use super::process::Port;
+
+/// The ports of one process.
+pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
+    let host = Arc::new(files::HostFiles { node: process.me(), outside: outside.clone() });
+    Ports {
+        erlang: Arc::new(erlang::Distribution { node: process.me(), outside: outside.clone() }),
+        files: host.clone(),
+        receivers: Arc::new(receivers::Receivers(outside.clone())),
+        secrets: Arc::new(secrets::Secrets(process.clone())),
+        stores: Arc::new(store::Bucket(outside.clone())),
+        volumes: host,
+    }
+}

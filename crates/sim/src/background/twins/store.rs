@@ -1,0 +1,118 @@
+//! A bucket that all nodes reach. Its requests fail before or after they take effect, it fills up, and its chunks rot.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::{Backend, Entry, Error, Result, S3Options, Store};
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use crate::background::outside::Shared;
+
+const NAME: &str = "the simulated store";
+
+#[derive(Default)]
+pub struct StoreFiles {
+    files: BTreeMap<String, StoredFile>,
+    /// A chunk has been altered or lost, so a restore may fail as damaged.
+    pub has_rotted: bool,
+}
+
+struct StoredFile {
+    data: Bytes,
+    modified_ms: i64,
+}
+
+#[derive(Clone)]
+pub struct Bucket(pub Shared);
+
+impl workers::ports::Stores for Bucket {
+    fn open(&self, name: String, _: S3Options, _: bool) -> BoxFuture<'_, workers::Result<Store>> {
+        ready(Ok(Store::new(&name, Arc::new(self.clone())))).boxed()
+    }
+}
+
+impl Bucket {
+    async fn request<T>(&self, action: &'static str, effect: impl FnOnce(&mut StoreFiles, i64) -> T) -> Result<T> {
+        let failed = || Error::Failed { action, store: NAME.to_owned(), reason: "it does not answer".to_owned() };
+        self.0.pause(0, if self.0.fault("slow requests to the store", 5) { 1_000 } else { 3 }).await;
+        if self.0.fault("requests to the store lost", 2) {
+            return Err(failed());
+        }
+        let answer = self.0.with(|outside| effect(&mut outside.store, (outside.now / 1_000_000) as i64));
+        if self.0.fault("answers of the store lost", 2) { Err(failed()) } else { Ok(answer) }
+    }
+
+    /// Alters or loses one chunk.
+    fn rot(&self) {
+        let chunks: Vec<String> =
+            self.0.lock().store.files.keys().filter(|path| path.starts_with("chunks/")).cloned().collect();
+        let Some(path) = chunks.get(self.0.below(chunks.len() as u64 + 1) as usize) else { return };
+        let is_lost = self.0.chance(50);
+        let store = &mut self.0.lock().store;
+        store.has_rotted = true;
+        if is_lost {
+            store.files.remove(path);
+        } else if let Some(file) = store.files.get_mut(path) {
+            file.data = vec![0; file.data.len()].into();
+        }
+    }
+}
+
+impl Backend for Bucket {
+    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        self.request("read from", move |store, _| store.files.get(path).map(|file| file.data.clone())).boxed()
+    }
+
+    fn head<'a>(&'a self, path: &'a str, bytes: u64) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        let head = move |file: &StoredFile| file.data.slice(..file.data.len().min(bytes as usize));
+        self.request("read from", move |store, _| store.files.get(path).map(head)).boxed()
+    }
+
+    fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>> {
+        if self.0.fault("writes to a full store", 2) {
+            return ready(Err(Error::Full(NAME.to_owned()))).boxed();
+        }
+        if self.0.fault("chunks rotted", 4) {
+            self.rot();
+        }
+        let put = move |store: &mut StoreFiles, modified_ms| {
+            store.files.insert(path.to_owned(), StoredFile { data: bytes.into(), modified_ms });
+        };
+        self.request("write to", put).boxed()
+    }
+
+    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>> {
+        self.request("delete from", move |store, _| drop(store.files.remove(path))).boxed()
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
+        let entry = |(path, file): (&String, &StoredFile)| Entry {
+            path: path.clone(),
+            name: path.rsplit('/').next().unwrap_or_default().to_owned(),
+            bytes: file.data.len() as u64,
+            modified_ms: file.modified_ms,
+        };
+        let prefix = format!("{folder}/");
+        let list = move |store: &mut StoreFiles, _| {
+            store.files.iter().filter(|(path, _)| path.starts_with(&prefix)).map(entry).collect()
+        };
+        self.request("list", list).boxed()
+    }
+
+    fn make_private(&self) -> BoxFuture<'_, Result<()>> {
+        ready(Ok(())).boxed()
+    }
+
+    fn remove_unfinished(&self, _: i64) -> BoxFuture<'_, ()> {
+        ready(()).boxed()
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        let duration_ms = duration.as_millis() as u64;
+        self.0.pause(duration_ms, duration_ms).boxed()
+    }
+}

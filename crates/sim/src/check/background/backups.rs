@@ -1,0 +1,118 @@
+//! A restore has everything that was committed when its backup began, and nothing that was never committed.
+//!
+//! The truth is taken from the batches that nodes show to their readers, and decoded without the product's code.
+
+use std::collections::BTreeMap;
+
+use base::{GroupId, Wall};
+use stream::Update;
+
+use crate::applications::batches::{self, Content};
+
+pub const EQUAL: &str = "a restore equals what was committed when its backup began";
+
+#[derive(Default)]
+pub struct Backups {
+    logs: BTreeMap<GroupId, Log>,
+    /// The last offset of the clients' group that was acknowledged.
+    pub group_offset: i64,
+    /// The number of the last write to the clients' volume.
+    pub volume_writes: u64,
+    /// By the time at which each job began, which is the date of its backup.
+    promises: BTreeMap<i64, Promise>,
+}
+
+/// The state when a backup began.
+pub struct Promise {
+    ends: BTreeMap<GroupId, i64>,
+    pub group_offset: i64,
+    pub volume_writes: u64,
+}
+
+#[derive(Default)]
+struct Log {
+    start: i64,
+    end: i64,
+    records: BTreeMap<i64, Record>,
+    /// The offsets of each producer's open transaction.
+    open: BTreeMap<i64, Vec<i64>>,
+}
+
+struct Record {
+    value: u64,
+    /// The offset of its commit marker, or its own if it needs none. `None` while it is open, and if it was aborted.
+    committed_at: Option<i64>,
+}
+
+impl Backups {
+    pub fn published(&mut self, group: GroupId, update: &Update) {
+        let log = self.logs.entry(group).or_default();
+        log.start = log.start.max(update.log_start_offset);
+        for committed in &update.committed {
+            // The checker of partitions reports batches that cannot be read.
+            let Ok(batch) = batches::decode(&committed.data) else { continue };
+            if batch.base_offset < log.end {
+                continue;
+            }
+            log.end = batch.last_offset + 1;
+            match batch.content {
+                Content::Values(values) => {
+                    for (offset, value) in (batch.base_offset..).zip(values) {
+                        let in_transaction = batch.producer_id >= 0;
+                        log.records.insert(offset, Record { value, committed_at: (!in_transaction).then_some(offset) });
+                        if in_transaction {
+                            log.open.entry(batch.producer_id).or_default().push(offset);
+                        }
+                    }
+                }
+                Content::Marker(marker) => {
+                    for offset in log.open.remove(&marker.producer_id).unwrap_or_default() {
+                        let record = log.records.get_mut(&offset).expect("open records are in the log");
+                        record.committed_at = marker.commit.then_some(batch.base_offset);
+                    }
+                }
+            }
+        }
+    }
+
+    pub fn began(&mut self, at: Wall) {
+        let ends = self.logs.iter().map(|(group, log)| (*group, log.end)).collect();
+        let promise = Promise { ends, group_offset: self.group_offset, volume_writes: self.volume_writes };
+        self.promises.entry(at.0).or_insert(promise);
+    }
+
+    /// # Errors
+    /// If no job began at that time.
+    pub fn promise(&self, created_ms: i64) -> Result<&Promise, String> {
+        self.promises.get(&created_ms).ok_or_else(|| format!("a backup is dated {created_ms}, when none began"))
+    }
+
+    /// Compares a restored partition with its original. Returns the number of its records.
+    ///
+    /// # Errors
+    /// If they differ.
+    pub fn compare(&self, created_ms: i64, original: GroupId, restored: GroupId) -> Result<usize, String> {
+        let empty = Log::default();
+        let source = self.logs.get(&original).unwrap_or(&empty);
+        let copy = self.logs.get(&restored).unwrap_or(&empty);
+        let promised_end = self.promise(created_ms)?.ends.get(&original).copied().unwrap_or(0);
+        for (offset, record) in &copy.records {
+            if !source.records.get(offset).is_some_and(|it| it.value == record.value && it.committed_at.is_some()) {
+                return Err(format!("group {restored} has a record at {offset} that group {original} never committed"));
+            }
+        }
+        // Retention may have deleted the records below `start` before the backup read them.
+        for (offset, record) in source.records.range(source.start..) {
+            let was_promised = record.committed_at.is_some_and(|at| at < promised_end);
+            let leaves_hole = record.committed_at == Some(*offset) && *offset < copy.end;
+            if (was_promised || leaves_hole) && !copy.records.contains_key(offset) {
+                return Err(format!(
+                    "group {restored} ends at {} and lacks offset {offset} of group {original}, which ended at \
+                     {promised_end} when the backup began",
+                    copy.end
+                ));
+            }
+        }
+        Ok(copy.records.len())
+    }
+}

@@ -1,0 +1,14 @@
+//! The checkers of background work. They see the committed commands and records, and what reaches the simulated stores,
+//! receivers, hosts and Erlang nodes.
+
+pub mod alerts;
+pub mod backups;
+pub mod holders;
+pub mod images;
+pub mod webhooks;
+
+pub use alerts::Alerts;
+pub use backups::Backups;
+pub use holders::Holders;
+pub use images::Images;
+pub use webhooks::Webhooks;

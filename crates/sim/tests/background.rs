@@ -1,0 +1,81 @@
+//! Backups, webhooks, alerts, images, volumes and Erlang attachments, with every fault.
+
+use base::simulation::Plant;
+use sim::{COMMANDS, FaultSet, Mistake, SimConfig, Stats, commit, plants, replay_command, run, sweep};
+
+fn config(seed: u64) -> SimConfig {
+    SimConfig { seconds: 8, background: true, clients: Some(1), ..SimConfig::new(seed) }
+}
+
+fn jobs() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}
+
+fn check(cfg: &SimConfig, seeds: u64) -> Stats {
+    let sweep = sweep(cfg, seeds, jobs(), false);
+    if let Some((seed, violation)) = sweep.failed.first_key_value() {
+        let replay = replay_command(&SimConfig { seed: *seed, ..cfg.clone() });
+        panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
+    }
+    sweep.stats
+}
+
+/// Fails unless the runs gave each checker something to judge.
+fn assert_checkers_were_used(stats: &Stats) {
+    for what in [
+        "partitions compared",
+        "offsets compared",
+        "volumes compared",
+        "events delivered",
+        "alerts awaited",
+        "images imported and copied",
+        "image files removed",
+        "messages sent to Erlang nodes",
+    ] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
+#[test]
+fn background_work_survives_faults() {
+    assert_checkers_were_used(&check(&config(50_000), 4));
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn background_work_survives_every_fault_and_every_command_is_used() {
+    let busy = SimConfig { seconds: 15, clients: None, transactions: true, compaction: true, ..config(51_000) };
+    let mut stats = check(&busy, 30);
+    for nodes in [1, 5] {
+        stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
+    }
+    stats.add(&check(
+        &SimConfig { nodes: 5, seconds: 30, locks: true, reassignments: true, ..SimConfig::new(53_000) },
+        20,
+    ));
+    stats.add(&check(&SimConfig { seconds: 40, failover: true, clients: Some(1), ..SimConfig::new(54_000) }, 10));
+    println!("{stats}");
+    assert_checkers_were_used(&stats);
+    for command in COMMANDS {
+        assert!(stats.commands.contains_key(command), "no run commits {command}: have a client send it");
+    }
+}
+
+#[test]
+fn background_work_runs_the_same_for_the_same_seed() {
+    let trace = || run(&SimConfig { seconds: 2, faults: FaultSet::none(), trace: true, ..config(7) }).trace;
+    let one = trace();
+    let again = trace();
+    assert!(one.contains("ChangeBackups"), "nobody made a backup");
+    assert!(one == again, "the traces differ: {:?}", one.lines().zip(again.lines()).find(|(a, b)| a != b));
+}
+
+/// Release 0.2.0 had both of these mistakes.
+#[test]
+fn backups_that_lack_records_are_caught() {
+    for plant in [Plant::BackupSkipsBatchAtEnd, Plant::BackupEndsAtOpenTransaction] {
+        let hunt = plants::hunt(&SimConfig::with_mistake(Mistake::Code(plant), 1), 20, jobs());
+        let (_, violation) = hunt.found.as_ref().unwrap_or_else(|| panic!("{hunt}"));
+        assert_eq!(violation.invariant, sim::check::background::backups::EQUAL, "{hunt}");
+    }
+}
