@@ -114,7 +114,7 @@ impl Client {
         if status.is_success() && spec.streams {
             return Ok(Answer::Items(Items { lines: Box::new(BufReader::new(response)), over: false }));
         }
-        let body = response.bytes(ANSWER_BYTES_MAX).map_err(|error| self.no_answer(&error))?;
+        let body = response.read_all(ANSWER_BYTES_MAX).map_err(|error| self.no_answer(&error))?;
         self.keep(response.into_connection());
         let value: Option<Value> = serde_json::from_slice(&body).ok();
         match value {

@@ -243,7 +243,7 @@ pub(super) struct Response {
 
 impl Response {
     /// Reads the whole body.
-    pub fn bytes(&mut self, bytes_max: u64) -> Result<Vec<u8>, HttpError> {
+    pub fn read_all(&mut self, bytes_max: u64) -> Result<Vec<u8>, HttpError> {
         let mut body = Vec::new();
         while let Some(chunk) = self.next_chunk()? {
             body.extend_from_slice(&chunk);
@@ -301,7 +301,7 @@ pub(crate) fn fetch(url: &str, body: Option<String>, timeouts: Timeouts) -> Resu
     let method = if body.is_some() { "POST" } else { "GET" };
     let request = target.request(method).body(body.unwrap_or_default())?;
     let mut response = Connection::over_tcp(dial(&target.resolve()?)?)?.send(request, timeouts)?;
-    let text = String::from_utf8_lossy(&response.bytes(FETCH_BYTES_MAX)?).into_owned();
+    let text = String::from_utf8_lossy(&response.read_all(FETCH_BYTES_MAX)?).into_owned();
     Ok(Fetched { status: response.status, text })
 }
 
@@ -384,7 +384,7 @@ mod tests {
         for _ in 0..2 {
             let (mut response, line) = exchange(connection, &server, OK, Timeouts::default());
             assert_eq!(line, "GET /v1/kv/.. HTTP/1.1");
-            assert_eq!(response.bytes(2).unwrap(), b"ok");
+            assert_eq!(response.read_all(2).unwrap(), b"ok");
             connection = response.into_connection();
             assert!(connection.is_reusable());
         }
@@ -400,7 +400,7 @@ mod tests {
 
         let (connection, server) = pair();
         let (mut response, _) = exchange(connection, &server, UNFINISHED, Timeouts { response: None, body: SHORT });
-        assert!(matches!(response.bytes(100), Err(HttpError::BodyTimeout)));
+        assert!(matches!(response.read_all(100), Err(HttpError::BodyTimeout)));
     }
 
     #[test]
@@ -417,6 +417,6 @@ mod tests {
     fn a_long_body_is_refused() {
         let (connection, server) = pair();
         let (mut response, _) = exchange(connection, &server, OK, Timeouts::default());
-        assert!(matches!(response.bytes(1), Err(HttpError::TooLarge { bytes_max: 1 })));
+        assert!(matches!(response.read_all(1), Err(HttpError::TooLarge { bytes_max: 1 })));
     }
 }
