@@ -69,7 +69,7 @@ pub struct CommandOrigin {
     pub acknowledged: u64,
 }
 
-/// A change to the cluster's state.
+/// A change to the cluster's state. Each variant has a row in `properties.rs` and an arm in `apply.rs`.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Command {
     /// A node's process registers its session; the sessions of its earlier processes end.
@@ -587,27 +587,13 @@ pub enum Command {
 }
 
 impl Command {
-    /// What is to be done, without the name under which it is done once.
+    /// The command itself, without the [`Command::Once`] around it.
     #[must_use]
     pub fn body(&self) -> &Command {
         match self {
             Command::Once { command, .. } => command,
             body => body,
         }
-    }
-
-    /// Whether it changes nothing but keys, their leases, and what is known of commands that were carried out.
-    #[must_use]
-    pub fn changes_keys_only(&self) -> bool {
-        matches!(
-            self.body(),
-            Command::PutKey { .. }
-                | Command::DeleteKeys { .. }
-                | Command::GrantLease { .. }
-                | Command::GrantOwnedLease { .. }
-                | Command::EndLease { .. }
-                | Command::EraseDeletedValues { .. }
-        )
     }
 }
 

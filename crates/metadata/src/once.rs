@@ -33,7 +33,7 @@ pub struct OnceRecord {
 pub struct OnceTable {
     pub records: OrdMap<OnceKey, OnceRecord>,
     /// The oldest first.
-    order: OrdMap<u64, OnceKey>,
+    pub(crate) order: OrdMap<u64, OnceKey>,
 }
 
 impl OnceTable {

@@ -171,13 +171,15 @@ impl Store {
 
     /// `None` if the registry was never used.
     pub(crate) fn snapshot(&self) -> Option<StoreSnapshot> {
+        // `ids` and `bytes` are derived from the other fields.
+        let Store { revision, rearranged, last_id, schemas, subjects, settings, ids: _, bytes: _ } = self;
         (*self != Store::default()).then(|| StoreSnapshot {
-            revision: self.revision,
-            rearranged: self.rearranged,
-            last_id: self.last_id,
-            schemas: self.schemas.iter().map(|(id, schema)| (*id, Schema::clone(schema))).collect(),
-            subjects: self.subjects.iter().map(|(name, subject)| (name.clone(), Subject::clone(subject))).collect(),
-            settings: self.settings,
+            revision: *revision,
+            rearranged: *rearranged,
+            last_id: *last_id,
+            schemas: schemas.iter().map(|(id, schema)| (*id, Schema::clone(schema))).collect(),
+            subjects: subjects.iter().map(|(name, subject)| (name.clone(), Subject::clone(subject))).collect(),
+            settings: *settings,
         })
     }
 }

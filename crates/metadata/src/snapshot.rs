@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::schemas::StoreSnapshot;
 use crate::state::NextIds;
 use crate::{
-    BrokerSettings, CoordinatorKind, DepartedNode, KvStore, Metadata, NodeRecord, OnceKey, OnceRecord, OnceTable,
-    OutboxEvent, PartitionRecord, SessionRecord, TokenRecord, TopicRecord,
+    Access, BrokerSettings, CoordinatorKind, DepartedNode, KvStore, Metadata, NodeRecord, OnceKey, OnceRecord,
+    OnceTable, OutboxEvent, PartitionRecord, SessionRecord, TokenRecord, TopicRecord,
 };
 
 /// A checkpoint that cannot be read.
@@ -145,11 +145,16 @@ fn table<K: Ord + Clone, V: Clone>(map: &imbl::OrdMap<K, V>) -> BTreeMap<K, V> {
     map.iter().map(|(k, v)| (k.clone(), v.clone())).collect()
 }
 
+/// A table that a later version added. It is not encoded while it is empty.
+fn optional_table<K: Ord + Clone, V: Clone>(map: &imbl::OrdMap<K, V>) -> Option<BTreeMap<K, V>> {
+    (!map.is_empty()).then(|| table(map))
+}
+
 impl Metadata {
     /// The whole state as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        // By name: whoever adds a table says here what becomes of it.
+        // No `..`: a new table must not compile until it is stored.
         let Metadata {
             cluster,
             cluster_incarnation,
@@ -171,8 +176,8 @@ impl Metadata {
             secrets,
             webhooks,
             vms,
-            vm_names: _, // Follows from `vms`.
-            access,
+            vm_names: _, // Derived from `vms`.
+            access: Access { mode: access_mode, decoy_seed, users, tokens: access_tokens },
             tokens,
             acls,
             quotas,
@@ -189,7 +194,7 @@ impl Metadata {
             volumes,
             kv,
             schemas,
-            once,
+            once: OnceTable { records: once, order: _ },
             cluster_version,
             version_hold,
             next,
@@ -204,28 +209,28 @@ impl Metadata {
             backups: Some(crate::Backups::clone(backups)).filter(|it| *it != crate::Backups::default()),
             next: *next,
             nodes: table(nodes),
-            alerts: (!alerts.is_empty()).then(|| table(alerts)),
-            broker_settings: (!broker_settings.is_empty()).then(|| table(broker_settings)),
-            cluster_settings: (!cluster_settings.is_empty()).then(|| table(cluster_settings)),
+            alerts: optional_table(alerts),
+            broker_settings: optional_table(broker_settings),
+            cluster_settings: optional_table(cluster_settings),
             offsets_topic_id: *offsets_topic_id,
             authorities: (!authorities.is_empty()).then(|| authorities.clone()),
-            attachments: (!attachments.is_empty()).then(|| table(attachments)),
+            attachments: optional_table(attachments),
             topics: table(topics),
             partitions: table(partitions),
-            cluster_keys: (!cluster_keys.is_empty()).then(|| table(cluster_keys)),
-            secrets: (!secrets.is_empty()).then(|| table(secrets)),
-            webhooks: (!webhooks.is_empty()).then(|| table(webhooks)),
+            cluster_keys: optional_table(cluster_keys),
+            secrets: optional_table(secrets),
+            webhooks: optional_table(webhooks),
             vms: table(vms),
-            access_mode: access.decoy_seed.map(|seed| (access.mode, seed)),
-            users: (!access.users.is_empty()).then(|| table(&access.users)),
-            access_tokens: (!access.tokens.is_empty()).then(|| table(&access.tokens)),
+            access_mode: decoy_seed.map(|seed| (*access_mode, seed)),
+            users: optional_table(users),
+            access_tokens: optional_table(access_tokens),
             tokens: table(tokens),
             acls: (acls.count() > 0).then(|| acls.iter().cloned().collect()),
-            quotas: (!quotas.is_empty()).then(|| table(quotas)),
-            images: (!images.is_empty()).then(|| table(images)),
-            image_copies: (!image_copies.is_empty()).then(|| table(image_copies)),
+            quotas: optional_table(quotas),
+            images: optional_table(images),
+            image_copies: optional_table(image_copies),
             sessions: if planted(Plant::SnapshotMissesSessions) { BTreeMap::new() } else { table(sessions) },
-            volumes: (!volumes.is_empty()).then(|| table(volumes)),
+            volumes: optional_table(volumes),
             outbox: table(outbox),
             sso: sso.as_deref().cloned(),
             audit_started: audit_started.then_some(true),
@@ -233,13 +238,13 @@ impl Metadata {
             outbox_dropped: *outbox_dropped,
             departed: table(departed),
             schemas: schemas.snapshot(),
-            once: (!once.records.is_empty()).then(|| table(&once.records)),
+            once: optional_table(once),
             kv: Some(kv).filter(|kv| *kv != KvStore::default()),
             cluster_version: *cluster_version,
             version_hold: *version_hold,
             outbox_first: (*outbox_first != 1).then_some(*outbox_first),
             recovery: *recovery,
-            coordinators: (!coordinators.is_empty()).then(|| table(coordinators)),
+            coordinators: optional_table(coordinators),
         };
         wire::encode_of_size(&snapshot, about + about / 16 + OTHER_TABLES)
     }
@@ -255,65 +260,113 @@ impl Metadata {
             return Err(SnapshotError::Newer { version });
         }
         let snapshot: Snapshot = wire::decode(bytes)?;
-        match wire::is_encoding_of(bytes, &snapshot) {
-            true => Ok(Metadata::from(snapshot)),
-            false => Err(SnapshotError::UnknownContent { version }),
+        if !wire::is_encoding_of(bytes, &snapshot) {
+            return Err(SnapshotError::UnknownContent { version });
         }
+        Ok(Metadata::from(snapshot))
     }
 }
 
 impl From<Snapshot> for Metadata {
     fn from(snapshot: Snapshot) -> Metadata {
-        let mut once = OnceTable::default();
-        snapshot.once.into_iter().flatten().for_each(|(key, record)| once.insert(key, record));
-        Metadata {
+        // No `..`: a stored table must not compile until it is loaded.
+        let Snapshot {
+            cluster,
+            cluster_incarnation,
+            applied,
+            next,
+            nodes,
+            alerts,
+            broker_settings,
+            cluster_settings,
+            offsets_topic_id,
+            authorities,
+            topics,
+            partitions,
+            vms,
+            tokens,
+            access_mode,
+            users,
+            access_tokens,
+            sessions,
+            sso,
+            audit_started,
+            outbox,
+            outbox_next,
+            outbox_dropped,
+            departed,
+            kv,
             once,
-            cluster: snapshot.cluster,
-            cluster_incarnation: snapshot.cluster_incarnation,
-            applied: snapshot.applied,
-            revision_base: snapshot.revision_base.unwrap_or(0),
-            backups: snapshot.backups.unwrap_or_default().into(),
-            vm_names: snapshot.vms.values().map(|vm| (vm.name.clone(), vm.id)).collect(),
-            nodes: snapshot.nodes.into_iter().collect(),
-            alerts: snapshot.alerts.into_iter().flatten().collect(),
-            broker_settings: snapshot.broker_settings.into_iter().flatten().collect(),
-            cluster_settings: snapshot.cluster_settings.into_iter().flatten().collect(),
-            offsets_topic_id: snapshot.offsets_topic_id,
-            authorities: snapshot.authorities.unwrap_or_default(),
-            attachments: snapshot.attachments.into_iter().flatten().collect(),
-            topics: snapshot.topics.into_iter().collect(),
-            partitions: snapshot.partitions.into_iter().collect(),
-            cluster_keys: snapshot.cluster_keys.into_iter().flatten().collect(),
-            secrets: snapshot.secrets.into_iter().flatten().collect(),
-            webhooks: snapshot.webhooks.into_iter().flatten().collect(),
-            vms: snapshot.vms.into_iter().collect(),
-            access: crate::Access {
-                mode: snapshot.access_mode.map(|(mode, _)| mode).unwrap_or_default(),
-                decoy_seed: snapshot.access_mode.map(|(_, seed)| seed),
-                users: snapshot.users.into_iter().flatten().collect(),
-                tokens: snapshot.access_tokens.into_iter().flatten().collect(),
+            outbox_first,
+            cluster_version,
+            version_hold,
+            recovery,
+            coordinators,
+            cluster_keys,
+            secrets,
+            webhooks,
+            images,
+            image_copies,
+            attachments,
+            volumes,
+            acls,
+            quotas,
+            backups,
+            revision_base,
+            schemas,
+        } = snapshot;
+        let mut once_table = OnceTable::default();
+        for (key, record) in once.into_iter().flatten() {
+            once_table.insert(key, record);
+        }
+        Metadata {
+            once: once_table,
+            cluster,
+            cluster_incarnation,
+            applied,
+            revision_base: revision_base.unwrap_or(0),
+            backups: backups.unwrap_or_default().into(),
+            vm_names: vms.values().map(|vm| (vm.name.clone(), vm.id)).collect(),
+            nodes: nodes.into_iter().collect(),
+            alerts: alerts.into_iter().flatten().collect(),
+            broker_settings: broker_settings.into_iter().flatten().collect(),
+            cluster_settings: cluster_settings.into_iter().flatten().collect(),
+            offsets_topic_id,
+            authorities: authorities.unwrap_or_default(),
+            attachments: attachments.into_iter().flatten().collect(),
+            topics: topics.into_iter().collect(),
+            partitions: partitions.into_iter().collect(),
+            cluster_keys: cluster_keys.into_iter().flatten().collect(),
+            secrets: secrets.into_iter().flatten().collect(),
+            webhooks: webhooks.into_iter().flatten().collect(),
+            vms: vms.into_iter().collect(),
+            access: Access {
+                mode: access_mode.map(|(mode, _)| mode).unwrap_or_default(),
+                decoy_seed: access_mode.map(|(_, seed)| seed),
+                users: users.into_iter().flatten().collect(),
+                tokens: access_tokens.into_iter().flatten().collect(),
             },
-            tokens: snapshot.tokens.into_iter().collect(),
-            acls: snapshot.acls.into_iter().flatten().collect(),
-            quotas: snapshot.quotas.into_iter().flatten().collect(),
-            images: snapshot.images.into_iter().flatten().collect(),
-            image_copies: snapshot.image_copies.into_iter().flatten().collect(),
-            sessions: snapshot.sessions.into_iter().collect(),
-            volumes: snapshot.volumes.into_iter().flatten().collect(),
-            outbox: snapshot.outbox.into_iter().collect(),
-            sso: snapshot.sso.map(Into::into),
-            audit_started: snapshot.audit_started.unwrap_or(false),
-            outbox_next: snapshot.outbox_next,
-            outbox_dropped: snapshot.outbox_dropped,
-            departed: snapshot.departed.into_iter().collect(),
-            kv: snapshot.kv.unwrap_or_default(),
-            schemas: snapshot.schemas.map(Into::into).unwrap_or_default(),
-            outbox_first: snapshot.outbox_first.unwrap_or(1),
-            next: snapshot.next,
-            cluster_version: snapshot.cluster_version,
-            version_hold: snapshot.version_hold,
-            recovery: snapshot.recovery,
-            coordinators: snapshot.coordinators.into_iter().flatten().collect(),
+            tokens: tokens.into_iter().collect(),
+            acls: acls.into_iter().flatten().collect(),
+            quotas: quotas.into_iter().flatten().collect(),
+            images: images.into_iter().flatten().collect(),
+            image_copies: image_copies.into_iter().flatten().collect(),
+            sessions: sessions.into_iter().collect(),
+            volumes: volumes.into_iter().flatten().collect(),
+            outbox: outbox.into_iter().collect(),
+            sso: sso.map(Into::into),
+            audit_started: audit_started.unwrap_or(false),
+            outbox_next,
+            outbox_dropped,
+            departed: departed.into_iter().collect(),
+            kv: kv.unwrap_or_default(),
+            schemas: schemas.map(Into::into).unwrap_or_default(),
+            outbox_first: outbox_first.unwrap_or(1),
+            next,
+            cluster_version,
+            version_hold,
+            recovery,
+            coordinators: coordinators.into_iter().flatten().collect(),
         }
     }
 }

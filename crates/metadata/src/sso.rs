@@ -56,13 +56,6 @@ pub enum SsoChange {
     LogOut(#[n(0)] String),
 }
 
-impl SsoChange {
-    /// The others work on a full disk: taking rights away cannot wait.
-    pub(crate) fn adds(&self) -> bool {
-        matches!(self, SsoChange::Configure(_) | SsoChange::Grant(..))
-    }
-}
-
 impl Sso {
     /// The roles of these groups together. `None` without any: then not even an ACL for all users applies.
     #[must_use]

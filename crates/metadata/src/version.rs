@@ -2,13 +2,11 @@
 
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ClusterVersion, ErrorCode, VersionRange};
-use compute::{VmReport, VmReportEvent};
 use minicbor::{Decode, Encode};
 use serde_json::json;
-use stream::topic;
 
 use crate::apply::{Context, refuse};
-use crate::{Command, CommandEnvelope, CommandResult, Metadata, NodeRecord};
+use crate::{CommandEnvelope, CommandResult, Metadata, NodeRecord};
 
 /// A command in the log that this node must not pass over and cannot carry out.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,93 +41,6 @@ impl CommandEnvelope {
         }
         Ok(wire::decode(bytes)?)
     }
-}
-
-impl Command {
-    /// The first cluster version at which it may be proposed: before, some member may be unable to read it. A command that
-    /// got a field later is of that later version when the field says something.
-    ///
-    /// Whoever adds a command says so here; docs/contribute/README.md has the steps.
-    #[must_use]
-    pub fn since(&self) -> ClusterVersion {
-        match self {
-            Command::CreateVm { spec, .. } if spec.options.is_some() => ClusterVersion::V3,
-            Command::ReportVm { report, .. } if needs_options(report) => ClusterVersion::V3,
-            Command::UpdateVm { .. } | Command::ExpireVm { .. } | Command::DeleteOrphanVm { .. } => ClusterVersion::V3,
-            Command::ChangeAccess { .. } | Command::GrantOwnedLease { .. } => ClusterVersion::V3,
-            Command::ChangeWebhook { change: crate::WebhookChange::Create(target), .. } if target.format.is_some() => {
-                ClusterVersion::V4
-            }
-            Command::OpenSession { .. }
-            | Command::AdmitNode { .. }
-            | Command::UpdateNode { .. }
-            | Command::CreateToken { .. }
-            | Command::RevokeToken { .. }
-            | Command::DeleteTopic { .. }
-            | Command::AddReplica { .. }
-            | Command::ReplicaVoter { .. }
-            | Command::CreateVm { .. }
-            | Command::StopVm { .. }
-            | Command::StartVm { .. }
-            | Command::DeleteVm { .. }
-            | Command::AssignVm { .. }
-            | Command::ExplainVm { .. }
-            | Command::ReportVm { .. }
-            | Command::TrimOutbox { .. }
-            | Command::DrainNode { .. }
-            | Command::RemoveNode { .. }
-            | Command::NodeLost { .. }
-            | Command::ForgetNode { .. }
-            | Command::RemoveReplica { .. }
-            | Command::EvictVm { .. }
-            | Command::RetireReplica { .. }
-            | Command::SetClusterVersion { .. } => ClusterVersion::V1,
-            Command::EraseDeletedValues { .. }
-            | Command::ForgetPreviousVmSpec { .. }
-            | Command::ChangeBackups { change: crate::BackupChange::End(_, crate::BackupOutcome::Flawed { .. }) } => {
-                ClusterVersion::V4
-            }
-            Command::ChangeSchemas { .. } | Command::ChangeBackups { .. } => ClusterVersion::V3,
-            Command::ChangeVolume { .. } | Command::FinishVolumeTask { .. } => ClusterVersion::V3,
-            // Below version 3 nothing is deleted, and records keep their own times.
-            Command::CreateTopic { config, .. } => {
-                let new = config.iter().any(|(key, value)| topic::is_new(key, value));
-                if new { ClusterVersion::V3 } else { ClusterVersion::V1 }
-            }
-            Command::PutKey { .. }
-            | Command::DeleteKeys { .. }
-            | Command::GrantLease { .. }
-            | Command::EndLease { .. }
-            | Command::HoldVersion { .. } => ClusterVersion::V2,
-            Command::ConfigureCluster { .. } | Command::CreateOffsetsTopic => ClusterVersion::V4,
-            Command::ChangeBeam { change, .. } => change.since(),
-            Command::ReplaceReplica { .. }
-            | Command::SetQuotas { .. }
-            | Command::ChangeAlert { .. }
-            | Command::ChangeAuthority { .. }
-            | Command::CreateAcls { .. }
-            | Command::SetScramCredentials { .. }
-            | Command::DeleteAcls { .. }
-            | Command::ChangeImages { .. }
-            | Command::Reassign { .. }
-            | Command::ConfigureBroker { .. }
-            | Command::ChangeSecrets { .. }
-            | Command::ChangeWebhook { .. }
-            | Command::CreateAssignedTopic { .. }
-            | Command::GrowAssignedTopic { .. }
-            | Command::StartAudit
-            | Command::ChangeSso { .. }
-            | Command::ConfigureTopic { .. }
-            | Command::GrowTopic { .. }
-            | Command::CreateCoordinators { .. } => ClusterVersion::V3,
-            Command::Once { command, .. } => command.since().max(ClusterVersion::V2),
-        }
-    }
-}
-
-/// Whether only VMs with options report that.
-fn needs_options(report: &VmReport) -> bool {
-    matches!(report.event, VmReportEvent::Finished { .. } | VmReportEvent::Health { .. } | VmReportEvent::Fenced)
 }
 
 impl Metadata {

@@ -22,16 +22,7 @@ pub(crate) fn check(call: &Call<Ports>, metadata: &Metadata) -> Result<(), OpErr
 
 /// Whether the command could give the caller lasting access. Only that is worth an extra round trip to the leader.
 pub(crate) fn needs_latest(call: &Call<Ports>, command: &Command) -> bool {
-    match command {
-        Command::Once { command, .. } => needs_latest(call, command),
-        Command::ChangeAccess { .. }
-        | Command::ChangeAuthority { .. }
-        | Command::ChangeSso { .. }
-        | Command::ChangeWebhook { .. }
-        | Command::CreateAcls { .. }
-        | Command::CreateToken { .. } => is_revocable(&call.principal),
-        _ => false,
-    }
+    command.grants_access() && is_revocable(&call.principal)
 }
 
 #[cfg(test)]

@@ -92,19 +92,6 @@ pub enum AccessChange {
     },
 }
 
-impl AccessChange {
-    /// Whether it adds to the state. The others work on a full disk: taking rights away cannot wait.
-    pub(crate) fn adds(&self) -> bool {
-        use AccessChange::{ChangeUser, CreateToken, CreateUser};
-        matches!(
-            self,
-            CreateUser { .. }
-                | CreateToken { .. }
-                | ChangeUser { change: UserChange::Grant(_) | UserChange::AddCertificate(..), .. }
-        )
-    }
-}
-
 impl Metadata {
     pub(crate) fn change_access(&mut self, context: Context, change: &AccessChange) -> CommandResult {
         let enables = matches!(change, AccessChange::SetMode { mode, .. } if *mode != AccessMode::Off);

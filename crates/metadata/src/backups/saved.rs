@@ -1,4 +1,7 @@
-//! The cluster's state as a backup has it, and how a fresh cluster takes that over.
+//! The part of the cluster's state that a backup saves, and how a fresh cluster adopts it.
+//!
+//! Saving and adopting name every field of [`Metadata`] and use no `..`, so a new table does not compile until both
+//! have decided what to do with it.
 
 use auth::{AccessMode, Sealed};
 use base::ErrorCode;
@@ -7,7 +10,8 @@ use base::limits::RECOVERY_IDS_SKIPPED;
 use crate::access::TokenHolder;
 use crate::apply::{Context, refuse};
 use crate::limits::RESTORE_REVISIONS_SKIPPED;
-use crate::{BeamChange, CommandResult, Metadata, WebhookRecord};
+use crate::state::NextIds;
+use crate::{Access, BeamChange, CommandResult, Metadata, WebhookRecord};
 
 /// What a sealed value of the state is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,13 +24,49 @@ pub enum SealedFor<'a> {
 }
 
 impl Metadata {
-    /// Without what belongs to these nodes or to this moment.
+    /// The state to save in a backup. Sealed values in a saved table must also be listed in [`Metadata::visit_sealed`].
     #[must_use]
     pub fn for_backup(&self) -> Metadata {
-        let mut saved = self.clone();
-        saved.kv.forget_history(saved.revision());
-        saved.access.remove_tokens(|_, token| token.holder.is_invitation());
+        let mut kv = self.kv.clone();
+        kv.forget_history(self.revision());
+        let mut access = self.access.clone();
+        access.remove_tokens(|_, token| token.holder.is_invitation());
         Metadata {
+            kv,
+            access,
+            cluster: self.cluster,
+            cluster_incarnation: self.cluster_incarnation,
+            recovery: self.recovery,
+            applied: self.applied,
+            revision_base: self.revision_base,
+            offsets_topic_id: self.offsets_topic_id,
+            audit_started: self.audit_started,
+            outbox_next: self.outbox_next,
+            outbox_dropped: self.outbox_dropped,
+            outbox_first: self.outbox_first,
+            cluster_version: self.cluster_version,
+            version_hold: self.version_hold,
+            next: self.next,
+            nodes: self.nodes.clone(),
+            departed: self.departed.clone(),
+            alerts: self.alerts.clone(),
+            broker_settings: self.broker_settings.clone(),
+            cluster_settings: self.cluster_settings.clone(),
+            topics: self.topics.clone(),
+            attachments: self.attachments.clone(),
+            vms: self.vms.clone(),
+            vm_names: self.vm_names.clone(),
+            volumes: self.volumes.clone(),
+            images: self.images.clone(),
+            image_copies: self.image_copies.clone(),
+            secrets: self.secrets.clone(),
+            webhooks: self.webhooks.clone(),
+            acls: self.acls.clone(),
+            quotas: self.quotas.clone(),
+            authorities: self.authorities.clone(),
+            sso: self.sso.clone(),
+            schemas: self.schemas.clone(),
+            // These tables are valid only for these nodes, or only at this moment.
             partitions: Default::default(),
             coordinators: Default::default(),
             cluster_keys: Default::default(),
@@ -35,11 +75,10 @@ impl Metadata {
             outbox: Default::default(),
             once: Default::default(),
             backups: Default::default(),
-            ..saved
         }
     }
 
-    /// Hands every sealed value that a backup has to `visit`, always in the same order.
+    /// Passes every sealed value of a backup to `visit`, always in the same order.
     pub fn visit_sealed(&mut self, mut visit: impl FnMut(SealedFor<'_>, &mut Sealed)) {
         for (name, mut secret) in self.secrets.clone() {
             visit(SealedFor::Secret(&name), &mut secret.value);
@@ -95,56 +134,111 @@ impl Metadata {
         })
     }
 
-    /// Takes over the tables that refer to no node and no file.
+    /// Takes over the saved tables that refer to no node and no file. If a table replaces this cluster's own,
+    /// [`Metadata::in_use`] must count it.
     pub(super) fn adopt(&mut self, context: Context, saved: Metadata) -> Result<(), CommandResult> {
-        self.cluster_settings.extend(saved.cluster_settings.clone());
+        let saved_revision = saved.revision();
+        let Metadata {
+            cluster_settings,
+            broker_settings,
+            kv,
+            schemas,
+            secrets,
+            acls,
+            quotas,
+            sso,
+            authorities,
+            access,
+            audit_started,
+            webhooks,
+            attachments,
+            next: NextIds { lease: next_lease, node: _, replica: _, group: _, session: _, vm: _, token: _ },
+            // Both are part of `saved_revision`.
+            applied: _,
+            revision_base: _,
+            // The restore stages these one by one, with their data.
+            topics: _,
+            vms: _,
+            vm_names: _,
+            volumes: _,
+            images: _,
+            image_copies: _,
+            // This cluster keeps its own identity, members, version and events.
+            cluster: _,
+            cluster_incarnation: _,
+            recovery: _,
+            nodes: _,
+            departed: _,
+            cluster_version: _,
+            version_hold: _,
+            offsets_topic_id: _,
+            outbox_next: _,
+            outbox_dropped: _,
+            outbox_first: _,
+            // This cluster raises an alert again if its cause still holds.
+            alerts: _,
+            // `for_backup()` does not save these.
+            partitions: _,
+            coordinators: _,
+            cluster_keys: _,
+            tokens: _,
+            sessions: _,
+            outbox: _,
+            once: _,
+            backups: _,
+        } = saved;
+
+        self.cluster_settings.extend(cluster_settings);
         self.check_cluster_changes(&[]).map_err(|reason| {
             let advice = "reset this cluster's value with `muster cluster configure`";
             refuse(ErrorCode::FailedPrecondition, format!("with the settings of the backup, {reason}: {advice}"))
         })?;
-        // The old cluster went on after the backup: its revisions, which are fencing tokens, and its ids are not used again.
-        self.revision_base = self.revision_base.max(saved.revision() + RESTORE_REVISIONS_SKIPPED);
-        self.next.lease = self.next.lease.max(saved.next.lease + RECOVERY_IDS_SKIPPED);
-        self.kv = saved.kv;
+        // The old cluster kept running after the backup. Its revisions (fencing tokens) and ids must not be reused.
+        self.revision_base = self.revision_base.max(saved_revision + RESTORE_REVISIONS_SKIPPED);
+        self.next.lease = self.next.lease.max(next_lease + RECOVERY_IDS_SKIPPED);
+        self.kv = kv;
         self.kv.forget_history(self.revision());
-        self.schemas = saved.schemas;
+        self.schemas = schemas;
         self.schemas.skip_ids();
-        (self.secrets, self.acls, self.quotas) = (saved.secrets, saved.acls, saved.quotas);
-        self.sso = saved.sso.or(self.sso.take());
-        self.broker_settings.extend(saved.broker_settings.into_iter().filter(|(node, _)| node.is_none()));
-        if !saved.authorities.is_empty() {
-            self.authorities = saved.authorities;
+        self.secrets = secrets;
+        self.acls = acls;
+        self.quotas = quotas;
+        self.sso = sso.or(self.sso.take());
+        self.broker_settings.extend(broker_settings.into_iter().filter(|(node, _)| node.is_none()));
+        if !authorities.is_empty() {
+            self.authorities = authorities;
         }
-        self.adopt_access(saved.access);
-        if saved.audit_started {
+        self.adopt_access(access);
+        if audit_started {
             super::restore::accepted(self.start_audit(context))?;
         }
-        for (id, (name, hook)) in (1..).zip(saved.webhooks) {
+        for (id, (name, hook)) in (1..).zip(webhooks) {
             // Other webhooks have indexes as their ids. These need ids that differ from those, and from each other.
             let id = context.index.saturating_add(RESTORE_REVISIONS_SKIPPED * id);
             self.webhooks.insert(name, WebhookRecord { id, next: self.outbox_next, failure: None, ..hook });
         }
         let holder = self.nodes.keys().copied().find(|node| self.takes_replicas(*node)).unwrap_or_default();
-        for (name, old) in saved.attachments {
+        for (name, old) in attachments {
             let attach = BeamChange::Attach { settings: Box::new(old.settings), holder, nodes: old.nodes };
             super::restore::accepted(self.change_beam(context, &name, &attach))?;
         }
         Ok(())
     }
 
-    /// Whoever restores keeps their password and stays logged in.
-    fn adopt_access(&mut self, mut saved: crate::Access) {
+    /// Merges the saved users and tokens. The user who restores keeps their password and stays logged in.
+    fn adopt_access(&mut self, mut saved: Access) {
         let access = &mut self.access;
         saved.remove_tokens(
             |_, token| matches!(&token.holder, TokenHolder::User(name) if access.users.contains_key(name)),
         );
-        access.tokens.extend(saved.tokens);
-        for (name, user) in saved.users {
+        let Access { mode, decoy_seed, users, tokens } = saved;
+        access.tokens.extend(tokens);
+        for (name, user) in users {
             access.users.entry(name).or_insert(user);
         }
-        access.decoy_seed = saved.decoy_seed.or(access.decoy_seed);
-        if access.mode == AccessMode::Off || saved.mode == AccessMode::Enforced {
-            access.mode = saved.mode;
+        access.decoy_seed = decoy_seed.or(access.decoy_seed);
+        if access.mode == AccessMode::Off || mode == AccessMode::Enforced {
+            access.mode = mode;
         }
     }
 }

@@ -7,7 +7,7 @@ mod events;
 use std::collections::BTreeMap;
 
 use auth::Sealed;
-use base::{ClusterVersion, ErrorCode, NodeId, Wall};
+use base::{ErrorCode, NodeId, Wall};
 use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 
@@ -113,15 +113,6 @@ pub enum BeamChange {
         #[n(3)]
         events: Vec<BeamEvent>,
     },
-}
-
-impl BeamChange {
-    pub(crate) fn since(&self) -> ClusterVersion {
-        match self {
-            BeamChange::Report { events, .. } if events.iter().any(|it| it.application.is_some()) => ClusterVersion::V4,
-            _ => ClusterVersion::V3,
-        }
-    }
 }
 
 impl Metadata {

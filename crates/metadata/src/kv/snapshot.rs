@@ -25,7 +25,7 @@ struct Tables {
 /// As [`Tables`], which would be copies of the tables.
 impl<C> Encode<C> for KvStore {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, context: &mut C) -> Result<(), EncodeError<W::Error>> {
-        // By name: whoever adds a field says here what becomes of it. The last three follow from the others.
+        // No `..`: a new field must not compile until it is stored. The last three are derived from the others.
         let KvStore { keys, leases, history, compacted, leased: _, bytes: _, history_bytes: _ } = self;
         e.array(4)?.map(keys.len() as u64)?;
         for (key, record) in keys {
@@ -46,17 +46,17 @@ impl<C> Encode<C> for KvStore {
 
 impl<'b, C> Decode<'b, C> for KvStore {
     fn decode(d: &mut Decoder<'b>, context: &mut C) -> Result<Self, DecodeError> {
-        let tables = Tables::decode(d, context)?;
-        let mut store = KvStore { compacted: tables.compacted, ..KvStore::default() };
-        for (key, record) in tables.keys {
+        let Tables { keys, leases, history, compacted } = Tables::decode(d, context)?;
+        let mut store = KvStore { compacted, ..KvStore::default() };
+        for (key, record) in keys {
             store.bytes += size(&key, &record.value);
             if let Some(lease) = record.lease {
                 store.leased.entry(lease).or_default().insert(key.clone());
             }
             store.keys.insert(key.into(), Arc::new(record));
         }
-        store.leases = tables.leases.into_iter().collect();
-        for change in tables.history {
+        store.leases = leases.into_iter().collect();
+        for change in history {
             let same = store.history.get_max().filter(|((at, _), _)| *at == change.revision);
             let count = same.map_or(0, |((_, count), _)| count + 1);
             store.history_bytes += change.bytes();
