@@ -393,13 +393,14 @@ impl Groups {
 
     #[must_use]
     pub fn snapshot(&self) -> GroupsSnapshot {
-        let groups = self.groups.iter().map(|(name, record)| (name.clone(), record.as_ref().clone())).collect();
+        let Groups { size: _, groups, consumers, offsets, undecided } = self;
+        let groups = groups.iter().map(|(name, record)| (name.clone(), record.as_ref().clone())).collect();
         let topics = |topics: &OrdMap<String, Arc<TopicOffsets>>| {
             topics.iter().map(|(topic, offsets)| (topic.clone(), offsets.as_ref().clone())).collect()
         };
-        let offsets = self.offsets.iter().map(|(group, of)| (group.clone(), topics(of))).collect();
-        let consumers = self.consumers.iter().map(|(name, group)| (name.clone(), group.snapshot())).collect();
-        GroupsSnapshot { groups, offsets, undecided: self.undecided.snapshot(), consumers }
+        let offsets = offsets.iter().map(|(group, of)| (group.clone(), topics(of))).collect();
+        let consumers = consumers.iter().map(|(name, group)| (name.clone(), group.snapshot())).collect();
+        GroupsSnapshot { groups, offsets, undecided: undecided.snapshot(), consumers }
     }
 
     #[must_use]

@@ -185,8 +185,10 @@ impl UndecidedOffsets {
 
     /// `None` if there never were any, as older nodes know it.
     pub fn snapshot(&self) -> Option<UndecidedSnapshot> {
+        // `producers` and `size` are derived from `groups`.
+        let UndecidedOffsets { groups, producers: _, ended, writes, size: _ } = self;
         let mut offsets = Vec::new();
-        for (group, producers) in &self.groups {
+        for (group, producers) in groups {
             for (producer_id, of) in producers.iter() {
                 offsets.extend(of.iter().map(|((topic, partition), it)| UndecidedRecord {
                     group: group.clone(),
@@ -199,8 +201,7 @@ impl UndecidedOffsets {
                 }));
             }
         }
-        let (ended, writes) = (self.ended.to_map(), self.writes);
-        (writes > 0).then_some(UndecidedSnapshot { offsets, ended, writes })
+        (*writes > 0).then(|| UndecidedSnapshot { offsets, ended: ended.to_map(), writes: *writes })
     }
 
     pub fn restore(snapshot: Option<UndecidedSnapshot>) -> UndecidedOffsets {

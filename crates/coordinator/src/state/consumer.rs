@@ -245,15 +245,17 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn snapshot(&self) -> ConsumerGroupChanges {
-        let members = self.members.iter().map(|(id, member)| {
+        // `taken` and `size` are derived from the members.
+        let ConsumerGroup { epoch, assignment_epoch, topics_hash, since, members, taken: _, size: _ } = self;
+        let members = members.iter().map(|(id, member)| {
             let ConsumerMember { metadata, target, current } = member.as_ref().clone();
             (id.clone(), MemberChanges { metadata: Some(metadata), target: Some(target), current: Some(current) })
         });
         ConsumerGroupChanges {
-            epoch: self.epoch,
-            assignment_epoch: self.assignment_epoch,
-            topics_hash: self.topics_hash,
-            since: self.since,
+            epoch: *epoch,
+            assignment_epoch: *assignment_epoch,
+            topics_hash: *topics_hash,
+            since: *since,
             removed: BTreeSet::new(),
             members: members.collect(),
         }

@@ -247,14 +247,16 @@ impl Transactions {
 
     #[must_use]
     pub fn snapshot(&self) -> TransactionsSnapshot {
-        let records = self.records.iter().map(|(id, record)| (id.clone(), record.as_ref().clone()));
+        let Transactions { size: _, records } = self;
+        let records = records.iter().map(|(id, record)| (id.clone(), record.as_ref().clone()));
         TransactionsSnapshot { records: records.collect() }
     }
 
     #[must_use]
     pub fn restore(snapshot: TransactionsSnapshot) -> Transactions {
-        let size = snapshot.records.iter().map(|(id, record)| id.len() + record.size()).sum();
-        let records = snapshot.records.into_iter().map(|(id, record)| (id, Arc::new(record))).collect();
+        let TransactionsSnapshot { records } = snapshot;
+        let size = records.iter().map(|(id, record)| id.len() + record.size()).sum();
+        let records = records.into_iter().map(|(id, record)| (id, Arc::new(record))).collect();
         Transactions { size, records }
     }
 
