@@ -13,7 +13,7 @@ use stream::BatchHeader;
 use wire::Entry;
 
 use crate::segment::{Builder, RECORD_HEAD_BYTES};
-use crate::{Archive, Output, Purpose, Segment, Shelf};
+use crate::{Archive, Output, Purpose, ReplicaSegments, Segment};
 
 /// Timestamps are the producers' to choose: they cause no more files than these.
 const CUTS_BY_TIME_MAX: usize = 64;
@@ -149,10 +149,10 @@ impl Archive {
     /// [`Archive::remove_replaced`].
     pub fn adopt_draft(&mut self, group: GroupId, through: u64) {
         let Some(Draft { replica, complete, open, under_way, .. }) = self.drafts.remove(&group) else { return };
-        debug_assert!(open.is_none() && under_way.is_none(), "the draft is not complete");
-        let shelf = self.shelves.entry(group).or_insert(Shelf { replica, segments: Vec::new() });
-        let count = shelf.segments.partition_point(|segment| segment.last <= through);
-        let replaced = shelf.segments.splice(..count, complete).map(|segment| segment.file(group, replica));
+        assert!(open.is_none() && under_way.is_none(), "only a complete, durable draft replaces segments");
+        let stored = self.replicas.entry(group).or_insert(ReplicaSegments { replica, segments: Vec::new() });
+        let count = stored.segments.partition_point(|segment| segment.last <= through);
+        let replaced = stored.segments.splice(..count, complete).map(|segment| segment.file(group, replica));
         self.replaced.entry(group).or_default().extend(replaced);
         if planted(Plant::ReplacedSegmentsRemovedEarly) {
             self.remove_replaced(group);

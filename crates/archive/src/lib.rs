@@ -106,7 +106,7 @@ impl Writing {
 
 /// The segments of one replica.
 #[derive(Debug)]
-struct Shelf {
+struct ReplicaSegments {
     replica: ReplicaId,
     segments: Vec<Segment>,
 }
@@ -114,7 +114,7 @@ struct Shelf {
 /// The archive of one node, without I/O.
 #[derive(Debug, Default)]
 pub struct Archive {
-    shelves: BTreeMap<GroupId, Shelf>,
+    replicas: BTreeMap<GroupId, ReplicaSegments>,
     /// Files that were there at the start, until somebody says which of them count.
     found: BTreeMap<FileId, u64>,
     writing: Option<Writing>,
@@ -129,7 +129,7 @@ pub struct Archive {
     /// Groups whose end is to be reported when the last of their files is gone.
     removing: BTreeSet<GroupId>,
     next_op: u64,
-    flying: BTreeMap<OpId, Purpose>,
+    in_flight: BTreeMap<OpId, Purpose>,
     outputs: VecDeque<Output>,
 }
 
@@ -201,7 +201,7 @@ impl Archive {
             damaged.push((reason, LostRecords { first, next, segment_end: next }));
         }
         self.doom_found(group);
-        self.shelves.insert(group, Shelf { replica, segments });
+        self.replicas.insert(group, ReplicaSegments { replica, segments });
         self.advance();
         damaged
     }
@@ -217,13 +217,13 @@ impl Archive {
     /// The segments of a group.
     #[must_use]
     pub fn segments(&self, group: GroupId) -> &[Segment] {
-        self.shelves.get(&group).map_or(&[], |shelf| &shelf.segments)
+        self.replicas.get(&group).map_or(&[], |stored| &stored.segments)
     }
 
     /// Bytes of all segments.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.shelves.values().flat_map(|shelf| &shelf.segments).map(|segment| segment.bytes).sum()
+        self.replicas.values().flat_map(|stored| &stored.segments).map(|segment| segment.bytes).sum()
     }
 
     /// Begins a segment whose first entry is `first`. Before it, the partition's next record has `offset`, and the partition
@@ -262,6 +262,10 @@ impl Archive {
     pub fn add(&mut self, entries: &[Entry], last: bool) {
         let writing = self.writing.as_mut().expect("a segment was begun");
         assert!(writing.step == Step::Open, "a piece is under way");
+        assert!(
+            entries.first().is_none_or(|first| first.index > writing.builder.segment.last),
+            "the entries of a segment ascend"
+        );
         let (at, data) = writing.builder.add(entries, last);
         writing.step = if last { Step::Ending } else { Step::Writing };
         let sync = !planted(Plant::ArchiveNotSynced);
@@ -287,10 +291,10 @@ impl Archive {
 
     /// Reads entries that lie in a segment: those from the first one wanted on, at least one.
     pub fn read(&mut self, token: u64, range: Range) {
-        let Some(shelf) = self.shelves.get(&range.group) else {
+        let Some(stored) = self.replicas.get(&range.group) else {
             return self.outputs.push_back(Output::Deleted { token, low: range.low });
         };
-        match Reading::plan(token, range, shelf.replica, &shelf.segments) {
+        match Reading::plan(token, range, stored.replica, &stored.segments) {
             Some(reading) => self.go_on_reading(reading),
             None => self.outputs.push_back(Output::Deleted { token, low: range.low }),
         }
@@ -303,10 +307,10 @@ impl Archive {
 
     /// Reads what the partition was before the segment that begins with `first`.
     pub fn read_state(&mut self, token: u64, group: GroupId, first: u64) {
-        let shelf = self.shelves.get(&group);
-        let found = shelf.and_then(|shelf| {
-            let segment = shelf.segments.iter().find(|segment| segment.first == first)?;
-            Some((file(group, shelf.replica, first), seed(group, shelf.replica, first), segment))
+        let stored = self.replicas.get(&group);
+        let found = stored.and_then(|stored| {
+            let segment = stored.segments.iter().find(|segment| segment.first == first)?;
+            Some((file(group, stored.replica, first), seed(group, stored.replica, first), segment))
         });
         let Some((file, seed, segment)) = found else {
             return self.unreadable(token, group, format!("no segment begins with entry {first}"));
@@ -318,9 +322,9 @@ impl Archive {
 
     /// Removes the segments of a group that end before `first`. No checkpoint may name them any more.
     pub fn remove_before(&mut self, group: GroupId, first: u64) {
-        let Some(shelf) = self.shelves.get_mut(&group) else { return };
-        let removed = shelf.segments.partition_point(|segment| segment.last < first);
-        let files = shelf.segments.drain(..removed).map(|segment| (segment.file(group, shelf.replica), false));
+        let Some(stored) = self.replicas.get_mut(&group) else { return };
+        let removed = stored.segments.partition_point(|segment| segment.last < first);
+        let files = stored.segments.drain(..removed).map(|segment| (segment.file(group, stored.replica), false));
         self.doomed.extend(files);
         self.advance();
     }
@@ -332,8 +336,8 @@ impl Archive {
         }
         self.abandon_draft(group);
         self.remove_replaced(group);
-        if let Some(shelf) = self.shelves.remove(&group) {
-            let files = shelf.segments.iter().map(|segment| (segment.file(group, shelf.replica), false));
+        if let Some(stored) = self.replicas.remove(&group) {
+            let files = stored.segments.iter().map(|segment| (segment.file(group, stored.replica), false));
             self.doomed.extend(files);
         }
         self.doom_found(group);
@@ -352,7 +356,7 @@ impl Archive {
     /// # Panics
     /// If no such operation is under way.
     pub fn complete(&mut self, op: OpId, result: Result<DiskDone, DiskError>) {
-        let purpose = self.flying.remove(&op).unwrap_or_else(|| panic!("{op:?} is not under way"));
+        let purpose = self.in_flight.remove(&op).unwrap_or_else(|| panic!("{op:?} is not under way"));
         match (purpose, result) {
             (Purpose::Draft(group, file), result) => self.draft_step_done(group, file, result.err()),
             (Purpose::Write, Ok(_)) => self.step_done(),
@@ -362,7 +366,9 @@ impl Archive {
             }
             (Purpose::Remove(file), Ok(_)) => {
                 self.doomed.remove(&file);
-                group_of(file).into_iter().for_each(|group| self.report_removed(group));
+                if let Some(group) = group_of(file) {
+                    self.report_removed(group);
+                }
                 self.advance();
             }
             (Purpose::Read(reading), Ok(DiskDone::Data(data))) => self.was_read(*reading, &data),
@@ -417,8 +423,8 @@ impl Archive {
                     self.doomed.insert(file(group, replica, segment.first), false);
                     return self.advance();
                 }
-                let shelf = self.shelves.entry(group).or_insert(Shelf { replica, segments: Vec::new() });
-                shelf.segments.push(segment.clone());
+                let stored = self.replicas.entry(group).or_insert(ReplicaSegments { replica, segments: Vec::new() });
+                stored.segments.push(segment.clone());
                 self.outputs.push_back(Output::Stored(segment));
             }
             Step::Open => unreachable!("nothing is under way"),
@@ -431,8 +437,8 @@ impl Archive {
             Ok(Some(entries)) if entries.is_empty() => {
                 self.advance();
                 let range = Range { low: reading.last() + 1, ..reading.range };
-                let shelf = self.shelves.get(&range.group);
-                match shelf.and_then(|it| Reading::plan(reading.token, range, it.replica, &it.segments)) {
+                let stored = self.replicas.get(&range.group);
+                match stored.and_then(|it| Reading::plan(reading.token, range, it.replica, &it.segments)) {
                     Some(next) => self.go_on_reading(next),
                     None => self.outputs.push_back(Output::Read { token: reading.token, entries }),
                 }
@@ -458,7 +464,7 @@ impl Archive {
     fn issue(&mut self, kind: DiskOpKind, purpose: Purpose) {
         let id = OpId(FIRST_OP + self.next_op);
         self.next_op += 1;
-        self.flying.insert(id, purpose);
+        self.in_flight.insert(id, purpose);
         self.outputs.push_back(Output::Disk(DiskOp { id, kind }));
     }
 

@@ -49,7 +49,7 @@ pub fn assign(vm: &mut VmRecord, node: NodeId, epoch: VmEpoch, placement: String
     next_incarnation(vm, VmPhase::Starting, String::new(), now)
 }
 
-/// The user stops it.
+/// Stops the VM at a user's request.
 pub fn stop(vm: &mut VmRecord, now: Wall) -> Outcome {
     match (vm.desired, vm.phase) {
         (VmDesired::Deleted, _) => {
@@ -67,7 +67,7 @@ pub fn stop(vm: &mut VmRecord, now: Wall) -> Outcome {
     }
 }
 
-/// The user starts it.
+/// Starts the VM at a user's request.
 pub fn start(vm: &mut VmRecord, now: Wall) -> Outcome {
     match (vm.desired, vm.phase) {
         (VmDesired::Deleted, _) => {
@@ -91,7 +91,7 @@ pub fn start(vm: &mut VmRecord, now: Wall) -> Outcome {
     }
 }
 
-/// The user deletes it.
+/// Deletes the VM at a user's request.
 pub fn delete(vm: &mut VmRecord, now: Wall) -> Outcome {
     if vm.assignment.is_none() {
         mark(Mark::VmDeletedBeforeItRan);
@@ -104,15 +104,14 @@ pub fn delete(vm: &mut VmRecord, now: Wall) -> Outcome {
     enter(vm, VmPhase::Deleting, String::new(), now)
 }
 
-/// Whether it is taken from a node that hands over its work. On a `dead` one a lease is waited out, because the operator may
-/// be wrong.
+/// Whether the VM may be taken from a node that hands over its work. If the operator has declared the node `dead`, a
+/// lease is waited out, because the operator may be wrong.
 #[must_use]
 pub fn may_evict(vm: &VmRecord, dead: bool) -> bool {
     if dead { !vm.is_fenced() || planted(Plant::RemovalSkipsVmLease) } else { vm.spec.tie().is_none() }
 }
 
-/// Removes it from its node, where it is stopped first unless the node is `dead`. It runs under the next epoch wherever it
-/// is placed next.
+/// Removes the VM from its node, and stops it first unless the node is `dead`. Its next assignment has the next epoch.
 pub fn evict(vm: &mut VmRecord, epoch: VmEpoch, dead: bool, reason: &str, now: Wall) -> Outcome {
     if vm.assignment.is_none_or(|assignment| assignment.epoch != epoch) {
         let reason = format!("VM {} is not assigned under epoch {epoch}", vm.name);
@@ -123,12 +122,14 @@ pub fn evict(vm: &mut VmRecord, epoch: VmEpoch, dead: bool, reason: &str, now: W
         // Its node removes it anyway.
         (VmDesired::Deleted, _) => Outcome::Same,
         (VmDesired::Running, VmPhase::Failed) | (_, VmPhase::Stopped) => {
-            (vm.assignment, vm.leaves) = (None, false);
+            vm.assignment = None;
+            vm.leaves = false;
             Outcome::Changed
         }
         // Starting afresh without a word would hide the loss.
         (VmDesired::Running, _) if dead && vm.spec.keeps_root() && !vm.is_fenced() => {
-            (vm.assignment, vm.leaves) = (None, false);
+            vm.assignment = None;
+            vm.leaves = false;
             let reason = format!("{reason}, and its root disk is lost; `muster vm start` begins with a new one");
             enter(vm, VmPhase::Failed, reason, now)
         }
@@ -148,10 +149,12 @@ pub fn evict(vm: &mut VmRecord, epoch: VmEpoch, dead: bool, reason: &str, now: W
 /// The cluster was recovered with `survivor` as its only node, and epochs now count from `epoch`. A VM on the survivor is
 /// restarted under the new epoch. One that ran elsewhere may still be running, so it stays stopped until a user starts it.
 pub fn recovered(vm: &mut VmRecord, survivor: NodeId, epoch: VmEpoch, now: Wall) -> Outcome {
+    assert!(epoch >= vm.epoch, "a recovery never lowers the epoch of a VM");
     vm.epoch = epoch;
     let Some(assignment) = vm.assignment.filter(|assignment| assignment.node == survivor) else {
         let node = vm.assignment.map(|assignment| assignment.node);
-        (vm.assignment, vm.leaves) = (None, false);
+        vm.assignment = None;
+        vm.leaves = false;
         return match (vm.desired, vm.phase) {
             (VmDesired::Deleted, _) => Outcome::Gone,
             (VmDesired::Stopped, _) | (_, VmPhase::Failed) => {
@@ -180,7 +183,7 @@ pub fn recovered(vm: &mut VmRecord, survivor: NodeId, epoch: VmEpoch, now: Wall)
     }
 }
 
-/// It no longer has a node.
+/// Takes the VM's node away.
 pub(crate) fn unassigned(vm: &mut VmRecord, reason: &str, now: Wall) -> Outcome {
     mark(Mark::VmMovedAway);
     vm.assignment = None;
@@ -189,7 +192,7 @@ pub(crate) fn unassigned(vm: &mut VmRecord, reason: &str, now: Wall) -> Outcome 
     enter(vm, phase, reason.to_owned(), now)
 }
 
-/// A node reports what happened. Reports under another epoch or incarnation than the current one are refused.
+/// Applies a node's report. A report under any epoch or incarnation but the current one is refused.
 pub fn report(vm: &mut VmRecord, node: NodeId, report: &VmReport, now: Wall) -> Outcome {
     let current = vm.assignment == Some(Assignment { node, epoch: report.epoch });
     // A removal is about the assignment, not about one start.

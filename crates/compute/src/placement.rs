@@ -8,20 +8,21 @@ use base::limits::VM_CPUS_EMULATED_MAX;
 
 use crate::{PublishedPort, VmSpec};
 
-/// How the reason of a VM begins that waits for the first node with a hypervisor.
+/// The start of a pending VM's reason while no node has a hypervisor.
 pub const NO_HYPERVISOR: &str = "no node can run VMs";
 
 /// A tenth of a node's memory is kept for muster and the system, within these bounds.
 const RESERVE_MIB_MIN: u64 = 256;
 const RESERVE_MIB_MAX: u64 = 4_096;
 
-/// What a guest of that size usually costs its host in addition: hypervisor, shim, page tables, and translated code.
+/// The memory that a guest of this size usually costs on top of its own: hypervisor, shim, page tables and translated
+/// code.
 #[must_use]
 pub fn overhead_mib(memory_mib: u64, emulates: bool) -> u64 {
     memory_mib / 128 + if emulates { 160 } else { 64 }
 }
 
-/// What a VM needs of its node.
+/// A VM's requirements for its node.
 #[derive(Clone, Debug)]
 pub struct Demand<'a> {
     pub spec: &'a VmSpec,
@@ -75,6 +76,19 @@ pub enum Placement {
     Nowhere { reason: String },
 }
 
+/// The criteria for choosing a node, the most important first. The lowest rank wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    start_failed: bool,
+    avoided: bool,
+    siblings_in_zone: usize,
+    siblings_on_node: usize,
+    lacks_image: bool,
+    free_mib: Reverse<u64>,
+    used_cpus: u32,
+    node: NodeId,
+}
+
 /// Among the nodes that can run the VM, chooses the one with the fewest of its spread group (in the zone, then on the node),
 /// then with the image of a VM that moves, the most free memory, the fewest assigned CPUs, the lowest id.
 /// Virtual CPUs are overcommitted, memory is not.
@@ -85,26 +99,32 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
         let reason = known.unwrap_or_else(|| "install qemu-system-x86 and busybox-static".to_owned());
         return Placement::Nowhere { reason: format!("{NO_HYPERVISOR}: {reason}") };
     }
-    let (mut refusals, mut able) = (Vec::new(), Vec::new());
+    let mut refusals = Vec::new();
+    let mut candidates = Vec::new();
     for host in hosts {
         match host.refusal(demand) {
             Some(reason) => refusals.push(format!("{}: {reason}", host.name)),
-            None => able.push(host),
+            None => candidates.push(host),
         }
     }
     let spec = demand.spec;
     let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
-    for (zone, host) in hosts.iter().filter_map(|host| Some((host.zone.as_ref()?, host))) {
-        *zones.entry(zone).or_default() += host.siblings(spec);
+    for host in hosts {
+        if let Some(zone) = &host.zone {
+            *zones.entry(zone).or_default() += host.siblings(spec);
+        }
     }
-    let rank = |host: &&Host| {
-        let here = host.siblings(spec);
-        let in_zone = host.zone.as_deref().map_or(here, |zone| zones[zone]);
-        let (avoided, fetches) = (demand.avoid == Some(host.node), !demand.image_on.contains(&host.node));
-        let has_failed = demand.failed_on.contains(&host.node);
-        (has_failed, avoided, in_zone, here, fetches, Reverse(host.free_mib(spec)), host.used_cpus, host.node)
+    let rank = |host: &&Host| Rank {
+        start_failed: demand.failed_on.contains(&host.node),
+        avoided: demand.avoid == Some(host.node),
+        siblings_in_zone: host.zone.as_deref().map_or(host.siblings(spec), |zone| zones[zone]),
+        siblings_on_node: host.siblings(spec),
+        lacks_image: !demand.image_on.contains(&host.node),
+        free_mib: Reverse(host.free_mib(spec)),
+        used_cpus: host.used_cpus,
+        node: host.node,
     };
-    let Some(host) = able.into_iter().min_by_key(rank) else {
+    let Some(host) = candidates.into_iter().min_by_key(rank) else {
         return Placement::Nowhere { reason: format!("no node can take it: {}", refusals.join("; ")) };
     };
     let others = if refusals.is_empty() { String::new() } else { format!("; not on {}", refusals.join(", ")) };
@@ -135,15 +155,15 @@ impl Host {
         (self.memory_mib / 10).clamp(RESERVE_MIB_MIN, RESERVE_MIB_MAX)
     }
 
-    /// What is left for that VM. One without options is placed as by the release that created it, without reserve and
-    /// overhead: it must still fit when nodes are drained for an upgrade.
+    /// The memory that is left for this VM. A VM without options is placed as by the release that created it, without
+    /// reserve and overhead, so that it still fits when nodes are drained for an upgrade.
     #[must_use]
     pub fn free_mib(&self, spec: &VmSpec) -> u64 {
         let kept = if spec.options.is_some() { self.overhead_mib.saturating_add(self.reserve_mib()) } else { 0 };
         self.memory_mib.saturating_sub(self.used_mib).saturating_sub(kept)
     }
 
-    /// What that VM would take of it.
+    /// The memory that this VM would take on the node.
     #[must_use]
     pub fn needed_mib(&self, spec: &VmSpec) -> u64 {
         let overhead = if spec.options.is_some() { overhead_mib(spec.memory_mib, self.emulates) } else { 0 };
@@ -154,14 +174,14 @@ impl Host {
         spread_group(spec).and_then(|group| self.spread.get(group)).copied().unwrap_or(0)
     }
 
-    /// What it is ranked by, in words.
+    /// Describes the node's free memory and spread, for the reason of a placement.
     #[must_use]
     pub fn offer(&self, spec: &VmSpec) -> String {
         let spread = spread_group(spec).map(|group| format!(" and {} of spread group {group}", self.siblings(spec)));
         format!("{} MiB of {} MiB free{}", self.free_mib(spec), self.memory_mib, spread.unwrap_or_default())
     }
 
-    /// Why it cannot run that VM.
+    /// The reason why the node cannot run this VM, if there is one.
     #[must_use]
     pub fn refusal(&self, demand: &Demand<'_>) -> Option<String> {
         let spec = demand.spec;
@@ -196,9 +216,13 @@ impl Host {
                 return Some(format!("port {} is published by VM {vm}", port.host.port()));
             }
         }
-        let (free, needed) = (self.free_mib(spec), self.needed_mib(spec));
+        let free = self.free_mib(spec);
+        let needed = self.needed_mib(spec);
+        if free >= needed {
+            return None;
+        }
         let overhead = if needed > spec.memory_mib { " with its hypervisor" } else { "" };
-        (free < needed).then(|| format!("{free} MiB free, {needed} MiB needed{overhead}"))
+        Some(format!("{free} MiB free, {needed} MiB needed{overhead}"))
     }
 }
 

@@ -18,17 +18,17 @@ const STOP_GRACE_MS: u64 = 10_000;
 /// The same for a whole system, which stops its services one by one.
 const SYSTEM_STOP_GRACE_MS: u64 = 60_000;
 
-/// What must be done.
+/// One decision of the reconciler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// By this node's hypervisors.
+    /// An action for this node's hypervisors.
     Act(VmAction),
-    /// By the cluster, which must be told something that no hypervisor will report.
+    /// A report for the cluster that no hypervisor will send.
     Report(VmReport),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Local {
+enum LocalState {
     /// Asked to start, or running.
     Up,
     /// Asked to stop.
@@ -45,7 +45,7 @@ enum Local {
 struct LocalVm {
     epoch: VmEpoch,
     incarnation: VmIncarnation,
-    state: Local,
+    state: LocalState,
 }
 
 /// The reconciler of one node.
@@ -64,7 +64,7 @@ impl Reconciler {
     /// VMs whose hypervisor is believed to run.
     #[must_use]
     pub fn running(&self) -> usize {
-        self.local.values().filter(|vm| matches!(vm.state, Local::Up | Local::Stopping)).count()
+        self.local.values().filter(|vm| matches!(vm.state, LocalState::Up | LocalState::Stopping)).count()
     }
 
     /// Whether the hypervisor of that start is believed to run.
@@ -72,7 +72,7 @@ impl Reconciler {
     pub fn runs(&self, start: StartId) -> bool {
         self.local.get(&start.vm).is_some_and(|vm| {
             (vm.epoch, vm.incarnation) == (start.epoch, start.incarnation)
-                && matches!(vm.state, Local::Up | Local::Stopping)
+                && matches!(vm.state, LocalState::Up | LocalState::Stopping)
         })
     }
 
@@ -105,9 +105,12 @@ impl Reconciler {
         let known = self.local.get(&report.vm).copied();
         // A removal is about the assignment, not about one start.
         let removed = report.event == VmReportEvent::Removed;
-        let newer = |vm: LocalVm| match removed {
-            true => vm.epoch > report.epoch,
-            false => (vm.epoch, vm.incarnation) > (report.epoch, report.incarnation),
+        let newer = |vm: LocalVm| {
+            if removed {
+                vm.epoch > report.epoch
+            } else {
+                (vm.epoch, vm.incarnation) > (report.epoch, report.incarnation)
+            }
         };
         if known.is_some_and(newer) {
             mark(Mark::VmReportOutdatedLocally);
@@ -115,21 +118,24 @@ impl Reconciler {
         }
         let state = match (&report.event, known.map(|vm| vm.state)) {
             (VmReportEvent::Health { .. } | VmReportEvent::Fenced, _) => return,
-            (VmReportEvent::Started | VmReportEvent::Ready, Some(state @ (Local::Stopping | Local::Removing))) => {
+            (
+                VmReportEvent::Started | VmReportEvent::Ready,
+                Some(state @ (LocalState::Stopping | LocalState::Removing)),
+            ) => {
                 mark(Mark::VmStartedWhileStopping);
                 state
             }
-            (VmReportEvent::Started | VmReportEvent::Ready, _) => Local::Up,
+            (VmReportEvent::Started | VmReportEvent::Ready, _) => LocalState::Up,
             // Kept until the table has let go of it: forgotten now, it would be removed again and again until then.
-            (VmReportEvent::Removed, _) => Local::Gone,
-            (_, Some(Local::Removing)) => Local::Removing,
-            _ => Local::Down,
+            (VmReportEvent::Removed, _) => LocalState::Gone,
+            (_, Some(LocalState::Removing)) => LocalState::Removing,
+            _ => LocalState::Down,
         };
         let vm = LocalVm { epoch: report.epoch, incarnation: report.incarnation, state };
         self.local.insert(report.vm, vm);
     }
 
-    /// What must be done now, for all VMs. Call when the table or the local truth changed.
+    /// Returns the steps that bring this node's VMs in line with the table. Call it whenever either has changed.
     pub fn reconcile<'a>(&mut self, me: NodeId, table: impl Iterator<Item = &'a VmRecord>, now: Mono) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut mine = BTreeMap::new();
@@ -144,11 +150,11 @@ impl Reconciler {
             mine.get(&start.vm).is_some_and(|vm| vm.start_id() == *start && vm.fencing() == Fencing::Off)
         });
         self.wake_at = self.pauses.values().copied().filter(|end| *end > now).min();
-        self.local.retain(|id, local| local.state != Local::Gone || mine.contains_key(id));
+        self.local.retain(|id, local| local.state != LocalState::Gone || mine.contains_key(id));
         for (id, local) in &mut self.local {
-            if !mine.contains_key(id) && local.state != Local::Removing {
+            if !mine.contains_key(id) && local.state != LocalState::Removing {
                 mark(Mark::VmStrayRemoved);
-                local.state = Local::Removing;
+                local.state = LocalState::Removing;
                 steps.push(Step::Act(VmAction::Remove { vm: *id, epoch: local.epoch }));
             }
         }
@@ -158,64 +164,68 @@ impl Reconciler {
     fn reconcile_one(&mut self, vm: &VmRecord, now: Mono) -> Option<Step> {
         let known = self.local.get(&vm.id).copied();
         // A VM that was removed counts as unknown, unless it is to be deleted.
-        let local = known.filter(|l| l.state != Local::Gone);
-        let current = local.is_some_and(|l| l.epoch == vm.epoch && l.incarnation == vm.incarnation);
+        let local = known.filter(|local| local.state != LocalState::Gone);
+        let current = local.is_some_and(|local| local.epoch == vm.epoch && local.incarnation == vm.incarnation);
         match vm.desired {
             VmDesired::Deleted => match known {
                 // A removal under an earlier assignment does not count for this one.
-                Some(LocalVm { state: Local::Removing | Local::Gone, epoch, .. }) if epoch == vm.epoch => None,
-                _ => Some(self.act(vm, Local::Removing, VmAction::Remove { vm: vm.id, epoch: vm.epoch })),
+                Some(LocalVm { state: LocalState::Removing | LocalState::Gone, epoch, .. }) if epoch == vm.epoch => {
+                    None
+                }
+                _ => Some(self.act(vm, LocalState::Removing, VmAction::Remove { vm: vm.id, epoch: vm.epoch })),
             },
-            VmDesired::Stopped => match local.map(|l| l.state) {
+            VmDesired::Stopped => match local.map(|local| local.state) {
                 // It runs under an assignment that the cluster has forgotten, as after a recovery from an older log, and can
                 // only be stopped under that one.
-                Some(Local::Up) if local.is_some_and(|l| l.epoch < vm.epoch) => {
-                    let old = local?;
-                    self.local.insert(vm.id, LocalVm { state: Local::Stopping, ..old });
-                    let (epoch, incarnation) = (old.epoch, old.incarnation);
-                    Some(Step::Act(VmAction::Stop { vm: vm.id, epoch, incarnation, grace_ms: STOP_GRACE_MS }))
+                Some(LocalState::Up) if local.is_some_and(|local| local.epoch < vm.epoch) => {
+                    Some(self.stop_earlier_start(vm.id, local?, STOP_GRACE_MS))
                 }
-                Some(Local::Up) => Some(self.act(vm, Local::Stopping, stop(vm))),
-                Some(Local::Stopping | Local::Removing | Local::Gone) => None,
-                Some(Local::Down) | None if vm.phase == VmPhase::Stopping => Some(say(vm, VmReportEvent::Stopped)),
-                Some(Local::Down) | None => None,
+                Some(LocalState::Up) => Some(self.act(vm, LocalState::Stopping, stop(vm))),
+                Some(LocalState::Stopping | LocalState::Removing | LocalState::Gone) => None,
+                Some(LocalState::Down) | None if vm.phase == VmPhase::Stopping => {
+                    Some(report_step(vm, VmReportEvent::Stopped))
+                }
+                Some(LocalState::Down) | None => None,
             },
-            VmDesired::Running => match (vm.phase, local.map(|l| l.state)) {
-                (VmPhase::Starting | VmPhase::Restarting, None | Some(Local::Down)) if !current => {
+            VmDesired::Running => match (vm.phase, local.map(|local| local.state)) {
+                (VmPhase::Starting | VmPhase::Restarting, None | Some(LocalState::Down)) if !current => {
                     let pause_ends = *self.pauses.entry(vm.start_id()).or_insert(now.plus(vm.restart_pause()));
                     let lease = self.leases.of(vm, now).filter(|_| pause_ends <= now)?;
                     if lease == VmLease::Unlimited {
                         self.unlimited.insert(vm.start_id());
                     }
-                    Some(self.act(vm, Local::Up, VmAction::Start(start(vm, lease))))
+                    Some(self.act(vm, LocalState::Up, VmAction::Start(start(vm, lease))))
                 }
                 // An older start still runs: it must end before the next one begins.
-                (VmPhase::Starting | VmPhase::Restarting | VmPhase::Stopping, Some(Local::Up)) if !current => {
+                (VmPhase::Starting | VmPhase::Restarting | VmPhase::Stopping, Some(LocalState::Up)) if !current => {
                     mark(Mark::VmOldStartStillRuns);
-                    let old = local?;
-                    self.local.insert(vm.id, LocalVm { state: Local::Stopping, ..old });
-                    Some(Step::Act(VmAction::Stop {
-                        vm: vm.id,
-                        epoch: old.epoch,
-                        incarnation: old.incarnation,
-                        grace_ms: 0,
-                    }))
+                    Some(self.stop_earlier_start(vm.id, local?, 0))
                 }
                 // It was still waiting for its lease.
-                (VmPhase::Stopping, None) if vm.service.is_some() => Some(say(vm, VmReportEvent::Stopped)),
+                (VmPhase::Stopping, None) if vm.service.is_some() => Some(report_step(vm, VmReportEvent::Stopped)),
                 (VmPhase::Booting | VmPhase::Running | VmPhase::Stopping, None) => {
                     mark(Mark::VmFoundGone);
-                    Some(say(vm, VmReportEvent::Exited { reason: "gone after the node restarted".into() }))
+                    Some(report_step(vm, VmReportEvent::Exited { reason: "gone after the node restarted".into() }))
                 }
-                (VmPhase::Stopping, Some(Local::Up)) if current => Some(self.act(vm, Local::Stopping, stop(vm))),
+                (VmPhase::Stopping, Some(LocalState::Up)) if current => {
+                    Some(self.act(vm, LocalState::Stopping, stop(vm)))
+                }
                 // Started, stopped and started again while this node heard nothing: that start never ran here.
-                (VmPhase::Stopping, Some(Local::Down)) if !current => Some(say(vm, VmReportEvent::Stopped)),
+                (VmPhase::Stopping, Some(LocalState::Down)) if !current => {
+                    Some(report_step(vm, VmReportEvent::Stopped))
+                }
                 _ => None,
             },
         }
     }
 
-    fn act(&mut self, vm: &VmRecord, state: Local, action: VmAction) -> Step {
+    /// Stops a guest that runs under an earlier epoch or incarnation than the table's.
+    fn stop_earlier_start(&mut self, vm: VmId, earlier: LocalVm, grace_ms: u64) -> Step {
+        self.local.insert(vm, LocalVm { state: LocalState::Stopping, ..earlier });
+        Step::Act(VmAction::Stop { vm, epoch: earlier.epoch, incarnation: earlier.incarnation, grace_ms })
+    }
+
+    fn act(&mut self, vm: &VmRecord, state: LocalState, action: VmAction) -> Step {
         self.local.insert(vm.id, LocalVm { epoch: vm.epoch, incarnation: vm.incarnation, state });
         Step::Act(action)
     }
@@ -242,7 +252,7 @@ fn stop(vm: &VmRecord) -> VmAction {
     VmAction::Stop { vm: vm.id, epoch: vm.epoch, incarnation: vm.incarnation, grace_ms }
 }
 
-fn say(vm: &VmRecord, event: VmReportEvent) -> Step {
+fn report_step(vm: &VmRecord, event: VmReportEvent) -> Step {
     Step::Report(VmReport { vm: vm.id, epoch: vm.epoch, incarnation: vm.incarnation, event })
 }
 
@@ -325,7 +335,7 @@ mod tests {
         }
         assert_eq!((vm.phase, vm.incarnation), (VmPhase::Stopping, VmIncarnation(2)));
         let steps = reconciler.reconcile(NodeId(1), [&vm].into_iter(), Mono(0));
-        assert_eq!(steps, [say(&vm, VmReportEvent::Stopped)]);
+        assert_eq!(steps, [report_step(&vm, VmReportEvent::Stopped)]);
         tell(&mut reconciler, &mut vm, 2, VmReportEvent::Stopped);
         assert_eq!(vm.incarnation, VmIncarnation(3));
         let steps = reconciler.reconcile(NodeId(1), [&vm].into_iter(), Mono(0));

@@ -1,4 +1,4 @@
-//! The object itself: what it holds, how events come in and effects go out. The only file that knows all parts.
+//! [`NodeCore`]: its parts, how events come in, and how effects go out. This is the only file that knows all parts.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use wire::{Channel, PeerMessage, RaftMessageKind};
 use crate::controllers::{Controllers, handover};
 use crate::engines::Siblings;
 use crate::errors::error;
-use crate::node::OwnParts;
+use crate::node::LocalControllers;
 use crate::node::directory::{Leaders, Peers, node_of};
 use crate::node::disk_watch::{DiskWatch, FullDisks};
 use crate::node::followers::Followers;
@@ -41,8 +41,8 @@ pub(crate) enum Stage {
     Stopped,
 }
 
-/// What there is to see is shown before anybody is answered, for whoever is answered looks right after; and whoever ends
-/// the node has told everybody by then.
+/// The rank by which effects are sorted. New state is published before any reply, because a client may read right after
+/// its reply. The node ends last, when every reply is out.
 fn order(effect: &Effect) -> u8 {
     match effect {
         Effect::Members { .. } | Effect::Metadata { .. } => 0,
@@ -53,14 +53,14 @@ fn order(effect: &Effect) -> u8 {
     }
 }
 
-/// Everything of one engine that decides: groups, tables, journal, planners. Events in, effects out.
+/// The deciding half of one engine: groups, tables, journal and controllers. Events go in, effects come out.
 pub struct NodeCore {
     pub(crate) config: CoreConfig,
     pub(crate) stage: Stage,
     pub(crate) now: Now,
     pub(crate) replicas: Replicas,
     pub(crate) publisher: StatePublisher,
-    /// Replicas here may have to be born, recovered or removed.
+    /// The replicas on this node may have to be created, recovered or removed.
     pub(crate) partitions_due: bool,
     pub(crate) leaders: Leaders,
     pub(crate) peers: Peers,
@@ -68,13 +68,13 @@ pub struct NodeCore {
     pub(crate) gossip: GossipSchedule,
     pub(crate) requests: Requests,
     pub(crate) controllers: Controllers,
-    pub(crate) own: OwnParts,
+    pub(crate) local: LocalControllers,
     pub(crate) siblings: Siblings,
     /// Why VMs run here without KVM, or not at all.
     pub(crate) without_kvm: Option<String>,
     pub(crate) full_disks: FullDisks,
     pub(crate) disk_watch: DiskWatch,
-    /// This process handed its leaderships away, to stop: it takes none until then.
+    /// After handing over its leaderships in order to stop, this process does not campaign until this time.
     pub(crate) abstains_until: Option<base::Mono>,
     pub(crate) effects: Vec<Effect>,
     pub(crate) sends: BTreeMap<(NodeId, Channel), Vec<PeerMessage>>,
@@ -100,7 +100,7 @@ impl NodeCore {
             gossip: GossipSchedule::default(),
             requests: Requests::new(config.incarnation),
             controllers: Controllers::default(),
-            own: OwnParts::default(),
+            local: LocalControllers::default(),
             siblings: Siblings::default(),
             without_kvm: None,
             full_disks: FullDisks::default(),
@@ -112,8 +112,7 @@ impl NodeCore {
         }
     }
 
-    /// Takes in what happened. Several events may come before one flush, about
-    /// [`base::limits::EVENTS_PER_FLUSH_MAX`] at most.
+    /// Takes one event. About [`base::limits::EVENTS_PER_FLUSH_MAX`] events at most may come before one flush.
     pub fn handle(&mut self, now: Now, event: Event) {
         self.now = self.replicas.clocks.read(now);
         if self.stage == Stage::Stopped {
@@ -132,15 +131,17 @@ impl NodeCore {
             Event::Worked(worked) => self.with_replicas(|replicas, now| replicas.worked(worked, now)),
             Event::Waiting(arrivals) => self.replicas.stats.arrivals = Some(arrivals),
             Event::Outdated { by, active } => self.refused_as_outdated(by, active),
-            Event::Superseded { by } => self.own.superseded.told(by, self.now.mono),
-            Event::DuplicateProcess { by, other } => self.attend(|own, view| own.duplicate.reported(by, other, view)),
-            Event::Vm(report) => self.own.vms.reported(report),
+            Event::Superseded { by } => self.local.superseded.told(by, self.now.mono),
+            Event::DuplicateProcess { by, other } => {
+                self.run_local(|local, view| local.duplicate.reported(by, other, view))
+            }
+            Event::Vm(report) => self.local.vms.reported(report),
             Event::VmHost(host) => self.on_vm_host(host),
             Event::Answered { ticket, outcome } => self.driver_answered(ticket, outcome),
         }
     }
 
-    /// Gives out what follows from all events since the last flush.
+    /// Returns the effects of all events since the last flush.
     pub fn flush(&mut self, now: Now) -> Vec<Effect> {
         self.now = self.replicas.clocks.read(now);
         if self.stage == Stage::New {
@@ -157,7 +158,9 @@ impl NodeCore {
             }
         }
         if self.stage == Stage::Running {
-            self.release_in_sync().into_iter().for_each(|answer| self.answer_paced(answer));
+            for answer in self.release_in_sync() {
+                self.answer_paced(answer);
+            }
             self.after_changes();
             self.release_throttled();
         }
@@ -169,7 +172,7 @@ impl NodeCore {
         self.take_effects()
     }
 
-    /// Whether there is more to apply than one flush takes: the next one is to come at once, with whatever has happened.
+    /// Whether committed entries are left over from the last flush. The driver then flushes again without waiting.
     #[must_use]
     pub fn has_more(&self) -> bool {
         self.stage != Stage::Stopped && self.replicas.raft.is_behind()
@@ -184,7 +187,7 @@ impl NodeCore {
     fn take_effects(&mut self) -> Vec<Effect> {
         let mut effects = std::mem::take(&mut self.effects);
         if self.stage == Stage::Stopped {
-            // Behind its end a node does nothing but answer. What a read would have to see is not shown any more.
+            // After the fatal effect only replies remain. Reads must fail, because new state is no longer published.
             let end = effects.iter().position(|effect| matches!(effect, Effect::Fatal(_))).unwrap_or(effects.len());
             let behind = effects.split_off(end.saturating_add(1).min(effects.len()));
             effects.extend(behind.into_iter().filter(|effect| matches!(effect, Effect::Reply { .. })));
@@ -222,20 +225,21 @@ impl NodeCore {
         self.gossip();
         self.requests_tick();
         self.with_replicas(|replicas, now| replicas.pulls_tick(now.mono));
-        self.own.session.tick(self.now.mono);
-        self.attend(|own, view| own.superseded.look(view));
+        self.local.session.tick(self.now.mono);
+        self.run_local(|local, view| local.superseded.look(view));
         self.controllers.planner.due = true;
         self.siblings.keys_due = true;
     }
 
-    /// What follows from changed tables and roles: planners, reconciler, publication. Runs once per flush.
+    /// Runs the controllers and the background work of the replicas, once per flush.
     fn after_changes(&mut self) {
         if std::mem::take(&mut self.partitions_due) {
-            let (me, current) = (self.me(), self.tables_are_current());
+            let me = self.me();
+            let current = self.tables_are_current();
             self.with_replicas(|replicas, now| replicas.follow_table(me, current, now));
         }
         self.follow_leaders();
-        self.attend(|own, view| own.session.drive(view));
+        self.run_local(|local, view| local.session.drive(view));
         self.control(|controllers, view| controllers.membership.drive(view));
         self.control(|controllers, view| controllers.balance.drive(view));
         self.control(|controllers, view| controllers.lag.drive(view));
@@ -244,9 +248,9 @@ impl NodeCore {
         self.control(|controllers, view| controllers.key_erasure.drive(view));
         self.control(|controllers, view| controllers.vm_leases.drive(view));
         if self.is_first() {
-            self.attend(|own, view| own.vms.drive(view));
+            self.run_local(|local, view| local.vms.drive(view));
         }
-        self.attend(|own, view| own.damage.drive(view));
+        self.run_local(|local, view| local.damage.drive(view));
         self.control(|controllers, view| controllers.outbox.drive(view));
         self.replicas.drive_coordinators(self.now);
         self.replicas.drive_checkpoints(&self.peers, self.now.mono);
@@ -266,7 +270,7 @@ impl NodeCore {
         }
     }
 
-    /// Lets a controller look, and carries out what it says.
+    /// Runs a controller, and carries out its actions.
     pub(crate) fn control<A: IntoIterator<Item = Action>>(
         &mut self,
         look: impl FnOnce(&mut Controllers, &View<'_>) -> A,
@@ -277,15 +281,18 @@ impl NodeCore {
         }
     }
 
-    /// The same for what this node does on its own account.
-    pub(crate) fn attend<A: IntoIterator<Item = Action>>(&mut self, look: impl FnOnce(&mut OwnParts, &View<'_>) -> A) {
-        let (view, _, own) = self.split();
-        for action in look(own, &view) {
+    /// Runs one of the [`LocalControllers`], and carries out its actions.
+    pub(crate) fn run_local<A: IntoIterator<Item = Action>>(
+        &mut self,
+        look: impl FnOnce(&mut LocalControllers, &View<'_>) -> A,
+    ) {
+        let (view, _, local) = self.split();
+        for action in look(local, &view) {
             self.carry_out(action);
         }
     }
 
-    pub(crate) fn split(&mut self) -> (View<'_>, &mut Controllers, &mut OwnParts) {
+    pub(crate) fn split(&mut self) -> (View<'_>, &mut Controllers, &mut LocalControllers) {
         let view = View {
             config: &self.config,
             now: self.now,
@@ -296,7 +303,7 @@ impl NodeCore {
             raft: &self.replicas.raft,
             without_kvm: self.without_kvm.as_deref(),
         };
-        (view, &mut self.controllers, &mut self.own)
+        (view, &mut self.controllers, &mut self.local)
     }
 
     pub(crate) fn carry_out(&mut self, action: Action) {
@@ -315,14 +322,15 @@ impl NodeCore {
         }
     }
 
-    /// The cluster is told if it places VMs by it.
+    /// Notes this node's hypervisors, and tells the cluster about a change that affects the placement of VMs.
     fn on_vm_host(&mut self, host: VmHost) {
         let VmHost { hypervisors, accelerator, without_kvm } = host;
         self.without_kvm = without_kvm;
         let known = &mut self.config.me.capabilities;
-        if (&known.hypervisors, &known.accelerator) != (&hypervisors, &accelerator) {
-            (known.hypervisors, known.accelerator) = (hypervisors, accelerator);
-            self.own.session.tell_node_again();
+        if known.hypervisors != hypervisors || known.accelerator != accelerator {
+            known.hypervisors = hypervisors;
+            known.accelerator = accelerator;
+            self.local.session.tell_node_again();
         }
     }
 
@@ -331,9 +339,9 @@ impl NodeCore {
         self.control(|_, view| handover::of_all(view));
     }
 
-    // ---- What the replicas report ----
+    // ---- News from the replicas ----
 
-    /// Calls something of the replicas, and takes what follows from it.
+    /// Calls into the replicas, then handles the news that the call has produced.
     pub(crate) fn with_replicas<T>(&mut self, call: impl FnOnce(&mut Replicas, Now) -> T) -> T {
         let result = call(&mut self.replicas, self.now);
         self.take_news();
@@ -346,7 +354,7 @@ impl NodeCore {
         }
     }
 
-    /// Takes everything that the journal has to say; whether there was anything.
+    /// Handles all outputs of the journal and the archive. Returns whether there were any.
     fn pump_journal(&mut self) -> bool {
         let mut any = false;
         while self.replicas.next_from_journal(self.now) || self.replicas.next_from_archive(self.now.mono) {
@@ -359,7 +367,7 @@ impl NodeCore {
         any
     }
 
-    /// Carries out what Raft asks for; whether it asked for anything.
+    /// Carries out Raft's output. Returns whether there was any.
     fn pump_raft(&mut self) -> bool {
         if !self.replicas.flush_raft(self.now) {
             return false;
@@ -368,7 +376,7 @@ impl NodeCore {
         self.take_steps()
     }
 
-    /// Whether this node goes on after them.
+    /// Carries out the queued steps of the replicas. Returns `false` if one of them has stopped the node.
     fn take_steps(&mut self) -> bool {
         while self.replicas.next_step(self.now) {
             self.take_news();
@@ -383,7 +391,11 @@ impl NodeCore {
         match news {
             News::Effect(effect) => self.effects.push(effect),
             News::Answer(answer) => self.answer_paced(answer),
-            News::Messages(messages) => messages.into_iter().for_each(|message| self.send_raft(message)),
+            News::Messages(messages) => {
+                for message in messages {
+                    self.send_raft(message);
+                }
+            }
             News::Tell(node, message) => self.send_or_throttle(node, Channel::Bulk, message),
             News::Role(role) => self.role_changed(&role),
             News::Members => self.controllers.planner.due = true,
@@ -403,7 +415,7 @@ impl NodeCore {
                 let deletes_nothing = Request::DeleteRecords { group, offset: 0 };
                 self.ask(Internal::EntryWanted, Target::Leader(group), deletes_nothing);
             }
-            News::Damaged(group, replica) => self.own.damage.found(group, replica),
+            News::Damaged(group, replica) => self.local.damage.found(group, replica),
             News::Removed(group) => {
                 self.leaders.forget(group);
                 self.followers.forget();
@@ -460,7 +472,7 @@ impl NodeCore {
             self.stepped_down(change.group);
         }
         let leader = match change.role {
-            Role::Leader => None, // Told once it is active.
+            Role::Leader => None, // The leader is announced once it is active.
             _ => node_of(&self.replicas.metadata, &self.peers, change.group, change.leader),
         };
         self.leaders.learn(change.group, change.term, leader);
@@ -468,12 +480,16 @@ impl NodeCore {
             self.activate(change.group, change.term);
         }
         if self.config.observe {
-            let (group, role, term) = (change.group, change.role, change.term);
-            self.effects.push(Effect::Role { group, replica: *replica, role, term });
+            self.effects.push(Effect::Role {
+                group: change.group,
+                replica: *replica,
+                role: change.role,
+                term: change.term,
+            });
         }
     }
 
-    /// This node led and does not any more.
+    /// Cleans up after this node has lost the leadership of a group.
     fn stepped_down(&mut self, group: GroupId) {
         if group == GroupId::META {
             self.controllers.leave_meta();
@@ -487,14 +503,14 @@ impl NodeCore {
         self.with_replicas(|replicas, _| replicas.fail_unsynced(group));
     }
 
-    /// This node leads a group from now on, and takes proposals.
+    /// Lets this node take proposals for a group that it has begun to lead.
     fn activate(&mut self, group: GroupId, term: u64) {
         self.replicas.activate(group, term, self.now);
         if group == GroupId::META {
             self.controllers.lead_meta(&self.replicas.metadata, self.now);
         }
         self.leaders.learn(group, term, Some(self.me()));
-        // With this flush, however many groups get their leader in it.
+        // One round of gossip in this flush announces all groups that got a leader in it.
         self.gossip.at_once = true;
     }
 
@@ -526,7 +542,7 @@ impl NodeCore {
         }
     }
 
-    /// `__meta` is there: requests are carried out from now on.
+    /// Begins to carry out requests, now that the replica of `__meta` runs.
     fn meta_runs(&mut self, replayed: bool) {
         if replayed && self.config.formation != Formation::Restart {
             mark(Mark::FormedBeforeItWasNoted);
@@ -576,14 +592,14 @@ impl NodeCore {
         }
     }
 
-    /// Sends a message with this flush. What not all members understand yet is not sent.
+    /// Sends a message with this flush. A message that is newer than the cluster version is dropped.
     pub(crate) fn send(&mut self, to: NodeId, channel: Channel, message: PeerMessage) {
         if to != self.config.me.node && message.since() <= self.replicas.metadata.cluster_version {
             self.sends.entry((to, channel)).or_default().push(message);
         }
     }
 
-    /// The node must stop. What waits is answered, so that nobody hangs.
+    /// Stops the node, and fails all pending requests so that no client hangs.
     pub(crate) fn fatal(&mut self, reason: String) {
         if self.stage != Stage::Stopped {
             self.stage = Stage::Stopped;
@@ -601,13 +617,14 @@ impl NodeCore {
             return;
         }
         // A later process of a node that has left is as unwanted as any other.
-        let asked = self.own.session.is_open() && self.replicas.metadata.nodes.get(&self.me()).is_some_and(leaving);
-        let reason = match asked {
-            true => "this node has left the cluster".to_owned(),
-            false => format!(
+        let asked = self.local.session.is_open() && self.replicas.metadata.nodes.get(&self.me()).is_some_and(leaving);
+        let reason = if asked {
+            "this node has left the cluster".to_owned()
+        } else {
+            format!(
                 "node {by} reports that this node was removed from the cluster, so its data is no longer needed. \
                  To use this machine again, delete the data directory and join with a new token"
-            ),
+            )
         };
         self.stage = Stage::Stopped;
         self.fail_all_requests(&reason);
@@ -619,7 +636,7 @@ impl NodeCore {
     }
 }
 
-/// Which stream a Raft message takes: what keeps leadership alive never waits behind data.
+/// The channel for a Raft message. Heartbeats and votes never wait behind data.
 fn channel(kind: RaftMessageKind) -> Channel {
     match kind {
         RaftMessageKind::Append | RaftMessageKind::AppendResponse | RaftMessageKind::Snapshot => Channel::Bulk,

@@ -1,5 +1,7 @@
 //! One node's view of itself.
 
+use std::collections::BTreeMap;
+
 use base::{GroupId, NodeId, ReplicaId};
 use multiraft::{GroupStatus, Role};
 
@@ -13,32 +15,31 @@ impl NodeCore {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         let (ready, reason) = self.readiness();
-        let now = self.now.mono;
-        let me = self.me();
-        let on_nodes = |replicas: &[base::ReplicaId]| {
-            replicas.iter().filter_map(|r| node_of(&self.replicas.metadata, &self.peers, GroupId::META, *r)).collect()
+        let nodes_of = |replicas: &[ReplicaId]| -> Vec<NodeId> {
+            let node = |replica: &ReplicaId| node_of(&self.replicas.metadata, &self.peers, GroupId::META, *replica);
+            replicas.iter().filter_map(node).collect()
         };
-        let meta = self.replicas.groups.get(&GroupId::META).map(|g| &g.membership);
+        let mut meta_voters = Vec::new();
+        let mut meta_learners = Vec::new();
+        if let Some(meta) = self.replicas.groups.get(&GroupId::META) {
+            let members = &meta.membership;
+            // During joint consensus nothing is decided without the outgoing voters.
+            let voters = if members.voters_outgoing.is_empty() { &members.voters } else { &members.voters_outgoing };
+            meta_voters = nodes_of(voters);
+            meta_learners = nodes_of(&members.learners);
+        }
         NodeStatus {
-            node: me,
+            node: self.me(),
             incarnation: self.config.incarnation,
             ready,
             reason,
             meta_applied: self.replicas.metadata.applied,
-            groups: self.replicas.groups.iter().map(|(id, group)| self.view(*id, group)).collect(),
-            peers: self
-                .peers
-                .nodes()
-                .filter(|node| *node != me)
-                .filter_map(|node| self.peers.silence(node, now).map(|silence| (node, silence.0)))
-                .collect(),
+            groups: self.replicas.groups.iter().map(|(id, group)| self.group_view(*id, group)).collect(),
+            peers: self.peer_silences_ms(),
             disk_full: self.replicas.disk_full,
-            vms_running: u32::try_from(self.own.vms.reconciler.running()).unwrap_or(u32::MAX),
-            // Between two configurations nothing is decided without the old voters.
-            meta_voters: meta
-                .map(|m| on_nodes(if m.voters_outgoing.is_empty() { &m.voters } else { &m.voters_outgoing }))
-                .unwrap_or_default(),
-            meta_learners: meta.map(|m| on_nodes(&m.learners)).unwrap_or_default(),
+            vms_running: u32::try_from(self.local.vms.reconciler.running()).unwrap_or(u32::MAX),
+            meta_voters,
+            meta_learners,
             versions: self.config.me.versions,
             cluster_version: self.replicas.metadata.cluster_version,
             release: self.config.me.capabilities.version.clone(),
@@ -47,7 +48,7 @@ impl NodeCore {
         }
     }
 
-    /// What this node counted, and how it stands; `listed_max` groups by themselves.
+    /// This node's counters and queue lengths. At most `listed_max` groups are listed individually.
     #[must_use]
     pub fn consensus_stats(&self, listed_max: usize) -> ConsensusStats {
         let now = self.now.mono;
@@ -58,7 +59,6 @@ impl NodeCore {
         queues.log_reads = self.replicas.reads_under_way() as u64;
         queues.outbox = self.replicas.metadata.outbox.len() as u64;
         let ticks = self.replicas.raft.ticks();
-        let silence = |node| self.peers.silence(node, now).map(|silence| (node, silence.0));
         ConsensusStats {
             node: self.me(),
             incarnation: self.config.incarnation,
@@ -69,17 +69,24 @@ impl NodeCore {
             listed,
             meta_applied: self.replicas.metadata.applied,
             disk_full: self.replicas.disk_full,
-            peers: self.peers.nodes().filter(|node| *node != self.me()).filter_map(silence).collect(),
+            peers: self.peer_silences_ms(),
             heartbeat_interval_ms: self.config.heartbeat_interval.0,
             log_bytes: self.replicas.journal.log_bytes(),
             archive_bytes: Some(self.replicas.archive_bytes()),
-            vms_running: u32::try_from(self.own.vms.reconciler.running()).unwrap_or(u32::MAX),
+            vms_running: u32::try_from(self.local.vms.reconciler.running()).unwrap_or(u32::MAX),
             ..counted
         }
     }
 
+    /// The time since each peer was last heard.
+    fn peer_silences_ms(&self) -> BTreeMap<NodeId, u64> {
+        let others = self.peers.nodes().filter(|node| *node != self.me());
+        others.filter_map(|node| Some((node, self.peers.silence(node, self.now.mono)?.0))).collect()
+    }
+
     fn survey_groups(&self, listed_max: usize) -> (Vec<GroupConsensus>, GroupTotals, Queues) {
-        let (mut totals, mut queues) = (GroupTotals::default(), Queues::default());
+        let mut totals = GroupTotals::default();
+        let mut queues = Queues::default();
         let mut all: Vec<GroupConsensus> =
             self.replicas.groups.iter().map(|(id, group)| self.group_consensus(*id, group)).collect();
         for (one, group) in all.iter().zip(self.replicas.groups.values()) {
@@ -174,19 +181,19 @@ impl NodeCore {
         if self.present_leader(GroupId::META).is_none() {
             return (false, self.no_leader_yet(GroupId::META));
         }
-        if !self.own.session.is_open() {
+        if !self.local.session.is_open() {
             return (false, "waiting for the leader to register this node".into());
         }
         (true, String::new())
     }
 
-    /// Who leads a group, as far as this node knows; nobody if that node has fallen silent.
+    /// The leader of a group as far as this node knows, unless that leader has fallen silent.
     pub(crate) fn present_leader(&self, group: GroupId) -> Option<NodeId> {
         let present = |node: &NodeId| *node == self.me() || self.peers.reachable(*node, self.now.mono);
         self.leaders.leader(group).filter(present)
     }
 
-    /// What keeps a group without a leader, as far as this node can tell.
+    /// Explains why a group has no leader, as far as this node can tell.
     pub(crate) fn no_leader_yet(&self, group: GroupId) -> String {
         let now = self.now.mono;
         let me = self.me();
@@ -225,7 +232,7 @@ impl NodeCore {
         }
     }
 
-    fn view(&self, id: GroupId, group: &Group) -> GroupView {
+    fn group_view(&self, id: GroupId, group: &Group) -> GroupView {
         let raft = self.replicas.raft.status(id);
         let learner = group.membership.learners.contains(&group.replica);
         let role = match (&group.stage, group.role) {

@@ -37,7 +37,7 @@ pub(crate) enum Purpose {
 }
 
 #[derive(Debug)]
-struct Flight {
+struct PendingOp {
     kind: DiskOpKind,
     purpose: Purpose,
     /// The disk was full for it before.
@@ -48,8 +48,8 @@ struct Flight {
 #[derive(Debug, Default)]
 pub(crate) struct Io {
     next: u64,
-    flying: BTreeMap<OpId, Flight>,
-    waiting: Vec<Flight>,
+    in_flight: BTreeMap<OpId, PendingOp>,
+    waiting: Vec<PendingOp>,
     retry_at: Option<Mono>,
     full: bool,
     outputs: VecDeque<Output>,
@@ -58,14 +58,14 @@ pub(crate) struct Io {
 
 impl Io {
     pub(crate) fn issue(&mut self, kind: DiskOpKind, purpose: Purpose) {
-        self.launch(Flight { kind, purpose, starved: false });
+        self.launch(PendingOp { kind, purpose, starved: false });
     }
 
-    fn launch(&mut self, flight: Flight) {
+    fn launch(&mut self, op: PendingOp) {
         self.next += 1;
         let id = OpId(self.next);
-        self.outputs.push_back(Output::Disk(DiskOp { id, kind: flight.kind.clone() }));
-        self.flying.insert(id, flight);
+        self.outputs.push_back(Output::Disk(DiskOp { id, kind: op.kind.clone() }));
+        self.in_flight.insert(id, op);
     }
 
     pub(crate) fn output(&mut self, output: Output) {
@@ -88,25 +88,25 @@ impl Io {
         id: OpId,
         result: Result<DiskDone, DiskError>,
     ) -> Result<Option<(Purpose, DiskDone)>, JournalError> {
-        let flight = self.flying.remove(&id);
-        let mut flight = flight.unwrap_or_else(|| panic!("{id:?} is not under way: completed twice, or never issued"));
-        let failed = |reason: String| JournalError::Disk { operation: describe(&flight.kind), reason };
+        let op = self.in_flight.remove(&id);
+        let mut op = op.unwrap_or_else(|| panic!("{id:?} is not under way: completed twice, or never issued"));
+        let failed = |reason: String| JournalError::Disk { operation: describe(&op.kind), reason };
         match result {
-            Ok(done) if answers(&flight.kind, &done) => {
+            Ok(done) if answers(&op.kind, &done) => {
                 self.show_full();
-                Ok(Some((flight.purpose, done)))
+                Ok(Some((op.purpose, done)))
             }
             Ok(_) => Err(failed("the disk answered another kind of operation".into())),
             Err(DiskError::Io(_))
-                if planted(Plant::WriteErrorsIgnored) && matches!(flight.kind, DiskOpKind::Write { .. }) =>
+                if planted(Plant::WriteErrorsIgnored) && matches!(op.kind, DiskOpKind::Write { .. }) =>
             {
-                Ok(Some((flight.purpose, DiskDone::Done)))
+                Ok(Some((op.purpose, DiskDone::Done)))
             }
             Err(DiskError::Io(reason)) => Err(failed(reason)),
             Err(DiskError::Full) => {
                 mark(Mark::OperationWaitedForSpace);
-                flight.starved = true;
-                self.waiting.push(flight);
+                op.starved = true;
+                self.waiting.push(op);
                 self.retry_at.get_or_insert(self.now.plus(DISK_FULL_RETRY));
                 self.show_full();
                 Ok(None)
@@ -120,21 +120,21 @@ impl Io {
             return;
         }
         self.retry_at = None;
-        for flight in std::mem::take(&mut self.waiting) {
-            self.launch(flight);
+        for op in std::mem::take(&mut self.waiting) {
+            self.launch(op);
         }
     }
 
     /// Gives up an operation that waits for space; `false` if it does not wait.
     pub(crate) fn cancel_waiting(&mut self, purpose: &Purpose) -> bool {
         let before = self.waiting.len();
-        self.waiting.retain(|flight| flight.purpose != *purpose);
+        self.waiting.retain(|op| op.purpose != *purpose);
         self.show_full();
         self.waiting.len() < before
     }
 
     fn show_full(&mut self) {
-        let full = !self.waiting.is_empty() || self.flying.values().any(|flight| flight.starved);
+        let full = !self.waiting.is_empty() || self.in_flight.values().any(|op| op.starved);
         if full != self.full {
             self.full = full;
             self.outputs.push_back(Output::DiskFull(full));
@@ -146,17 +146,17 @@ impl Io {
     }
 
     pub(crate) fn lacks_space_for(&self, purpose: &Purpose) -> bool {
-        self.waiting.iter().chain(self.flying.values()).any(|flight| flight.starved && flight.purpose == *purpose)
+        self.waiting.iter().chain(self.in_flight.values()).any(|op| op.starved && op.purpose == *purpose)
     }
 
     /// Whether nothing is under way.
     pub(crate) fn is_idle(&self) -> bool {
-        self.flying.is_empty() && self.waiting.is_empty()
+        self.in_flight.is_empty() && self.waiting.is_empty()
     }
 
     /// Stops everything: completions that still come are of no interest.
     pub(crate) fn fail(&mut self, error: JournalError) {
-        self.flying.clear();
+        self.in_flight.clear();
         self.waiting.clear();
         self.retry_at = None;
         self.outputs.retain(|output| !matches!(output, Output::Disk(_)));

@@ -290,10 +290,12 @@ impl Running {
 
     /// Does whatever has become possible.
     fn advance(&mut self, io: &mut Io) {
-        self.pool.forget_below(match planted(Plant::SegmentReusedEarly) {
-            true => self.table.oldest(self.writer.sequence()),
-            false => self.writer.oldest_marked(),
-        });
+        let oldest_needed = if planted(Plant::SegmentReusedEarly) {
+            self.table.oldest(self.writer.sequence())
+        } else {
+            self.writer.oldest_marked()
+        };
+        self.pool.forget_below(oldest_needed);
         for order in self.files.give_up_removed(io) {
             self.queue.take(order);
         }
@@ -336,6 +338,7 @@ impl Running {
                     self.relocation.end();
                 }
                 Effect::Round(number) => {
+                    assert_eq!(number, self.durable_round + 1, "rounds become durable in order, without gaps");
                     self.pending.pop_front();
                     self.durable_round = number;
                     persisted = Some(number);

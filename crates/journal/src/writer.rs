@@ -64,12 +64,16 @@ impl Effect {
     }
 }
 
+/// A frame whose write was issued, and that does not count as durable yet.
 #[derive(Debug)]
-struct Flying {
+struct InFlightFrame {
     number: u64,
+    /// The write has completed. The frame still waits for those before it.
     done: bool,
+    /// The last durable record when the frame was written.
     durable_lsn: u64,
     last_lsn: u64,
+    /// The oldest segment that was needed when the frame was written.
     oldest: u64,
     effects: Vec<Effect>,
 }
@@ -139,7 +143,7 @@ pub(crate) struct Writer {
     marked_lsn: u64,
     /// Last record that is not merely a mark.
     data_lsn: u64,
-    in_flight: VecDeque<Flying>,
+    in_flight: VecDeque<InFlightFrame>,
     next_frame: u64,
     /// When a frame last became durable.
     idle_since: Mono,
@@ -233,6 +237,7 @@ impl Writer {
 
     /// Begins the next segment with a spare.
     pub(crate) fn begin_segment(&mut self, spare: u64, io: &mut Io) {
+        assert!(self.in_flight.is_empty(), "a segment begins only when every frame before it is durable");
         self.sequence += 1;
         self.segment = Segment::Renaming;
         let (from, to) = (FileId::Spare(spare), FileId::Wal(self.sequence));
@@ -315,20 +320,20 @@ impl Writer {
         if self.in_flight.len() >= limits::ROUNDS_IN_FLIGHT_MAX {
             return false;
         }
-        let mut filling = Filling {
+        let mut filler = FrameFiller {
             builder: FrameBuilder::new(open.sequence, self.next_lsn),
             effects: Vec::new(),
             open,
             room: usize::try_from(open.bytes - open.offset).unwrap_or(usize::MAX),
         };
-        if !filling.fill(queue) {
+        if !filler.fill(queue) {
             self.segment = Segment::Closed;
             return false;
         }
-        if filling.effects.is_empty() {
+        if filler.effects.is_empty() {
             return false;
         }
-        let Filling { builder, effects, .. } = filling;
+        let FrameFiller { builder, effects, .. } = filler;
         self.write(builder, effects, open, table, io);
         true
     }
@@ -401,7 +406,11 @@ impl Writer {
     }
 
     fn write(&mut self, builder: FrameBuilder, effects: Vec<Effect>, open: Open, table: &Table, io: &mut Io) {
-        // Of what is durable now: frames under way can only make more segments dispensable.
+        assert!(
+            self.in_flight.len() < limits::ROUNDS_IN_FLIGHT_MAX,
+            "recovery expects a bounded number of torn frames"
+        );
+        // The table shows the durable state. Frames in flight can only make more segments obsolete.
         let oldest = table.oldest(open.sequence);
         let Frame { data, bytes, last_lsn } = builder.finish(self.durable_lsn, oldest);
         self.next_lsn = last_lsn + 1;
@@ -410,7 +419,7 @@ impl Writer {
         self.next_frame += 1;
         let durable_lsn = self.durable_lsn;
         mark_if(Mark::FramesInFlight, || !self.in_flight.is_empty());
-        self.in_flight.push_back(Flying { number, done: false, durable_lsn, last_lsn, oldest, effects });
+        self.in_flight.push_back(InFlightFrame { number, done: false, durable_lsn, last_lsn, oldest, effects });
         let sync = !planted(Plant::FramesNotSynced);
         let write = DiskOpKind::Write { file: FileId::Wal(open.sequence), offset: open.offset, data, sync };
         io.issue(write, Purpose::Frame(number));
@@ -424,6 +433,7 @@ impl Writer {
         let mut effects = Vec::new();
         while self.in_flight.front().is_some_and(|frame| frame.done) {
             let Some(frame) = self.in_flight.pop_front() else { break };
+            assert!(frame.last_lsn >= self.durable_lsn, "frames become durable in order");
             self.durable_lsn = frame.last_lsn;
             if !frame.effects.is_empty() {
                 self.data_lsn = frame.last_lsn;
@@ -437,7 +447,7 @@ impl Writer {
 }
 
 /// A frame being filled from the queue.
-struct Filling {
+struct FrameFiller {
     builder: FrameBuilder,
     effects: Vec<Effect>,
     open: Open,
@@ -445,7 +455,7 @@ struct Filling {
     room: usize,
 }
 
-impl Filling {
+impl FrameFiller {
     /// Takes what fits. `false`: the next thing needs a new segment.
     fn fill(&mut self, queue: &mut Queue) -> bool {
         while let Some(order) = queue.next_writable() {

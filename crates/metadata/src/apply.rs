@@ -6,14 +6,14 @@ use compute::service::forget_previous;
 
 use crate::{Command, CommandEnvelope, CommandResult, Metadata};
 
-/// What every command may need besides its own fields.
+/// The facts that a command may need besides its own fields.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     /// Index of the entry.
     pub index: u64,
     /// The proposing leader's clock.
     pub now: Wall,
-    /// Nothing is born on these.
+    /// Nodes that the leader has not heard for a while. They get no new replicas.
     pub silent: &'a [NodeId],
 }
 
@@ -27,8 +27,22 @@ impl Metadata {
     pub fn apply(&mut self, index: u64, envelope: &CommandEnvelope) -> CommandResult {
         debug_assert!(index > self.applied, "index {index} applied twice");
         self.applied = index;
-        let context = Context { index, now: envelope.wall, silent: &envelope.silent };
-        // A leader proposes nothing of the kind: what was active once stays so.
+        let ids_before = self.next;
+        let version_before = self.cluster_version;
+        let revision_base_before = self.revision_base;
+        let outbox_next_before = self.outbox_next;
+
+        let result = self.apply_in_session(Context { index, now: envelope.wall, silent: &envelope.silent }, envelope);
+
+        assert!(self.next.is_at_least(ids_before), "ids are never reused");
+        assert!(self.cluster_version >= version_before, "the cluster version never falls");
+        assert!(self.revision_base >= revision_base_before, "revisions are fencing tokens, and never go back");
+        assert!(self.outbox_next >= outbox_next_before, "the sequences of events are never reused");
+        result
+    }
+
+    fn apply_in_session(&mut self, context: Context, envelope: &CommandEnvelope) -> CommandResult {
+        // No leader proposes a command before its version is active, so this refusal is only a safeguard.
         if let Some(reason) = self.too_early(envelope.version.max(envelope.command.since())) {
             return refuse(ErrorCode::UnsupportedVersion, reason);
         }

@@ -11,7 +11,7 @@ impl Metadata {
     /// Puts an event into the outbox. `key` becomes the record's key; `event` gets the time and the index added.
     pub(crate) fn publish(&mut self, context: Context, key: &str, mut event: Value) {
         if self.outbox.len() >= OUTBOX_EVENTS_MAX {
-            // Nobody has published for long. What is there keeps its unbroken sequence; the loss is counted and told.
+            // Publishing has stalled. Drop the new event and count it, so that the waiting ones keep an unbroken sequence.
             self.outbox_dropped += 1;
             return;
         }
@@ -34,10 +34,11 @@ impl Metadata {
         CommandResult::Done
     }
 
-    /// What waits gets other numbers, from `first` on, without gaps.
+    /// Renumbers the waiting events from `first` on, without gaps.
     pub(crate) fn renumber_outbox(&mut self, first: u64) {
         let waiting = std::mem::take(&mut self.outbox);
-        (self.outbox_first, self.outbox_next) = (first, first);
+        self.outbox_first = first;
+        self.outbox_next = first;
         for event in waiting.values() {
             let sequence = self.outbox_next;
             self.outbox_next += 1;

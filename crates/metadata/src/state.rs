@@ -97,6 +97,20 @@ pub(crate) struct NextIds {
     pub lease: u64,
 }
 
+impl NextIds {
+    /// Whether no counter is lower than in `earlier`.
+    pub(crate) fn is_at_least(self, earlier: NextIds) -> bool {
+        let NextIds { node, replica, group, session, vm, token, lease } = earlier;
+        self.node >= node
+            && self.replica >= replica
+            && self.group >= group
+            && self.session >= session
+            && self.vm >= vm
+            && self.token >= token
+            && self.lease >= lease
+    }
+}
+
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct NodeRecord {

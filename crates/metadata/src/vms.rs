@@ -48,6 +48,7 @@ impl Metadata {
         self.vm_names.get(name).and_then(|id| self.vms.get(id))
     }
 
+    /// Creates a pending VM and its console topic.
     pub(crate) fn create_vm(&mut self, context: Context, name: &str, spec: &VmSpec) -> CommandResult {
         if let Err(reason) = valid_vm_name(name).and_then(|()| valid_spec(spec)) {
             return refuse(ErrorCode::InvalidArgument, reason);
@@ -90,7 +91,7 @@ impl Metadata {
         self.vms.insert(id, record);
         self.vm_names.insert(name.to_owned(), id);
         if !self.topics.contains_key(&topic) {
-            // An earlier VM of the name may have left its console behind: it goes on there.
+            // If an earlier VM of this name has left its console topic behind, the new VM continues that topic.
             self.create_topic(context, &topic, self.derived_topic_id(context.index), 1, None, &[]);
         }
         CommandResult::VmCreated { vm: id }
@@ -144,9 +145,12 @@ impl Metadata {
         }
         let dead = lifecycle == NodeLifecycle::Removing;
         let reason = format!("node {name} is {}", lifecycle.as_str());
-        self.change_vm_by_id(context, vm, |vm| match lifecycle::may_evict(vm, dead) {
-            true => lifecycle::evict(vm, epoch, dead, &reason, context.now),
-            false => Outcome::Same,
+        self.change_vm_by_id(context, vm, |vm| {
+            if lifecycle::may_evict(vm, dead) {
+                lifecycle::evict(vm, epoch, dead, &reason, context.now)
+            } else {
+                Outcome::Same
+            }
         })
     }
 
@@ -231,6 +235,7 @@ impl Metadata {
         result
     }
 
+    /// Changes a VM, and publishes the events that follow from the change.
     pub(crate) fn change_vm_by_id(
         &mut self,
         context: Context,
@@ -241,10 +246,12 @@ impl Metadata {
             mark(Mark::VmCommandTooLate);
             return refuse(ErrorCode::NotFound, format!("there is no VM with id {id}"));
         };
-        // On a copy, so that a refusal leaves no trace and unchanged tables keep sharing their structure.
+        // Change a copy, so that a refusal leaves no trace and unchanged tables keep sharing their structure.
         let mut vm = vm.clone();
         let before = vm.clone();
         let outcome = change(&mut vm);
+        assert!(vm.epoch >= before.epoch, "VM {id}: the epoch fences earlier assignments, and never goes back");
+        assert!(vm.incarnation >= before.incarnation, "VM {id}: the incarnation never goes back");
         service::settle(&mut vm, before.start_id(), self.nodes.len());
         if self.cluster_version >= ClusterVersion::V4 {
             service::judge_run(&mut vm, &before, context.now);
@@ -261,7 +268,9 @@ impl Metadata {
         match outcome {
             Outcome::Refused(code, message) => return refuse(code, message),
             Outcome::Same if vm == before => {}
-            Outcome::Same => drop(self.vms.insert(id, vm)),
+            Outcome::Same => {
+                self.vms.insert(id, vm);
+            }
             Outcome::Changed => {
                 self.publish_vm(context, &vm);
                 self.vms.insert(id, vm);

@@ -59,7 +59,7 @@ struct Installing {
     carries_entries: bool,
 }
 
-/// See the module.
+/// One replica of a Raft group.
 pub(crate) struct Group {
     pub(crate) id: GroupId,
     pub(crate) replica: u64,
@@ -112,7 +112,9 @@ pub(crate) struct Group {
 
 impl Group {
     pub(crate) fn new(config: &MultiRaftConfig, init: GroupInit, token: u64, logger: &slog::Logger) -> Group {
-        let (id, replica, applied) = (init.group, init.replica.0, init.applied);
+        let id = init.group;
+        let replica = init.replica.0;
+        let applied = init.applied;
         let emitted = init.known_hard_state();
         let membership = init.membership.clone();
         let campaign_wanted = init.campaign;
@@ -318,6 +320,7 @@ impl Group {
         let mut number = 0;
         while self.outstanding.front().is_some_and(|write| write.round <= round) {
             let Some(write) = self.outstanding.pop_front() else { break };
+            assert!(write.seq >= self.durable_seq, "group {}: writes become durable in order", self.id);
             self.durable_seq = write.seq;
             number = number.max(write.number);
         }
@@ -424,8 +427,8 @@ impl Group {
         self.raw.raft.raft_log.has_next_entries_since(self.surfaced_index)
     }
 
-    /// Everything to be done since the last time, as part of round `round`, but of what is committed no more than there is
-    /// `room` for. Returns whether something is written.
+    /// Adds this replica's output to `out`, as part of round `round`. Committed entries are handed out only while
+    /// `room` has bytes left. Returns whether the replica writes anything.
     pub(crate) fn drain(&mut self, round: u64, electable: bool, room: &mut u64, out: &mut Output) -> bool {
         self.touched = true;
         self.try_campaign(electable);
@@ -475,9 +478,9 @@ impl Group {
         (raft.term, raft.vote) != (self.emitted.term, self.emitted.vote.0)
     }
 
-    /// What the crate asks for. A commit index goes to disk with whatever else is written, except that of a change of
-    /// members, which is written at once: a replica that forgot in a crash who decides would ask those who decided
-    /// before, and of them one may be gone for good.
+    /// Handles one `Ready` of the `raft` crate. A commit index goes to disk only with another write, except for that of
+    /// a membership change: a replica that forgot the change in a crash would ask the former voters, and one of them
+    /// may be gone for good.
     fn one_ready(&mut self, write: &mut Option<Write>, room: &mut u64, out: &mut Output) {
         // So few bytes that they hold no more than there is room for, were they all of the smallest entries.
         let most = *room / APPLY_ENTRY_BYTES_MIN * convert::ENTRY_OVERHEAD_BYTES as u64;
@@ -485,7 +488,8 @@ impl Group {
         let mut ready = self.raw.ready();
         let number = ready.number();
         // Only one of them is ever not empty: a leader's, or what others promise.
-        let (mut messages, persisted) = (ready.take_messages(), ready.take_persisted_messages());
+        let mut messages = ready.take_messages();
+        let persisted = ready.take_persisted_messages();
         if messages.is_empty() {
             messages = persisted;
         } else {
@@ -525,7 +529,7 @@ impl Group {
         self.commit(committed, out);
     }
 
-    /// What the crate may read from now on: its own log must have it before the Ready is advanced.
+    /// Stores the snapshot and the entries of a `Ready`. The crate reads them back as soon as the `Ready` is advanced.
     fn store(&mut self, ready: &mut Ready, snapshot: Option<&SnapshotMeta>) -> Vec<Entry> {
         let entries = ready.take_entries();
         let log = self.raw.mut_store();
@@ -552,6 +556,11 @@ impl Group {
         self.change_membership(meta.membership.clone());
         self.write_seq += 1;
         self.install = Some(Installing { index: meta.index, seq: self.write_seq, number, carries_entries });
+        assert!(
+            meta.index >= self.surfaced_index,
+            "group {}: a checkpoint covers all that was committed before",
+            self.id
+        );
         self.surfaced_index = meta.index;
         let state = HardState { commit: meta.index, ..state };
         self.emitted = state;
@@ -561,10 +570,13 @@ impl Group {
 
     /// Adds to the write that is being collected, or begins one.
     fn write_into(&mut self, write: &mut Option<Write>, state: HardState, entries: Vec<Entry>, number: u64) {
+        let group = self.id;
+        assert!(state.term >= self.emitted.term, "group {group}: the term never goes back");
+        assert!(state.commit >= self.emitted.commit, "group {group}: the commit index never goes back");
         if write.is_none() {
             self.write_seq += 1;
         }
-        let (group, seq) = (self.id, self.write_seq);
+        let seq = self.write_seq;
         let write = write.get_or_insert_with(|| Write {
             append: GroupAppend { group, hard_state: None, entries: Vec::new() },
             seq,
@@ -613,9 +625,10 @@ impl Group {
         if promises && planted(Plant::ForgetPersistedMessages) {
             return;
         }
-        let leaves_early = match promises {
-            true => planted(Plant::AcknowledgeBeforeDurable),
-            false => planted(Plant::TermNeedNotBeDurable) || planted(Plant::VoteNotAwaited),
+        let leaves_early = if promises {
+            planted(Plant::AcknowledgeBeforeDurable)
+        } else {
+            planted(Plant::TermNeedNotBeDurable) || planted(Plant::VoteNotAwaited)
         };
         if leaves_early {
             gate = 0;
@@ -631,7 +644,7 @@ impl Group {
         self.held.push_back((gate, message));
     }
 
-    /// What waited for the disk and need not wait any longer.
+    /// Sends the held messages whose write has become durable.
     fn release(&mut self, out: &mut Output) {
         if self.held.iter().all(|(gate, _)| *gate > self.durable_seq) {
             return;
@@ -667,6 +680,13 @@ impl Group {
     fn commit(&mut self, committed: Vec<raft::eraftpb::Entry>, out: &mut Output) {
         let entries: Vec<Entry> = committed.iter().map(convert::entry_from_raft).collect();
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
+        assert_eq!(
+            entries[0].index,
+            self.surfaced_index + 1,
+            "group {}: committed entries are handed out once, without gaps",
+            self.id
+        );
+        assert!(last <= self.raw.raft.raft_log.committed, "group {}: only committed entries are handed out", self.id);
         self.surfaced_index = last;
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Membership) {
             self.apply_membership(&entry.data, out);
@@ -748,6 +768,7 @@ impl Group {
     fn surface(&mut self, out: &mut Output) {
         let role = self.current_role();
         if role != self.surfaced {
+            assert!(role.term >= self.surfaced.term, "group {}: the announced term never goes back", self.id);
             self.mark_role(role);
             self.surfaced = role;
             out.roles.push(role);

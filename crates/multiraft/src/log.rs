@@ -122,6 +122,7 @@ impl GroupLog {
         assert!(first > self.applied && first <= self.last + 1, "entry {first} does not fit the log");
         self.truncate(first);
         for entry in entries {
+            assert_eq!(entry.index, self.last + 1, "the entries of a log are contiguous");
             if self.runs.last().is_none_or(|(_, term)| *term != entry.term) {
                 self.runs.push((entry.index, entry.term));
             }
@@ -145,6 +146,7 @@ impl GroupLog {
 
     /// Entries up to `index` may leave the memory.
     pub(crate) fn applied(&mut self, index: u64) {
+        assert!(index <= self.last, "only entries of the log are applied");
         self.applied = self.applied.max(index);
         while self.resident_bytes > RAFT_RESIDENT_BYTES_MAX {
             match self.resident.front() {
@@ -178,6 +180,7 @@ impl GroupLog {
 
     /// Everything is replaced by a checkpoint.
     pub(crate) fn install(&mut self, meta: SnapshotMeta) {
+        assert!(meta.index >= self.applied, "a checkpoint never moves the applied index back");
         self.runs = vec![(meta.index, meta.term)];
         self.last = meta.index;
         self.applied = meta.index;

@@ -109,7 +109,7 @@ impl ClusterRecord {
 }
 
 /// Updates the record while the node runs.
-pub(crate) struct Keeper {
+pub(crate) struct ClusterRecordWriter {
     data: Arc<DataDir>,
     /// Held while it is written, so that what is written last is the whole of it.
     record: Arc<Mutex<ClusterRecord>>,
@@ -120,10 +120,10 @@ pub(crate) struct Keeper {
     mode: AccessMode,
 }
 
-impl Keeper {
-    pub fn new(data: Arc<DataDir>, record: ClusterRecord) -> Keeper {
+impl ClusterRecordWriter {
+    pub fn new(data: Arc<DataDir>, record: ClusterRecord) -> ClusterRecordWriter {
         let (formed, version) = (record.formed, record.cluster_version);
-        Keeper {
+        ClusterRecordWriter {
             data,
             enforced_at: record.enforced_at,
             mode: AccessMode::Off,
@@ -177,7 +177,7 @@ impl Keeper {
             return;
         }
         self.version = active;
-        // It ends with the keeper: the directory is not held for it.
+        // It ends with the writer: the directory is not held for it.
         let (data, record) = (Arc::downgrade(&self.data), self.record.clone());
         let task = move |context: TaskContext| {
             let written = write_version(data.clone(), record.clone(), active);
@@ -537,8 +537,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let data = Arc::new(DataDir::open(dir.path()).expect("opens"));
         let tree = Supervisor::new(tokio::runtime::Handle::current());
-        let mut keeper = Keeper::new(data.clone(), record());
-        keeper.at_version(ClusterVersion(3), &tree);
+        let mut writer = ClusterRecordWriter::new(data.clone(), record());
+        writer.at_version(ClusterVersion(3), &tree);
         tokio::time::timeout(PATIENCE, written(&tree)).await.expect("in time");
         let kept = data.load().expect("readable").expect("there");
         let can = |max: u16| VersionRange { min: ClusterVersion(1), max: ClusterVersion(max) };
@@ -562,8 +562,8 @@ mod tests {
         // In its place is something that is not replaced.
         std::fs::create_dir(&path).expect("made");
         let tree = Supervisor::new(tokio::runtime::Handle::current());
-        let mut keeper = Keeper::new(data.clone(), record());
-        keeper.at_version(ClusterVersion(3), &tree);
+        let mut writer = ClusterRecordWriter::new(data.clone(), record());
+        writer.at_version(ClusterVersion(3), &tree);
         let waited = tokio::time::timeout(RECORD_RETRY / 2, written(&tree)).await;
         assert!(waited.is_err(), "it cannot be written, and yet it ended");
         assert_eq!(tree.list()[0].name, "record/version/3");

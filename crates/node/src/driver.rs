@@ -13,7 +13,7 @@ use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, take_ready};
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::{Inbox, Incoming, PeerLink, Transport};
 
-use crate::data_dir::Keeper;
+use crate::data_dir::ClusterRecordWriter;
 use crate::disk::Disk;
 use crate::handle::{CoreRequest, NodeHandle, Views};
 use crate::join::JoinCall;
@@ -21,16 +21,17 @@ use crate::metrics::Turns;
 use crate::offload::Offload;
 use crate::partition_reads;
 
-/// Requests taken before one flush, so that however many there are, what peers send in bulk gets its turn.
+/// The most requests that are taken before one flush, so that bulk data from peers always gets its turn.
 const REQUESTS_PER_FLUSH_MAX: usize = EVENTS_PER_FLUSH_MAX / 2;
 
 /// How long events are taken before one flush: many small ones, or a few large ones, must not hold up a heartbeat.
 const TURN: Duration = Duration::from_millis(10);
 
-/// ... and at most as long as the last flush took: who flushes all the time takes in too little.
+/// After a slow flush, events are taken for as long as that flush took, up to this limit. Otherwise the driver would
+/// spend its time flushing and take in too little.
 const TURN_MAX: Duration = Duration::from_millis(40);
 
-/// One event of so many is of what peers send in bulk, if there is any: without their acknowledgements nothing ends.
+/// Every so many events, bulk data from peers comes first. No write completes without their acknowledgements.
 const BULK_EVERY: usize = 4;
 
 /// Why the core's thread ended.
@@ -60,42 +61,42 @@ pub(crate) struct Sinks {
     pub views: Arc<Views>,
     pub supervisor: Supervisor,
     pub turns: Turns,
-    pub post: Post,
-    /// The first engine has them.
+    pub mailboxes: EngineMailboxes,
+    /// Only the first engine has these.
     pub node: Option<NodeSinks>,
 }
 
-/// What the effects reach that concern the node as a whole.
+/// The targets of the effects that concern the node as a whole.
 pub(crate) struct NodeSinks {
     pub vm_actions: mpsc::Sender<compute::VmAction>,
     pub joins: mpsc::Sender<JoinCall>,
     pub metadata: watch::Sender<Arc<Metadata>>,
-    /// What the data directory says of this node's cluster.
-    pub record: Keeper,
-    /// Told once, when recovery is done.
+    /// Updates the data directory's record of this node's cluster.
+    pub record: ClusterRecordWriter,
+    /// Fires once, when recovery is done.
     pub recovered: Option<oneshot::Sender<()>>,
-    /// Told once, if the cluster has forgotten this node.
+    /// Fires once, if the cluster has removed this node.
     pub departed: Option<oneshot::Sender<Departed>>,
 }
 
-/// The way from one engine to the others.
-pub(crate) struct Post {
+/// The mailboxes of all engines of the node, as one engine sends to them.
+pub(crate) struct EngineMailboxes {
     pub from: EngineId,
-    pub mailboxes: Vec<mpsc::Sender<Event>>,
+    pub senders: Vec<mpsc::Sender<Event>>,
 }
 
-impl Post {
+impl EngineMailboxes {
     /// No engine may wait for another, and no mail may be lost: a full mailbox ends the node.
     fn send(&self, to: EngineId, mail: Mail) -> Result<(), End> {
-        match self.mailboxes[to.0].try_send(Event::Mail { from: self.from, mail }) {
+        match self.senders[to.0].try_send(Event::Mail { from: self.from, mail }) {
             Err(mpsc::error::TrySendError::Full(_)) => Err(End::Fatal(format!("engine {to} has stopped working"))),
-            // One that has ended says why.
+            // An engine that has ended reports its own reason.
             Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
     }
 }
 
-/// The cluster has forgotten this node; `asked`: as it was asked to.
+/// The cluster has removed this node. `asked` says that the node itself asked to leave.
 #[derive(Debug)]
 pub(crate) struct Departed {
     pub asked: bool,
@@ -114,9 +115,9 @@ pub(crate) struct Driver {
     /// Answers to questions that the core asked of this driver.
     answers: Vec<Event>,
     handle: NodeHandle,
-    /// Keys changed since the cluster's state was last shown.
-    unshown: bool,
-    /// What was read for others, or worked, beside the core.
+    /// Keys have changed since the cluster's state was last published.
+    metadata_stale: bool,
+    /// Reads and computations that run outside of the core's thread.
     offload: Offload,
 }
 
@@ -131,7 +132,7 @@ impl Driver {
             vm_backlog: VecDeque::new(),
             answers: Vec::new(),
             handle,
-            unshown: false,
+            metadata_stale: false,
             offload,
         }
     }
@@ -140,15 +141,17 @@ impl Driver {
     /// evenly, and while the core is idle only when Raft does. `pulse` beats after each tick.
     pub async fn run(&mut self, stop: CancellationToken, pulse: Pulse) -> End {
         let mut ticker = Ticker::new(pulse);
-        let mut flushed = Duration::ZERO;
+        let mut flush_duration = Duration::ZERO;
         let mut stopped = std::pin::pin!(stop.cancelled());
         loop {
-            let (mut taken, mut requests_left, mut due) = (1, REQUESTS_PER_FLUSH_MAX, false);
+            let mut taken = 1;
+            let mut requests_left = REQUESTS_PER_FLUSH_MAX;
+            let mut due = false;
             tokio::select! {
                 biased;
                 () = &mut stopped => return End::Stopped,
                 () = ticker.due() => due = true,
-                // Before the peers, who may always have something to say: a disk that is not heard seems to be stuck.
+                // The disk comes before the peers, which may never pause. A disk that is not heard appears stuck.
                 Some(event) = self.sources.disk.recv() => self.core.handle(Clock.system(), event),
                 Some(event) = self.sources.mail.recv() => self.core.handle(Clock.system(), event),
                 Some(incoming) = self.sources.control.recv() => self.on_incoming(incoming),
@@ -160,7 +163,7 @@ impl Driver {
                 () = self.sinks.views.looked_at(), if self.sinks.node.is_some() => {}
             }
             let began = Instant::now();
-            let turn = flushed.clamp(TURN, TURN_MAX);
+            let turn = flush_duration.clamp(TURN, TURN_MAX);
             while taken < EVENTS_PER_FLUSH_MAX && began.elapsed() < turn && self.take_one(taken, &mut requests_left) {
                 taken += 1;
             }
@@ -170,25 +173,25 @@ impl Driver {
                 ticker.begin();
                 taken += self.tick();
             }
-            let taking = began.elapsed();
+            let intake_duration = began.elapsed();
             if let Err(end) = self.turn() {
                 return end;
             }
             if due {
-                // Not before: who is late is late until the heartbeats have left.
+                // A tick counts as done only when its heartbeats have left.
                 ticker.done(self.core.is_idle() && self.vm_backlog.is_empty());
-            } else if self.unshown || !self.core.is_idle() {
+            } else if self.metadata_stale || !self.core.is_idle() {
                 ticker.resume();
             }
-            flushed = began.elapsed() - taking;
+            flush_duration = began.elapsed() - intake_duration;
             if let Some(event) = self.answers.pop() {
                 self.core.handle(Clock.system(), event);
                 if let Err(end) = self.turn() {
                     return end;
                 }
             }
-            if self.unshown && (due || self.sinks.views.is_looked_at()) {
-                self.show_metadata();
+            if self.metadata_stale && (due || self.sinks.views.is_looked_at()) {
+                self.publish_metadata();
             }
             self.pass_on_vm_actions();
             self.sinks.turns.events.add(taken as u64);
@@ -196,7 +199,7 @@ impl Driver {
         }
     }
 
-    /// The clock goes on; how many events were taken before it did.
+    /// Ticks the core. Returns the number of control events that were taken first.
     fn tick(&mut self) -> usize {
         self.count_waiting();
         let taken = self.take_waiting_control();
@@ -207,9 +210,11 @@ impl Driver {
         taken
     }
 
-    /// The core is told too, because it answers other nodes.
+    /// Reports the lengths of the queues to the metrics, and to the core, which answers other nodes' questions about
+    /// them.
     fn count_waiting(&mut self) {
-        let (depths, sources) = (&self.sinks.turns.depths, &self.sources);
+        let depths = &self.sinks.turns.depths;
+        let sources = &self.sources;
         let arrivals = Arrivals {
             control: sources.control.len() as u64,
             bulk: sources.bulk.len() as u64,
@@ -226,6 +231,7 @@ impl Driver {
         self.core.handle(Clock.system(), Event::Waiting(arrivals));
     }
 
+    /// Flushes the core, and carries out its effects.
     fn turn(&mut self) -> Result<(), End> {
         self.core.flush(Clock.system()).into_iter().try_for_each(|effect| self.carry_out(effect))
     }
@@ -257,11 +263,12 @@ impl Driver {
         true
     }
 
-    /// What peers have said by now is heard before the clock goes on, however much of something else came first: a heartbeat
-    /// that waits here would count as missed, and its leader as lost. At most a turn of it: requests come this way too, and
-    /// the node's own heartbeats wait for them.
+    /// Takes the control messages that are already queued. They must come before a tick, or a queued heartbeat would
+    /// count as missed and its leader as lost. The time is limited, because forwarded requests use this queue too and
+    /// this node's own heartbeats are waiting.
     fn take_waiting_control(&mut self) -> usize {
-        let (began, waiting) = (Instant::now(), self.sources.control.len());
+        let began = Instant::now();
+        let waiting = self.sources.control.len();
         for taken in 0..waiting {
             if began.elapsed() >= TURN_MAX {
                 return taken;
@@ -306,7 +313,7 @@ impl Driver {
             Effect::Send { to, channel, messages } => self.sinks.transport.send(to, channel, messages),
             Effect::Reply { id, outcome } => {
                 if let Some(reply) = self.replies.remove(&id) {
-                    // Whoever asked may have gone away.
+                    // The caller may have gone away.
                     let _ = reply.send(outcome);
                 }
             }
@@ -316,10 +323,10 @@ impl Driver {
                     return Err(End::Fatal(reason));
                 }
             }
-            Effect::Mail { to, mail } => self.sinks.post.send(to, mail)?,
+            Effect::Mail { to, mail } => self.sinks.mailboxes.send(to, mail)?,
             Effect::Unpublish { group } => {
                 self.sinks.views.remove(group);
-                // Of the others' groups, the first engine goes on telling who leads.
+                // The first engine keeps publishing the leaders of the other engines' groups.
                 if self.sinks.node.is_some() {
                     self.sinks.views.forget_leader(group);
                 }
@@ -327,8 +334,8 @@ impl Driver {
             Effect::Leaders(changed) => self.sinks.views.set_leaders(changed),
             Effect::Unreachable(nodes) => self.sinks.views.set_unreachable(nodes),
             Effect::Lagging(replicas) => self.sinks.views.set_lagging(replicas),
-            Effect::Metadata { at_once: true } => self.show_metadata(),
-            Effect::Metadata { at_once: false } => self.unshown = true,
+            Effect::Metadata { at_once: true } => self.publish_metadata(),
+            Effect::Metadata { at_once: false } => self.metadata_stale = true,
             Effect::Members { members, departed } => self.connect(members, departed),
             Effect::Vm(action) => {
                 self.vm_backlog.push_back(action);
@@ -339,7 +346,8 @@ impl Driver {
                 self.answers.push(Event::Answered { ticket, outcome });
             }
             Effect::ReadPartition { ticket, read } => {
-                let (handle, answers) = (self.handle.clone(), self.offload.answers());
+                let handle = self.handle.clone();
+                let answers = self.offload.answers();
                 tokio::spawn(async move {
                     let outcome = partition_reads::read(&handle, read).await.map(Reply::PartitionBatches);
                     // Only a driver that has ended does not take it.
@@ -354,7 +362,7 @@ impl Driver {
                 }
             }
             Effect::Applied { .. } | Effect::Role { .. } => {}
-            // The core does nothing any more; whatever works with it is stopped in good order.
+            // The core has stopped. The node now shuts the other tasks down gracefully.
             Effect::Departed { asked, reason } => {
                 if let Some(departed) = self.node().departed.take() {
                     let _ = departed.send(Departed { asked, reason });
@@ -387,8 +395,8 @@ impl Driver {
         }
     }
 
-    fn show_metadata(&mut self) {
-        self.unshown = false;
+    fn publish_metadata(&mut self) {
+        self.metadata_stale = false;
         let mut metadata = self.core.metadata().clone();
         metadata.access.mode = self.node().record.access_mode(metadata.access.mode, metadata.applied);
         self.sinks.transport.set_cluster_version(metadata.cluster_version);

@@ -1,5 +1,5 @@
-//! What only the leader of a partition knows: the batches that it has proposed and not yet seen applied. It begins from the
-//! replicated state and ends with the leadership.
+//! The leader's own state of a partition: the batches that are proposed and not yet applied. It starts from the replicated
+//! state and ends with the leadership.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,20 +17,27 @@ use crate::producer::{ProducerState, Verdict};
 use crate::state::{ApplyError, PartitionState};
 use crate::verification::Verification;
 
-/// See the module.
+/// The offsets and producer states that follow from the batches in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaderState {
     pub(crate) term: u64,
     next_offset: i64,
-    in_flight: VecDeque<InFlight>,
+    in_flight: VecDeque<InFlightBatch>,
     in_flight_bytes: usize,
-    /// Producers with batches in flight: their state after the last of them, and how many there are.
-    producers: BTreeMap<i64, (ProducerState, u32)>,
+    producers: BTreeMap<i64, InFlightProducer>,
     transactions: Verification,
 }
 
+/// A producer that has batches in flight.
+#[derive(Clone, Debug)]
+struct InFlightProducer {
+    /// The producer's state after the last of those batches.
+    state: ProducerState,
+    batches: u32,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct InFlight {
+struct InFlightBatch {
     base_offset: i64,
     crc: u32,
     bytes: usize,
@@ -45,7 +52,7 @@ pub struct Staged {
     pub last_offset: i64,
 }
 
-/// Why batches are not taken. Nothing changed.
+/// The reason why batches are not taken. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StageError {
     #[error("this node does not lead the partition")]
@@ -114,7 +121,7 @@ impl LeaderState {
     }
 
     pub(crate) fn highest_producer(&self, epoch: i16) -> Option<i64> {
-        self.producers.iter().rev().find(|(_, (state, _))| state.epoch() == epoch).map(|(id, _)| *id)
+        self.producers.iter().rev().find(|(_, producer)| producer.state.epoch() == epoch).map(|(id, _)| *id)
     }
 
     pub(crate) fn has_in_flight(&self) -> bool {
@@ -130,14 +137,14 @@ impl LeaderState {
         wall: Wall,
     ) -> Result<Vec<Staged>, StageError> {
         let leader_epoch = state.leader_epoch(self.term).ok_or(StageError::NotLeading)?;
-        let headers = check(batches)?;
+        let headers = parse_headers(batches)?;
         let bytes: usize = batches.iter().map(Bytes::len).sum();
         let in_flight_bytes = self.in_flight_bytes;
         // A request larger than the bound still passes when nothing is under way, or it could never pass.
         if in_flight_bytes > 0 && in_flight_bytes.saturating_add(bytes) > PARTITION_INFLIGHT_BYTES_MAX {
             return Err(StageError::Busy { in_flight_bytes });
         }
-        self.judge(state, retries, &headers, wall)?;
+        self.check_sequences(state, retries, &headers, wall)?;
         let mut next_offset = self.next_offset;
         let mut out = Vec::with_capacity(batches.len());
         for (batch, header) in batches.iter().zip(headers) {
@@ -161,7 +168,8 @@ impl LeaderState {
         let mut expected = self.next_offset;
         let stage = |batch: &Bytes| {
             let header = BatchHeader::parse(batch)?;
-            let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+            let base_offset = header.base_offset;
+            let last_offset = header.last_offset();
             if header.has_producer() || header.is_control() || last_offset < base_offset {
                 return Err(BatchError::Attributes(header.attributes).into());
             }
@@ -203,7 +211,7 @@ impl LeaderState {
     }
 
     /// Checks the sequences of all batches against what is applied, in flight, and earlier in the same request.
-    fn judge(
+    fn check_sequences(
         &self,
         state: &PartitionState,
         retries: &PendingRetries,
@@ -250,7 +258,7 @@ impl LeaderState {
                 }
                 Verdict::StaleEpoch { current } => return Err(stale(header, current)),
             }
-            if let (true, Some(_)) = (fresh, duplicates) {
+            if fresh && duplicates.is_some() {
                 mark(Mark::RequestPartlyRepeated);
                 return Err(StageError::OutOfOrderSequence { producer_id: id, sequence, expected: sequence });
             }
@@ -263,15 +271,16 @@ impl LeaderState {
 
     fn producer<'a>(&'a self, state: &'a PartitionState, id: i64) -> Option<&'a ProducerState> {
         let in_flight = self.producers.get(&id).filter(|_| !planted(Plant::InFlightSequencesIgnored));
-        in_flight.map(|(producer, _)| producer).or_else(|| state.producer(id))
+        in_flight.map(|producer| &producer.state).or_else(|| state.producer(id))
     }
 
     /// See [`crate::Partition::staged`].
     pub(crate) fn staged(&mut self, state: &PartitionState, staged: &Staged, header: &BatchHeader) {
         assert_eq!(staged.base_offset, self.next_offset, "staged batches are handed over in order");
+        assert!(staged.base_offset >= state.next_offset, "a leader assigns no offset below the high watermark");
         self.next_offset = staged.last_offset + 1;
         let bytes = staged.data.len();
-        self.in_flight.push_back(InFlight { base_offset: staged.base_offset, crc: header.crc, bytes });
+        self.in_flight.push_back(InFlightBatch { base_offset: staged.base_offset, crc: header.crc, bytes });
         self.in_flight_bytes += bytes;
         if header.is_control() {
             let marker = marker::read(header, &staged.data).expect("stage_marker() made the batch");
@@ -279,16 +288,17 @@ impl LeaderState {
         } else if header.has_producer() {
             let id = header.producer_id;
             let (past, count) = match self.producers.remove(&id) {
-                Some((producer, count)) => (Some(producer), count),
+                Some(producer) => (Some(producer.state), producer.batches),
                 None => (state.producer(id).cloned(), 0),
             };
-            self.producers.insert(id, (ProducerState::record(past, header), count + 1));
+            self.producers
+                .insert(id, InFlightProducer { state: ProducerState::record(past, header), batches: count + 1 });
         }
     }
 
     /// Takes an applied batch out of what is in flight. Under this leader's term, nothing else can come back.
     pub(crate) fn settle(&mut self, index: u64, term: u64, header: &BatchHeader) -> Result<(), ApplyError> {
-        let found = InFlight { base_offset: header.base_offset, crc: header.crc, bytes: header.bytes };
+        let found = InFlightBatch { base_offset: header.base_offset, crc: header.crc, bytes: header.bytes };
         if self.term != term || self.in_flight.front() != Some(&found) {
             return Err(ApplyError::Speculation { index });
         }
@@ -296,21 +306,25 @@ impl LeaderState {
         self.in_flight_bytes -= found.bytes;
         if header.is_control() {
             self.transactions.marker_applied(header.producer_id, header.base_offset);
-        } else if let Some((_, count)) = self.producers.get_mut(&header.producer_id) {
-            *count -= 1;
-            if *count == 0 {
+        } else if let Some(producer) = self.producers.get_mut(&header.producer_id) {
+            producer.batches -= 1;
+            if producer.batches == 0 {
                 self.producers.remove(&header.producer_id);
             }
+        }
+        if self.in_flight.is_empty() {
+            assert_eq!(self.in_flight_bytes, 0, "bytes are in flight only with a batch");
+            assert!(self.producers.is_empty(), "a producer is in flight only with a batch");
         }
         Ok(())
     }
 
     /// The leadership is over: producers with batches in flight have to send them again before later ones.
     pub(crate) fn end(self, retries: &mut PendingRetries) {
-        for (id, (producer, in_flight)) in self.producers {
-            for count in [in_flight as usize, 1] {
-                if let Some(base_sequence) = producer.first_of_last(count) {
-                    retries.expect(id, producer.epoch(), base_sequence, None);
+        for (id, producer) in self.producers {
+            for count in [producer.batches as usize, 1] {
+                if let Some(base_sequence) = producer.state.first_of_last(count) {
+                    retries.expect(id, producer.state.epoch(), base_sequence, None);
                 }
             }
         }
@@ -322,7 +336,7 @@ fn stale(header: &BatchHeader, current: i16) -> StageError {
     StageError::StaleProducerEpoch { producer_id: header.producer_id, epoch: header.producer_epoch, current }
 }
 
-fn check(batches: &[Bytes]) -> Result<Vec<BatchHeader>, StageError> {
+fn parse_headers(batches: &[Bytes]) -> Result<Vec<BatchHeader>, StageError> {
     if batches.is_empty() {
         return Err(BatchError::Empty.into());
     }

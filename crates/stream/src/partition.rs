@@ -18,14 +18,14 @@ use crate::producer::ActiveProducer;
 use crate::state::{ApplyError, PartitionSnapshot, PartitionState};
 use crate::{CommittedBatch, OpenTransaction, TransactionIndex, marker};
 
-/// See the module.
+/// One replica of a partition.
 #[derive(Clone, Debug)]
 pub struct Partition {
     state: PartitionState,
     /// Offset of the first record that this replica has. Others may have older ones: it began with a checkpoint.
     first_offset: i64,
     leader: Option<LeaderState>,
-    /// This node's own: they outlast a leadership.
+    /// The batches that this node has refused and expects again. They outlast a leadership.
     retries: PendingRetries,
 }
 
@@ -91,7 +91,8 @@ impl Partition {
     /// Offset below which all records are decided: they belong to no transaction, or to one that has ended.
     #[must_use]
     pub fn last_stable_offset(&self) -> i64 {
-        let (start, end) = (self.log_start_offset(), self.next_offset());
+        let start = self.log_start_offset();
+        let end = self.next_offset();
         self.state.transactions.as_ref().map_or(end, |it| it.index().last_stable_offset(start, end))
     }
 
@@ -170,9 +171,9 @@ impl Partition {
         self.leader.as_ref().map(|leader| leader.term)
     }
 
-    /// Assigns offsets to batches, all or none, and changes nothing: propose the payloads in order, in one proposal,
-    /// and call [`Partition::staged`] for each one accepted. `wall` is the leader's clock. Checksums are not looked
-    /// at: whoever took the batches from the network did.
+    /// Assigns offsets to all batches or to none, and changes nothing. Propose the payloads in order, and call
+    /// [`Partition::staged`] for each accepted one. `wall` is the leader's clock. The caller has verified the
+    /// checksums.
     ///
     /// # Errors
     /// See [`StageError`]; for a request of several batches that is partly a retry, `OutOfOrderSequence`.
@@ -181,7 +182,8 @@ impl Partition {
         leader.stage(&self.state, &self.retries, batches, wall)
     }
 
-    /// The same for the batches of [`crate::restored::without_gaps`], which keep their offsets. So a repeat writes nothing twice.
+    /// Like [`Partition::stage`], for the batches of [`crate::restored::without_gaps`]. They keep their offsets, so a
+    /// retry writes nothing twice.
     ///
     /// # Errors
     /// `NotNext` unless they continue the partition; `Busy` while earlier ones are in flight.
@@ -189,7 +191,8 @@ impl Partition {
         self.leader.as_ref().ok_or(StageError::NotLeading)?.stage_restored(&self.state, batches)
     }
 
-    /// The same for the end of a transaction. Its coordinator is told once the marker is applied.
+    /// Like [`Partition::stage`], for the marker that ends a transaction. The coordinator is told once the marker is
+    /// applied.
     ///
     /// # Errors
     /// [`StageError::Duplicate`], with the same meaning, if the transaction has ended already; `NotLeading`.
@@ -207,7 +210,7 @@ impl Partition {
         }
     }
 
-    /// The proposal of a staged batch was accepted: the next one follows it.
+    /// Records that Raft has accepted a staged batch, so that the next batch gets the offsets after it.
     ///
     /// # Panics
     /// If the batches are not handed over in the order in which they were staged, or this replica does not lead:
@@ -221,7 +224,7 @@ impl Partition {
         }
     }
 
-    /// Applies a committed entry. A batch comes back for the readers.
+    /// Applies a committed entry. If the entry is a batch, returns it for the readers.
     ///
     /// # Errors
     /// The entry does not continue the partition. That is a bug or damage, and fatal for the group.

@@ -1,4 +1,4 @@
-//! What a consumer may get from a partition on this node, decided without I/O.
+//! Decides, without I/O, which records a consumer gets from a partition on this node.
 //!
 //! A reader is fed with [`Update`]s. It indexes every committed batch, keeps the recent ones in memory, and answers
 //! fetches and offset lookups with a plan: bytes at hand, a range of the log to read, or nothing yet. Everything it
@@ -166,7 +166,7 @@ impl Reader {
         }
     }
 
-    /// Takes in news.
+    /// Applies an update from the partition's replica.
     ///
     /// # Errors
     /// It does not fit what came before.
@@ -199,6 +199,10 @@ impl Reader {
             self.tail_bytes -= oldest.data.len();
             self.tail.pop_front();
         }
+        assert!(
+            self.tail.back().is_none_or(|newest| newest.last_offset + 1 == self.high_watermark),
+            "the batches in memory end at the high watermark"
+        );
         Ok(())
     }
 
@@ -246,7 +250,7 @@ impl Reader {
         self.transactions.last_stable_offset(self.log_start_offset, self.high_watermark)
     }
 
-    /// Where the records end that a consumer may have.
+    /// The offset below which a consumer may read.
     fn end(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,
@@ -254,8 +258,8 @@ impl Reader {
         }
     }
 
-    /// What a consumer of committed records gets of the batches that a plan brought: those that are decided, and the aborted
-    /// transactions that it finds in them. `offset` is where it reads on, perhaps within the first batch.
+    /// Cuts the fetched batches at the last stable offset, and returns them with the aborted transactions among them.
+    /// `offset` is the consumer's position, which may lie within the first batch.
     #[must_use]
     pub fn decided(&self, offset: i64, mut batches: Vec<Bytes>) -> (Vec<Bytes>, Vec<AbortedTransaction>) {
         // They were deleted while they were read, and nobody knows any more which of them were aborted.
@@ -325,19 +329,27 @@ impl Reader {
             return FetchPlan::OutOfRange;
         }
         let end = self.end(isolation);
+        assert!(end <= self.high_watermark, "the last stable offset never exceeds the high watermark");
         if offset >= end {
             return FetchPlan::Wait;
         }
         if self.tail.front().is_some_and(|batch| batch.base_offset <= offset) {
-            return FetchPlan::Tail(self.tail_from((offset, end), bytes_max, min_one));
+            return FetchPlan::Tail(self.tail_from(offset, end, bytes_max, min_one));
         }
         if let Some(range) = self.archived_range(offset) {
             let bytes = bytes_max.min(usize::try_from(range.bytes).unwrap_or(usize::MAX));
             let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX);
-            let (low, high, seek) = (range.first, range.last, Some(Seek::Offset(offset)));
-            return match bytes_max == 0 && !min_one {
-                true => FetchPlan::Tail(Vec::new()),
-                false => FetchPlan::ReadLog { low, high, bytes_max, from_offset: offset, seek, bytes },
+            if bytes_max == 0 && !min_one {
+                return FetchPlan::Tail(Vec::new());
+            }
+            let seek = Some(Seek::Offset(offset));
+            return FetchPlan::ReadLog {
+                low: range.first,
+                high: range.last,
+                bytes_max,
+                from_offset: offset,
+                seek,
+                bytes,
             };
         }
         let mut range: Option<(u64, u64)> = None;
@@ -359,7 +371,7 @@ impl Reader {
         }
     }
 
-    fn tail_from(&self, (offset, end): (i64, i64), bytes_max: usize, min_one: bool) -> Vec<Bytes> {
+    fn tail_from(&self, offset: i64, end: i64, bytes_max: usize, min_one: bool) -> Vec<Bytes> {
         let first = self.tail.partition_point(|batch| batch.last_offset < offset);
         let mut out: Vec<Bytes> = Vec::new();
         let mut bytes = 0usize;

@@ -17,7 +17,7 @@ use crate::{CommittedBatch, PartitionCommand};
 /// Dates that a partition keeps. The records of an older one count as written at the next.
 const DATES_MAX: usize = 64;
 
-/// What the entries of a partition add up to. Nothing that depends on the node or its role is in here.
+/// The state that follows from a partition's entries. It holds nothing that depends on the node or its role.
 #[derive(Clone, Debug)]
 pub(crate) struct PartitionState {
     epoch_base: u32,
@@ -97,26 +97,47 @@ impl PartitionState {
     }
 
     pub(crate) fn snapshot(&self) -> PartitionSnapshot {
-        let PartitionState { epoch_base, log_start_offset, next_offset, producers, log_digest, .. } = self;
+        // No `..`: a new field must not compile until it is stored.
+        let PartitionState {
+            epoch_base,
+            log_start_offset,
+            next_offset,
+            producers,
+            log_digest,
+            groups,
+            coordinated_transactions,
+            transactions,
+            dates,
+        } = self;
         PartitionSnapshot {
             epoch_base: *epoch_base,
             log_start_offset: *log_start_offset,
             next_offset: *next_offset,
             log_digest: *log_digest,
             producers: if planted(Plant::ArchiveForgetsProducers) { BTreeMap::new() } else { producers.to_map() },
-            groups: self.groups.as_ref().map(|groups| groups.snapshot()),
-            transactions: self.transactions.as_ref().map(|transactions| transactions.snapshot()),
-            coordinated_transactions: self.coordinated_transactions.as_ref().map(|it| it.snapshot()),
-            dates: Some(self.dates.clone()).filter(|dates| !dates.is_empty()),
+            groups: groups.as_ref().map(|groups| groups.snapshot()),
+            transactions: transactions.as_ref().map(|transactions| transactions.snapshot()),
+            coordinated_transactions: coordinated_transactions.as_ref().map(|it| it.snapshot()),
+            dates: Some(dates.clone()).filter(|dates| !dates.is_empty()),
         }
     }
 
     pub(crate) fn restore(snapshot: PartitionSnapshot) -> PartitionState {
-        let PartitionSnapshot { epoch_base, log_start_offset, next_offset, log_digest, .. } = snapshot;
-        let groups = snapshot.groups.map(|groups| Box::new(Groups::restore(groups)));
-        let transactions = snapshot.transactions.map(|it| Box::new(TransactionTable::restore(it)));
+        let PartitionSnapshot {
+            epoch_base,
+            log_start_offset,
+            next_offset,
+            log_digest,
+            producers,
+            groups,
+            transactions,
+            coordinated_transactions,
+            dates,
+        } = snapshot;
+        let groups = groups.map(|groups| Box::new(Groups::restore(groups)));
+        let transactions = transactions.map(|it| Box::new(TransactionTable::restore(it)));
         let is_open = |id| transactions.as_ref().is_some_and(|it| it.open().contains_key(&id));
-        let producers = ProducerTable::from_map(snapshot.producers, is_open);
+        let producers = ProducerTable::from_map(producers, is_open);
         PartitionState {
             epoch_base,
             log_start_offset,
@@ -124,9 +145,9 @@ impl PartitionState {
             producers,
             log_digest,
             groups,
-            coordinated_transactions: snapshot.coordinated_transactions.map(|it| Box::new(Transactions::restore(it))),
+            coordinated_transactions: coordinated_transactions.map(|it| Box::new(Transactions::restore(it))),
             transactions,
-            dates: snapshot.dates.unwrap_or_default(),
+            dates: dates.unwrap_or_default(),
         }
     }
 
@@ -183,8 +204,10 @@ impl PartitionState {
         Ok(Some(header))
     }
 
-    /// Takes in a batch that [`PartitionState::check`] found right.
+    /// Adds a batch that [`PartitionState::check`] has accepted.
     pub(crate) fn append(&mut self, index: u64, term: u64, header: &BatchHeader, data: &Bytes) -> CommittedBatch {
+        assert_eq!(header.base_offset, self.next_offset, "offsets are contiguous");
+        assert!(header.last_offset_delta >= 0, "every batch advances the high watermark");
         self.next_offset = header.last_offset() + 1;
         let base_offset = header.base_offset;
         self.log_digest = hash64(&[self.log_digest, index, term, base_offset as u64, u64::from(header.crc)]);
@@ -227,7 +250,7 @@ impl PartitionState {
         Ok(())
     }
 
-    /// Remembers what an idempotent producer wrote.
+    /// Records the sequence and the transaction of an idempotent producer's batch.
     pub(crate) fn remember_producer(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
             self.transactions.get_or_insert_default().write(header);
@@ -243,7 +266,7 @@ impl PartitionState {
         }
     }
 
-    /// Forgets a part of them, and the table with the last one.
+    /// Changes the transaction table, and drops the table once it is empty.
     pub(crate) fn change_transactions(&mut self, change: impl FnOnce(&mut TransactionTable)) {
         if let Some(mut transactions) = self.transactions.take() {
             change(&mut transactions);

@@ -125,10 +125,12 @@ impl TransactionTable {
 
     /// A batch of a transaction: its first here, or a further one.
     pub(crate) fn write(&mut self, header: &BatchHeader) {
-        let (epoch, last_timestamp) = (header.producer_epoch, header.max_timestamp);
+        let epoch = header.producer_epoch;
+        let last_timestamp = header.max_timestamp;
         let new = OpenTransaction { epoch, first_offset: header.base_offset, last_timestamp };
         let open = self.open.entry(header.producer_id).or_insert(new);
-        (open.epoch, open.last_timestamp) = (epoch, last_timestamp);
+        open.epoch = epoch;
+        open.last_timestamp = last_timestamp;
         self.first_offsets.insert(open.first_offset);
         self.index.undecided = self.first_offsets.first().copied();
         if planted(Plant::StableOffsetOfNewest) {
@@ -145,7 +147,12 @@ impl TransactionTable {
         }
         let Some(open) = self.open.remove(&producer_id) else { return false };
         self.first_offsets.remove(&open.first_offset);
-        self.index.undecided = self.first_offsets.first().copied();
+        let undecided = self.first_offsets.first().copied();
+        assert!(
+            undecided.is_none() || undecided >= self.index.undecided || planted(Plant::StableOffsetOfNewest),
+            "the end of a transaction never moves the last stable offset back"
+        );
+        self.index.undecided = undecided;
         if !marker.commit {
             let stable = self.index.undecided.unwrap_or(offset + 1);
             let first_offset = open.first_offset;
@@ -166,8 +173,14 @@ impl TransactionTable {
     }
 
     pub(crate) fn snapshot(&self) -> TransactionTableSnapshot {
-        let aborted = self.index.aborted.values().copied().collect();
-        TransactionTableSnapshot { open: self.open.clone(), ended: self.ended.to_map(), aborted }
+        // `first_offsets` and `undecided` are derived from `open`.
+        let TransactionTable { open, first_offsets: _, ended, index: TransactionIndex { undecided: _, aborted } } =
+            self;
+        TransactionTableSnapshot {
+            open: open.clone(),
+            ended: ended.to_map(),
+            aborted: aborted.values().copied().collect(),
+        }
     }
 
     pub(crate) fn restore(snapshot: TransactionTableSnapshot) -> TransactionTable {

@@ -18,34 +18,35 @@ use crate::{Acks, Produce, Request, Target};
 
 /// The producer ids of the outbox, one per incarnation of the cluster, in turns; no client writes under them.
 const PRODUCER_IDS: std::ops::RangeInclusive<i64> = 1..=PRODUCER_ID_RESERVED_MAX;
-/// After a failed publication, or a trim that does not show.
+/// The delay after a failed publication, or before a trim that has not shown is proposed again.
 const RETRY: Millis = Millis(200);
 
-/// Under which the events of this incarnation of the cluster are published.
+/// The producer id under which this incarnation of the cluster publishes its events.
 pub(crate) fn producer_id(metadata: &Metadata) -> i64 {
     let (first, last) = PRODUCER_IDS.into_inner();
     let turn = metadata.cluster_incarnation.0 % last.unsigned_abs();
     first.saturating_add_unsigned(turn)
 }
 
-/// What of the outbox is under way.
+/// The leader's progress in publishing the outbox.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    under_way: BTreeSet<u64>,
+    in_flight: BTreeSet<u64>,
     done: BTreeSet<u64>,
-    /// Published through here.
+    /// All events up to this sequence are published.
     trimmed: u64,
-    /// When that was last proposed as a trim, if it was.
+    /// The time at which `trimmed` was last proposed as a trim.
     trim_proposed: Option<Mono>,
     retry_at: Option<Mono>,
 }
 
 impl Outbox {
-    /// Leadership changed: what this node had under way is forgotten. Publishing again does no harm.
+    /// Forgets the events in flight after a change of leadership. Publishing them again does no harm.
     pub fn reset(&mut self) {
         *self = Outbox::default();
     }
 
+    /// Publishes the next events, if this node leads `__meta`.
     pub fn drive(&mut self, view: &View<'_>) -> Vec<Action> {
         let metadata = view.metadata;
         if !view.leads_meta() || metadata.outbox.is_empty() {
@@ -66,14 +67,14 @@ impl Outbox {
         // lost with this leadership would leave the next leader with events that the partition no longer remembers.
         let waiting = metadata.outbox.values().take(window).filter(|event| {
             let sequence = event.sequence;
-            sequence > self.trimmed && !self.under_way.contains(&sequence) && !self.done.contains(&sequence)
+            sequence > self.trimmed && !self.in_flight.contains(&sequence) && !self.done.contains(&sequence)
         });
         for event in waiting.collect::<Vec<_>>() {
             let Some(batch) = encode(event, metadata) else {
                 actions.push(Action::Fail(format!("event {} is too large for a record batch", event.sequence)));
                 return actions;
             };
-            self.under_way.insert(event.sequence);
+            self.in_flight.insert(event.sequence);
             let produce = Request::Produce(Produce { group, acks: Acks::All, batches: vec![batch] });
             let name = Internal::Publish { sequence: event.sequence };
             actions.push(Action::Ask(name, Target::Leader(group), produce));
@@ -81,22 +82,23 @@ impl Outbox {
         actions
     }
 
-    /// Drops what was published, again if the state does not show it after a while.
+    /// Proposes to drop the published events, and repeats the proposal if the state does not show it in time.
     fn trim(&mut self, metadata: &Metadata, now: Mono) -> Option<Action> {
         let untrimmed = metadata.outbox.get_min().is_some_and(|(first, _)| *first <= self.trimmed);
         let waits = self.trim_proposed.is_some_and(|at| now.since(at) < RETRY);
-        (untrimmed && !waits).then(|| {
-            mark_if(Mark::OutboxTrimRepeated, || self.trim_proposed.is_some());
-            self.trim_proposed = Some(now);
-            Action::Propose(Command::TrimOutbox { through: self.trimmed })
-        })
+        if !untrimmed || waits {
+            return None;
+        }
+        mark_if(Mark::OutboxTrimRepeated, || self.trim_proposed.is_some());
+        self.trim_proposed = Some(now);
+        Some(Action::Propose(Command::TrimOutbox { through: self.trimmed }))
     }
 
-    /// What came of publishing an event.
+    /// Handles the outcome of publishing an event.
     pub fn published(&mut self, sequence: u64, ok: bool, metadata: &Metadata, now: Mono) -> Option<Action> {
-        if !self.under_way.remove(&sequence) {
+        if !self.in_flight.remove(&sequence) {
             mark(Mark::EventPublishedForOldLeader);
-            return None; // Of an earlier leadership.
+            return None; // An earlier leadership published this event.
         }
         if !ok && !planted(Plant::OutboxIgnoresFailures) {
             mark(Mark::EventNotPublished);
@@ -111,7 +113,9 @@ impl Outbox {
             through = Some(next);
             next += 1;
         }
-        self.trimmed = through?;
+        let through = through?;
+        assert!(through > self.trimmed, "the published prefix of the outbox only grows");
+        self.trimmed = through;
         self.trim_proposed = None;
         self.trim(metadata, now)
     }

@@ -7,7 +7,7 @@ use metadata::{Command, Metadata, NodeLifecycle};
 
 use crate::view::View;
 
-/// VMs whose owners are gone, and those on nodes that are to be free of them.
+/// Deletes the VMs whose owner's lease has ended, and evicts VMs from nodes that hand over their work.
 pub(super) fn plan_evictions(metadata: &Metadata) -> Vec<Command> {
     let mut commands = Vec::new();
     for vm in metadata.vms.values() {
@@ -26,11 +26,12 @@ pub(super) fn plan_evictions(metadata: &Metadata) -> Vec<Command> {
     commands
 }
 
-/// Nodes for at most `most` pending VMs. If there are more they take turns, so that those that fit nowhere hold up no others.
-pub(super) fn plan_vms(view: &View<'_>, most: usize, turn: &mut usize) -> Vec<Command> {
+/// Places at most `vms_max` pending VMs. If more are pending, `offset` rotates through them, so that VMs which fit
+/// nowhere do not block the others.
+pub(super) fn plan_vms(view: &View<'_>, vms_max: usize, offset: &mut usize) -> Vec<Command> {
     let waits = |vm: &&VmRecord| vm.phase == VmPhase::Pending && vm.desired == VmDesired::Running;
     let waiting: Vec<_> = view.metadata.vms.values().filter(waits).collect();
-    *turn = if *turn + most < waiting.len() { *turn + most } else { 0 };
+    *offset = if *offset + vms_max < waiting.len() { *offset + vms_max } else { 0 };
     let mut commands = Vec::new();
     if waiting.is_empty() {
         return commands;
@@ -39,7 +40,7 @@ pub(super) fn plan_vms(view: &View<'_>, most: usize, turn: &mut usize) -> Vec<Co
     if let Some(own) = hosts.iter_mut().find(|host| host.node == view.me()) {
         own.without_kvm = view.without_kvm.map(str::to_owned);
     }
-    for vm in waiting.into_iter().skip(*turn).take(most) {
+    for vm in waiting.into_iter().skip(*offset).take(vms_max) {
         match place(&view.metadata.vm_demand(vm, &vm.spec), &hosts) {
             Placement::On { node, why } => {
                 if let Some(host) = hosts.iter_mut().find(|host| host.node == node) {

@@ -92,7 +92,7 @@ impl NodeCore {
 
     /// Whether the tables were current once in this process.
     pub(crate) fn tables_are_current(&self) -> bool {
-        if self.is_first() { self.own.vms.is_current() } else { self.siblings.standing.current }
+        if self.is_first() { self.local.vms.is_current() } else { self.siblings.standing.current }
     }
 
     fn mail(&mut self, to: EngineId, letter: Letter) {
@@ -126,7 +126,7 @@ impl NodeCore {
 
     /// Tells the other engines what is new in the tables.
     pub(crate) fn share_tables(&mut self) {
-        let standing = Standing { current: self.own.vms.is_current(), session: self.own.session.id() };
+        let standing = Standing { current: self.local.vms.is_current(), session: self.local.session.id() };
         let (siblings, applied) = (&mut self.siblings, self.replicas.metadata.applied);
         let changed = std::mem::take(&mut siblings.changed) || siblings.standing != standing || siblings.told.is_none();
         if changed || std::mem::take(&mut siblings.keys_due) && siblings.told != Some(applied) {
@@ -139,7 +139,7 @@ impl NodeCore {
 
     fn take_tables(&mut self, metadata: Metadata, standing: Standing, changed: bool) {
         (self.siblings.standing, self.siblings.told) = (standing, Some(metadata.applied));
-        self.own.session.adopt(standing.session);
+        self.local.session.adopt(standing.session);
         self.peers.follow(&self.replicas.metadata.nodes, &metadata);
         self.replicas.metadata.replace(metadata);
         self.partitions_due |= changed;

@@ -1,5 +1,6 @@
-//! The seam at which state machines with a deciding leader plug in: [`Told`] in, [`Wanted`] out. Their replicated half is a part of
-//! [`stream::Partition`], which gives them log, checkpoints and transfer to new replicas.
+//! The interface for state machines whose leader decides: [`CoordinatorEvent`]s go in, [`CoordinatorAction`]s come out.
+//! Their replicated half is a part of [`stream::Partition`], which provides the log, checkpoints and the transfer to new
+//! replicas.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,38 +18,40 @@ use crate::errors::error;
 use crate::origin::Origin;
 use crate::{Reply, RequestError};
 
-/// What the leader knows of what it coordinates.
+/// The state that the leader of a coordinating partition keeps in memory.
 pub(crate) struct Coordinating {
-    pub leads: Leads,
+    pub coordinator: ActiveCoordinator,
     pub next_ticket: u64,
-    pub asked: BTreeMap<Ticket, Origin>,
+    /// The origins of the requests that have no answer yet.
+    pub waiting: BTreeMap<Ticket, Origin>,
     /// Proposals, by the index of their entry, each with the last ticket that was given out before it.
     pub proposed: BTreeMap<u64, (Token, Ticket)>,
     /// This node is known to have led when the requests up to this one arrived.
     pub confirmed: Ticket,
 }
 
-/// The leader's half of each kind. It is dropped when the leadership ends.
-pub(crate) enum Leads {
+/// The coordinator that runs on the leader. It is dropped when the leadership ends.
+pub(crate) enum ActiveCoordinator {
     Groups(Box<Coordinator>),
     Transactions(Box<TransactionCoordinator>),
 }
 
-/// What can be asked of a coordinator.
-pub(crate) enum Asked {
+/// A client's request to a coordinator.
+pub(crate) enum CoordinatorRequest {
     Groups(GroupsRequest),
     Transactions {
         request: TransactionsRequest,
-        /// One that nobody else has or gets.
+        /// A fresh producer id, in case the request needs one.
         producer_id: Option<i64>,
     },
 }
 
-impl Asked {
-    /// Whether it may fill the log. Members stay members on a full disk, transactions end, and what is deleted makes room.
+impl CoordinatorRequest {
+    /// Whether the request could fill the log. On a full disk, members can still stay in their groups, transactions can
+    /// end, and deletions make room.
     pub fn is_refused_on_full_disk(&self) -> bool {
         match self {
-            Asked::Groups(request) => {
+            CoordinatorRequest::Groups(request) => {
                 matches!(
                     request,
                     GroupsRequest::Join(_)
@@ -57,24 +60,24 @@ impl Asked {
                         | GroupsRequest::CommitInTransaction(..)
                 ) || matches!(request, GroupsRequest::ConsumerHeartbeat(heartbeat) if heartbeat.member_epoch == 0)
             }
-            Asked::Transactions { request, .. } => {
+            CoordinatorRequest::Transactions { request, .. } => {
                 matches!(request, TransactionsRequest::Init(_) | TransactionsRequest::Add(_))
             }
         }
     }
 }
 
-/// What a coordinator has to know.
-pub(crate) enum Told {
-    Asked(Ticket, Asked),
+/// An input to a coordinator.
+pub(crate) enum CoordinatorEvent {
+    Request(Ticket, CoordinatorRequest),
     Applied(Token),
     Refused(Token),
     Ended(GroupId, InTransaction),
-    Time,
+    Tick,
 }
 
-/// What it wants to be done.
-pub(crate) enum Wanted {
+/// An output of a coordinator, which the engine carries out.
+pub(crate) enum CoordinatorAction {
     Answer(Ticket, Result<Reply, RequestError>),
     Propose(Token, PartitionCommand),
     EndIn { partition: GroupId, marker: Marker },
@@ -98,110 +101,126 @@ impl Topics for KnownTopics<'_> {
     }
 
     fn version(&self) -> u64 {
-        // What comes has a new number, and what goes is missing.
+        // A new partition raises the first number, and a deleted one lowers the second.
         hash64(&[self.0.groups_given_out(), self.0.partitions.len() as u64, self.0.acls.digest()])
     }
 }
 
-/// What there is to see.
-pub(crate) struct Sight<'a> {
+/// The replicated state and the time, as a coordinator sees them during one step.
+pub(crate) struct CoordinatorView<'a> {
     pub groups: Option<&'a Groups>,
     pub transactions: Option<&'a Transactions>,
     pub topics: KnownTopics<'a>,
     pub now: Now,
 }
 
-impl Leads {
-    pub fn begin(kind: CoordinatorKind, sight: &Sight<'_>, seed: u64) -> Leads {
+impl ActiveCoordinator {
+    pub fn begin(kind: CoordinatorKind, view: &CoordinatorView<'_>, seed: u64) -> Self {
         match kind {
             CoordinatorKind::ConsumerGroups => {
-                sight.with_groups(|view| Leads::Groups(Box::new(Coordinator::begin(view, seed))))
+                Self::Groups(Box::new(view.with_groups(|view| Coordinator::begin(view, seed))))
             }
-            CoordinatorKind::Transactions => sight.with_transactions(None, |view| {
-                let coordinator = TransactionCoordinator::begin(view);
-                Leads::Transactions(Box::new(coordinator))
-            }),
+            CoordinatorKind::Transactions => {
+                Self::Transactions(Box::new(view.with_transactions(None, TransactionCoordinator::begin)))
+            }
         }
     }
 
-    pub fn tell(&mut self, sight: &Sight<'_>, told: Told) -> Vec<Wanted> {
-        match (self, told) {
-            (Leads::Groups(leads), told) => {
-                let actions = sight.with_groups(|view| match told {
-                    Told::Asked(ticket, Asked::Groups(request)) => Ok(leads.request(view, ticket, request)),
-                    Told::Asked(ticket, Asked::Transactions { .. }) => Err(ticket),
-                    Told::Applied(token) => Ok(leads.applied(view, token)),
-                    Told::Refused(token) => Ok(leads.refused(view, token)),
-                    Told::Time => Ok(leads.tick(view)),
-                    Told::Ended(..) => Ok(Vec::new()),
-                });
-                wanted(actions.map(|actions| actions.into_iter().map(Wanted::from).collect()))
-            }
-            (Leads::Transactions(leads), told) => {
-                let producer_id = match &told {
-                    Told::Asked(_, Asked::Transactions { producer_id, .. }) => *producer_id,
+    pub fn handle(&mut self, view: &CoordinatorView<'_>, event: CoordinatorEvent) -> Vec<CoordinatorAction> {
+        match self {
+            Self::Groups(coordinator) => view.with_groups(|view| handle_for_groups(coordinator, view, event)),
+            Self::Transactions(coordinator) => {
+                let producer_id = match &event {
+                    CoordinatorEvent::Request(_, CoordinatorRequest::Transactions { producer_id, .. }) => *producer_id,
                     _ => None,
                 };
-                let actions = sight.with_transactions(producer_id, |view| match told {
-                    Told::Asked(ticket, Asked::Transactions { request, .. }) => {
-                        Ok(leads.request(view, ticket, request))
-                    }
-                    Told::Asked(ticket, Asked::Groups(_)) => Err(ticket),
-                    Told::Applied(token) => Ok(leads.applied(view, token)),
-                    Told::Refused(token) => Ok(leads.refused(view, token)),
-                    Told::Time => Ok(leads.tick(view)),
-                    Told::Ended(partition, transaction) => Ok(leads.ended(view, partition, transaction)),
-                });
-                wanted(actions.map(|actions| actions.into_iter().map(Wanted::from).collect()))
+                view.with_transactions(producer_id, |view| handle_for_transactions(coordinator, view, event))
             }
         }
     }
 
     pub fn wake_at(&self) -> Option<base::Mono> {
         match self {
-            Leads::Groups(leads) => leads.wake_at(),
-            Leads::Transactions(leads) => leads.wake_at(),
+            Self::Groups(coordinator) => coordinator.wake_at(),
+            Self::Transactions(coordinator) => coordinator.wake_at(),
         }
     }
 
+    /// Ends the coordinator, and returns the tickets that it has not answered.
     pub fn end(self) -> Vec<Ticket> {
         match self {
-            Leads::Groups(leads) => leads.end(),
-            Leads::Transactions(leads) => leads.end(),
+            Self::Groups(coordinator) => coordinator.end(),
+            Self::Transactions(coordinator) => coordinator.end(),
         }
     }
 }
 
-/// Whoever asks one kind of coordinator for what the other one does has mistaken the group.
-fn wanted(actions: Result<Vec<Wanted>, Ticket>) -> Vec<Wanted> {
-    actions.unwrap_or_else(|ticket| {
-        let refusal = error(ErrorCode::InvalidArgument, "these replicas coordinate something else");
-        vec![Wanted::Answer(ticket, Err(refusal))]
-    })
+fn handle_for_groups(
+    coordinator: &mut Coordinator,
+    view: &View<'_>,
+    event: CoordinatorEvent,
+) -> Vec<CoordinatorAction> {
+    let actions = match event {
+        CoordinatorEvent::Request(ticket, CoordinatorRequest::Groups(request)) => {
+            coordinator.request(view, ticket, request)
+        }
+        CoordinatorEvent::Request(ticket, CoordinatorRequest::Transactions { .. }) => return refuse_wrong_kind(ticket),
+        CoordinatorEvent::Applied(token) => coordinator.applied(view, token),
+        CoordinatorEvent::Refused(token) => coordinator.refused(view, token),
+        CoordinatorEvent::Tick => coordinator.tick(view),
+        CoordinatorEvent::Ended(..) => Vec::new(),
+    };
+    actions.into_iter().map(CoordinatorAction::from).collect()
 }
 
-impl From<Action> for Wanted {
-    fn from(action: Action) -> Wanted {
+fn handle_for_transactions(
+    coordinator: &mut TransactionCoordinator,
+    view: &TransactionsView<'_>,
+    event: CoordinatorEvent,
+) -> Vec<CoordinatorAction> {
+    let actions = match event {
+        CoordinatorEvent::Request(ticket, CoordinatorRequest::Transactions { request, .. }) => {
+            coordinator.request(view, ticket, request)
+        }
+        CoordinatorEvent::Request(ticket, CoordinatorRequest::Groups(_)) => return refuse_wrong_kind(ticket),
+        CoordinatorEvent::Applied(token) => coordinator.applied(view, token),
+        CoordinatorEvent::Refused(token) => coordinator.refused(view, token),
+        CoordinatorEvent::Tick => coordinator.tick(view),
+        CoordinatorEvent::Ended(partition, transaction) => coordinator.ended(view, partition, transaction),
+    };
+    actions.into_iter().map(CoordinatorAction::from).collect()
+}
+
+/// Refuses a request that was meant for the other kind of coordinator.
+fn refuse_wrong_kind(ticket: Ticket) -> Vec<CoordinatorAction> {
+    let refusal = error(ErrorCode::InvalidArgument, "these replicas coordinate something else");
+    vec![CoordinatorAction::Answer(ticket, Err(refusal))]
+}
+
+impl From<Action> for CoordinatorAction {
+    fn from(action: Action) -> CoordinatorAction {
         match action {
-            Action::Propose(token, command) => Wanted::Propose(token, PartitionCommand::Groups(command)),
-            Action::Answer(ticket, reply) => Wanted::Answer(ticket, Ok(Reply::Groups(reply))),
+            Action::Propose(token, command) => CoordinatorAction::Propose(token, PartitionCommand::Groups(command)),
+            Action::Answer(ticket, reply) => CoordinatorAction::Answer(ticket, Ok(Reply::Groups(reply))),
         }
     }
 }
 
-impl From<TransactionAction> for Wanted {
-    fn from(action: TransactionAction) -> Wanted {
+impl From<TransactionAction> for CoordinatorAction {
+    fn from(action: TransactionAction) -> CoordinatorAction {
         match action {
             TransactionAction::Propose(token, command) => {
-                Wanted::Propose(token, PartitionCommand::Transactions(command))
+                CoordinatorAction::Propose(token, PartitionCommand::Transactions(command))
             }
-            TransactionAction::Answer(ticket, reply) => Wanted::Answer(ticket, Ok(Reply::Transactions(reply))),
-            TransactionAction::EndIn { partition, marker } => Wanted::EndIn { partition, marker },
+            TransactionAction::Answer(ticket, reply) => {
+                CoordinatorAction::Answer(ticket, Ok(Reply::Transactions(reply)))
+            }
+            TransactionAction::EndIn { partition, marker } => CoordinatorAction::EndIn { partition, marker },
         }
     }
 }
 
-impl Sight<'_> {
+impl CoordinatorView<'_> {
     fn settings(&self) -> Settings {
         let number = |setting| self.topics.0.cluster_number(setting);
         Settings {
@@ -227,7 +246,8 @@ impl Sight<'_> {
     }
 
     fn with_transactions<T>(&self, producer_id: Option<i64>, call: impl FnOnce(&TransactionsView<'_>) -> T) -> T {
-        let (none, producer_id) = (Transactions::default(), Cell::new(producer_id));
+        let none = Transactions::default();
+        let producer_id = Cell::new(producer_id);
         let transactions = self.transactions.unwrap_or(&none);
         call(&TransactionsView { settings: self.settings(), transactions, now: self.now, producer_id: &producer_id })
     }

@@ -16,9 +16,9 @@ pub(crate) mod state_publisher;
 pub(crate) mod superseded;
 pub(crate) mod vms;
 
-/// What this node does on its own account, whoever leads.
+/// The controllers that run on every node, whether or not it leads anything.
 #[derive(Default)]
-pub(crate) struct OwnParts {
+pub(crate) struct LocalControllers {
     pub session: session::Session,
     pub vms: vms::VmSide,
     pub superseded: superseded::Superseded,

@@ -1,4 +1,4 @@
-//! The VMs of this node: what the reconciler asks for, and reports on their way to `__meta`.
+//! The VMs of this node: runs the reconciler, and sends the hypervisor side's reports to `__meta`.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use crate::origin::Internal;
 use crate::view::{Action, View};
 use crate::{Effect, Reply, Request, RequestError, Target};
 
-/// After a report that could not be taken.
+/// The delay before a report that the cluster did not take is sent again.
 const RETRY: Millis = Millis(200);
 
 /// Whether this node's view of the tables is known to be recent enough to act on.
@@ -29,9 +29,9 @@ pub(crate) struct VmSide {
     pub reconciler: Reconciler,
     /// Reports that the cluster has not taken yet, in order.
     reports: VecDeque<VmReport>,
-    /// The first of them is under way.
+    /// The first report is in flight.
     reporting: bool,
-    /// After a report that could not be taken (a full disk, a deadline).
+    /// The time of the next try, after a report has failed (a full disk, a deadline).
     retry_at: Option<Mono>,
     current: Current,
     dirty: bool,
@@ -46,7 +46,7 @@ impl VmSide {
         self.current == Current::Yes
     }
 
-    /// The node's hypervisor side reports.
+    /// Queues a report from this node's hypervisor side for `__meta`.
     pub fn reported(&mut self, report: VmReport) {
         let start = compute::StartId { vm: report.vm, epoch: report.epoch, incarnation: report.incarnation };
         if report.event == VmReportEvent::Fenced && self.reconciler.is_unlimited(start) {
@@ -66,11 +66,12 @@ impl VmSide {
         }
     }
 
-    /// Acts on the tables, but never on those that a restarted process finds in its journal before it knows that they
-    /// are current: the VM may have been moved or deleted meanwhile.
+    /// Renews leases, reconciles, and sends the next report. A restarted process first confirms that its tables are
+    /// current, because a VM may have been moved or deleted meanwhile.
     pub fn drive(&mut self, view: &View<'_>) -> Vec<Action> {
         let mut actions = Vec::new();
-        if std::mem::replace(&mut self.leases_for, view.metadata.applied) != view.metadata.applied {
+        if self.leases_for != view.metadata.applied {
+            self.leases_for = view.metadata.applied;
             self.reconciler.leases.follow(view.me(), view.metadata.vms.values());
         }
         if let Some(starts) = self.reconciler.leases.ask(view.now.mono) {
@@ -122,7 +123,8 @@ impl VmSide {
         Some(Action::Ask(Internal::VmReport, Target::Leader(GroupId::META), command))
     }
 
-    /// The cluster took a report, or refused it as stale; either way it is done with. Otherwise it is sent again.
+    /// Handles the outcome of a report. A report that was applied or refused as stale is finished. Any other is sent
+    /// again.
     pub fn report_done(
         &mut self,
         request: Request,
@@ -132,14 +134,14 @@ impl VmSide {
         self.reporting = false;
         self.dirty = true;
         let Request::Command(Command::ReportVm { report, .. }) = request else { return None };
-        // Refused for reasons of the session, not of the VM: nothing was judged.
+        // These refusals concern the session, so the report itself was not looked at.
         let unjudged = |code: &ErrorCode| matches!(code, ErrorCode::Busy | ErrorCode::UnknownSession);
         let taken = match outcome {
             Ok(Reply::Command { result: CommandResult::Refused { code, .. }, .. }) => !unjudged(code),
             outcome => matches!(outcome, Ok(Reply::Command { .. })),
         };
         if !taken {
-            // Never at once: the same refusal would come back inside this very call.
+            // An immediate retry would get the same refusal inside this very call.
             mark(Mark::VmReportRepeated);
             self.retry_at = Some(view.now.mono.plus(RETRY));
             return None;
@@ -151,18 +153,24 @@ impl VmSide {
         self.report_next(view)
     }
 
-    /// The leader has answered a renewal. Its word counts even if this node's tables are behind.
+    /// Extends the leases that the leader has renewed. The leader's answer counts even if this node's tables are
+    /// behind.
     pub fn renewed(&mut self, outcome: Result<Reply, RequestError>, view: &View<'_>) -> Vec<Action> {
         let granted = if let Ok(Reply::VmsRenewed(granted)) = outcome { granted } else { Vec::new() };
         let Some(until) = self.reconciler.leases.answered(&granted, view.now.mono) else { return Vec::new() };
         self.dirty = true;
-        let running =
-            granted.into_iter().filter(|start| self.reconciler.runs(*start) && !self.reconciler.is_unlimited(*start));
-        let actions = running.map(|start| match view.metadata.vms.get(&start.vm).map(|vm| vm.fencing()) {
-            Some(Fencing::Requested) => VmAction::Fence { start, until },
-            _ => VmAction::Renew { vm: start.vm, epoch: start.epoch, lease: VmLease::Until(until) },
-        });
-        actions.map(|action| Action::Effect(Effect::Vm(action))).collect()
+        let mut actions = Vec::new();
+        for start in granted {
+            if !self.reconciler.runs(start) || self.reconciler.is_unlimited(start) {
+                continue;
+            }
+            let action = match view.metadata.vms.get(&start.vm).map(|vm| vm.fencing()) {
+                Some(Fencing::Requested) => VmAction::Fence { start, until },
+                _ => VmAction::Renew { vm: start.vm, epoch: start.epoch, lease: VmLease::Until(until) },
+            };
+            actions.push(Action::Effect(Effect::Vm(action)));
+        }
+        actions
     }
 
     pub fn barrier_done(&mut self, current: bool) -> Option<Action> {

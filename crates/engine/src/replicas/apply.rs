@@ -1,4 +1,4 @@
-//! The one ordered applier: committed entries to state machines, and what becomes of whoever waits for them.
+//! Applies committed entries to their state machines in order, and answers the requests that wait for them.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ impl Replicas {
     pub(super) fn apply_entry(&mut self, group: GroupId, entry: Entry, now: Now) {
         let Some(replica) = self.groups.get_mut(&group) else { return };
         if entry.index != replica.applied + 1 {
-            let (index, applied) = (entry.index, replica.applied);
+            let index = entry.index;
+            let applied = replica.applied;
             return self.fatal(format!("group {group}: entry {index} is to be applied behind entry {applied}"));
         }
         if entry.kind == EntryKind::Membership {
@@ -82,23 +83,24 @@ impl Replicas {
         }
     }
 
+    /// Advances the applied index, and answers the requests whose outcome this entry decides.
     fn applied(&mut self, group: GroupId, entry: Entry, command: Option<AppliedCommand>) {
         let Some(replica) = self.groups.get_mut(&group) else { return };
         replica.applied = entry.index;
         replica.applied_term = entry.term;
         let result = command.as_ref().map(|command| &command.result);
-        let start = replica.partition().map_or(0, |partition| partition.log_start_offset());
+        let log_start_offset = replica.partition().map_or(0, |partition| partition.log_start_offset());
         let mut answers: Vec<Answer> = Vec::new();
         if let Some(waiter) = replica.waiters.remove(&entry.index) {
-            answers.push(settle(entry.index, &entry, &waiter, result, start));
+            answers.push(settle(entry.index, &entry, &waiter, result, log_start_offset));
         }
         // An entry of a newer term at or below a waiter's place means that the waiter's entry is gone.
-        if replica.waiters.first_key_value().is_some_and(|(_, w)| w.term < entry.term) {
+        if replica.waiters.first_key_value().is_some_and(|(_, waiter)| waiter.term < entry.term) {
             let (lost, kept): (BTreeMap<_, _>, _) =
-                std::mem::take(&mut replica.waiters).into_iter().partition(|(_, w)| w.term < entry.term);
+                std::mem::take(&mut replica.waiters).into_iter().partition(|(_, waiter)| waiter.term < entry.term);
             mark(Mark::WaiterLostToNewerTerm);
             replica.waiters = kept;
-            answers.extend(lost.iter().map(|(index, waiter)| settle(*index, &entry, waiter, result, start)));
+            answers.extend(lost.iter().map(|(index, waiter)| settle(*index, &entry, waiter, result, log_start_offset)));
         }
         let begins_term = entry.kind == EntryKind::Noop && replica.role == Role::Leader && replica.term == entry.term;
         if group == GroupId::META {
@@ -108,7 +110,7 @@ impl Replicas {
     }
 }
 
-/// What becomes of somebody who waited for the entry at `index`, now that `entry` is applied.
+/// The answer for the request that waits for the entry at `index`, now that `entry` is applied.
 fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandResult>, log_start_offset: i64) -> Answer {
     let kept = index == entry.index && waiter.term == entry.term || planted(Plant::ReplacedEntryAnswered);
     let lost = |what: &str| -> Result<Reply, RequestError> {

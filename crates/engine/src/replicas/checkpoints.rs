@@ -204,7 +204,7 @@ impl Replicas {
         let Some(entry) = self.groups.get(&group) else { return };
         if let GroupStage::Birth(birth) = &entry.stage {
             if birth.meta.index == index {
-                self.born(group, now);
+                self.on_first_checkpoint_durable(group, now);
             }
             return;
         }

@@ -191,13 +191,14 @@ impl Replicas {
             return self.archiver.want(group);
         }
         self.cleaner.rolling = None;
-        let dispensable = self.dispensable(group, peers, now.mono);
-        self.cleaner.round = dispensable.and_then(|last| self.plan_round(group, &last, through > 0, now.wall));
+        let compactable = self.last_compactable_segment(group, peers, now.mono);
+        self.cleaner.round = compactable.and_then(|last| self.plan_round(group, &last, through > 0, now.wall));
         self.continue_round(now);
     }
 
-    /// The last segment of which no follower within reach lacks anything: it would have to fetch the whole partition anew.
-    fn dispensable(&mut self, group: GroupId, peers: &Peers, now: Mono) -> Option<Segment> {
+    /// The last segment that every reachable follower has completely. A follower that lacks a compacted entry would
+    /// have to fetch the whole partition again.
+    fn last_compactable_segment(&mut self, group: GroupId, peers: &Peers, now: Mono) -> Option<Segment> {
         let reachable = |of: &&ReplicaProgress| {
             node_of(&self.metadata, peers, group, of.replica).is_some_and(|node| peers.reachable(node, now))
         };

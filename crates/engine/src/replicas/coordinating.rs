@@ -18,7 +18,10 @@ use stream::PartitionCommand;
 use super::group::Machine;
 use super::{News, Replicas};
 use crate::errors::error;
-use crate::machines::coordinators::{Asked, Coordinating, KnownTopics, Leads, Sight, Told, Wanted};
+use crate::machines::coordinators::{
+    ActiveCoordinator, Coordinating, CoordinatorAction, CoordinatorEvent, CoordinatorRequest, CoordinatorView,
+    KnownTopics,
+};
 use crate::origin::Origin;
 use crate::{Reply, RequestError};
 
@@ -46,34 +49,39 @@ fn deletes(command: &PartitionCommand) -> bool {
 }
 
 impl Replicas {
-    /// This node leads a partition from now on. If that coordinates, so does the node.
+    /// Starts a coordinator if the partition that this node now leads is a coordinating one.
     pub(super) fn begin_coordinating(&mut self, group: GroupId, term: u64, now: Now) {
         let record = self.metadata.partitions.get(&group);
         let Some(kind) = record.and_then(|record| record.coordinates) else { return };
         let seed = hash64(&[group.0, term, now.wall.0.cast_unsigned()]);
-        let Some(leads) = self.sight(group, now).map(|sight| Leads::begin(kind, &sight, seed)) else { return };
+        let Some(view) = self.coordinator_view(group, now) else { return };
+        let coordinator = ActiveCoordinator::begin(kind, &view, seed);
         let Some(entry) = self.groups.get_mut(&group) else { return };
-        let (asked, proposed) = (BTreeMap::new(), BTreeMap::new());
-        entry.coordinating =
-            Some(Box::new(Coordinating { leads, next_ticket: 0, asked, proposed, confirmed: Ticket(0) }));
+        entry.coordinating = Some(Box::new(Coordinating {
+            coordinator,
+            next_ticket: 0,
+            waiting: BTreeMap::new(),
+            proposed: BTreeMap::new(),
+            confirmed: Ticket(0),
+        }));
         self.coordinated.insert(group);
     }
 
-    /// It leads no more: whoever waits has to ask another node.
+    /// Ends the coordinator after a step-down. Waiting clients are told to ask another node.
     pub(super) fn stop_coordinating(&mut self, group: GroupId) {
         self.coordinated.remove(&group);
         let Some(coordinating) = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };
-        let Coordinating { leads, asked, .. } = *coordinating;
-        let waiting = leads.end();
-        debug_assert_eq!(waiting.len(), asked.len(), "each ticket is answered once");
-        for origin in asked.into_values() {
+        let Coordinating { coordinator, waiting, .. } = *coordinating;
+        let unanswered = coordinator.end();
+        debug_assert_eq!(unanswered.len(), waiting.len(), "each ticket is answered once");
+        for origin in waiting.into_values() {
             self.answer(origin, Err(error(ErrorCode::LeaderChanged, "another node coordinates this from now on")));
         }
     }
 
-    /// Takes what is asked of a coordinator.
+    /// Passes a request to the group's coordinator.
     ///
     /// # Errors
     /// Another node is the coordinator.
@@ -81,7 +89,7 @@ impl Replicas {
         &mut self,
         origin: Origin,
         group: GroupId,
-        asked: Asked,
+        request: CoordinatorRequest,
         now: Now,
     ) -> Result<(), RequestError> {
         let entry = self.groups.get_mut(&group).filter(|entry| entry.active);
@@ -90,19 +98,19 @@ impl Replicas {
         };
         coordinating.next_ticket += 1;
         let ticket = Ticket(coordinating.next_ticket);
-        coordinating.asked.insert(ticket, origin);
-        self.coordinate(group, now, Told::Asked(ticket, asked));
+        coordinating.waiting.insert(ticket, origin);
+        self.coordinate(group, now, CoordinatorEvent::Request(ticket, request));
         Ok(())
     }
 
-    /// An entry of a partition was applied. If its coordinator waits for it, it goes on.
+    /// Tells the coordinator that the entry at `index` is applied, if the coordinator proposed it.
     pub(super) fn coordinator_applied(&mut self, group: GroupId, index: u64, now: Now) {
         let coordinating = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.as_mut());
         if let Some(coordinating) = coordinating
             && let Some((token, ticket)) = coordinating.proposed.remove(&index)
         {
             coordinating.confirmed = ticket;
-            self.coordinate(group, now, Told::Applied(token));
+            self.coordinate(group, now, CoordinatorEvent::Applied(token));
         }
     }
 
@@ -114,33 +122,34 @@ impl Replicas {
         transaction: InTransaction,
         now: Now,
     ) {
-        self.coordinate(coordinator, now, Told::Ended(partition, transaction));
+        self.coordinate(coordinator, now, CoordinatorEvent::Ended(partition, transaction));
     }
 
-    /// Sessions end, joins are over, transactions take too long: whatever is due by now.
+    /// Ticks the coordinators that have a timer due, such as a session, join or transaction timeout.
     pub fn drive_coordinators(&mut self, now: Now) {
         let due = |group: &GroupId| {
             let coordinating = self.groups.get(group).and_then(|entry| entry.coordinating.as_ref());
-            coordinating.and_then(|it| it.leads.wake_at()).is_some_and(|at| at <= now.mono)
+            coordinating.and_then(|it| it.coordinator.wake_at()).is_some_and(|at| at <= now.mono)
         };
         for group in self.coordinated.iter().copied().filter(due).collect::<Vec<_>>() {
-            self.coordinate(group, now, Told::Time);
+            self.coordinate(group, now, CoordinatorEvent::Tick);
         }
     }
 
-    /// Tells the coordinator something, and carries out what it wants.
-    fn coordinate(&mut self, group: GroupId, now: Now, told: Told) {
+    /// Passes an event to the coordinator, and carries out the resulting actions.
+    fn coordinate(&mut self, group: GroupId, now: Now, event: CoordinatorEvent) {
         let Some(mut coordinating) = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };
-        let may_delete = !matches!(told, Told::Time) || self.clocks.confirms(now);
-        let mut told = VecDeque::from([told]);
-        while let Some(next) = told.pop_front() {
-            let Some(wanted) = self.sight(group, now).map(|sight| coordinating.leads.tell(&sight, next)) else { break };
-            for one in wanted {
-                match one {
-                    Wanted::Answer(ticket, reply) => {
-                        let Some(origin) = coordinating.asked.remove(&ticket) else { continue };
+        let may_delete = !matches!(event, CoordinatorEvent::Tick) || self.clocks.confirms(now);
+        let mut events = VecDeque::from([event]);
+        while let Some(event) = events.pop_front() {
+            let Some(view) = self.coordinator_view(group, now) else { break };
+            let actions = coordinating.coordinator.handle(&view, event);
+            for action in actions {
+                match action {
+                    CoordinatorAction::Answer(ticket, reply) => {
+                        let Some(origin) = coordinating.waiting.remove(&ticket) else { continue };
                         match reply {
                             Ok(reply) if ticket > coordinating.confirmed && must_be_current(&reply) => {
                                 self.tell(News::AnswerIfLeader(group, origin, reply));
@@ -148,16 +157,16 @@ impl Replicas {
                             reply => self.answer(origin, reply),
                         }
                     }
-                    Wanted::Propose(token, command) if !may_delete && deletes(&command) => {
-                        told.push_back(Told::Refused(token))
+                    CoordinatorAction::Propose(token, command) if !may_delete && deletes(&command) => {
+                        events.push_back(CoordinatorEvent::Refused(token))
                     }
-                    Wanted::Propose(token, command) => match self.propose_command(group, &command, now) {
+                    CoordinatorAction::Propose(token, command) => match self.propose_command(group, &command, now) {
                         Ok(index) => {
                             coordinating.proposed.insert(index, (token, Ticket(coordinating.next_ticket)));
                         }
-                        Err(_) => told.push_back(Told::Refused(token)),
+                        Err(_) => events.push_back(CoordinatorEvent::Refused(token)),
                     },
-                    Wanted::EndIn { partition, marker } => {
+                    CoordinatorAction::EndIn { partition, marker } => {
                         self.tell(News::EndTransaction { coordinator: group, partition, marker });
                     }
                 }
@@ -168,9 +177,13 @@ impl Replicas {
         }
     }
 
-    fn sight(&self, group: GroupId, now: Now) -> Option<Sight<'_>> {
+    fn coordinator_view(&self, group: GroupId, now: Now) -> Option<CoordinatorView<'_>> {
         let Machine::Partition(partition) = &self.groups.get(&group)?.machine else { return None };
-        let (groups, transactions) = (partition.groups(), partition.coordinated_transactions());
-        Some(Sight { groups, transactions, topics: KnownTopics(&self.metadata), now })
+        Some(CoordinatorView {
+            groups: partition.groups(),
+            transactions: partition.coordinated_transactions(),
+            topics: KnownTopics(&self.metadata),
+            now,
+        })
     }
 }

@@ -16,7 +16,7 @@ use super::stats::GroupStats;
 use crate::machines::coordinators::Coordinating;
 use crate::origin::Origin;
 
-/// What a replica's entries are applied to.
+/// The state machine to which a replica's entries are applied.
 pub(crate) enum Machine {
     /// The tables of `__meta`, which everything reads: [`super::Replicas::metadata`].
     Meta,
@@ -38,7 +38,7 @@ pub(crate) enum GroupStage {
     Running,
 }
 
-/// Somebody who waits for an entry.
+/// A request that waits for the entry that it proposed in `term`.
 pub(crate) struct Waiter {
     pub term: u64,
     pub what: Awaited,
@@ -63,6 +63,26 @@ impl Awaited {
     }
 }
 
+/// A produce request that is answered with the offset of its first record.
+#[derive(Clone, Copy)]
+pub(crate) struct PendingProduce {
+    pub origin: Origin,
+    pub base_offset: i64,
+}
+
+/// A retry of batches that the partition has taken before. It is answered once the original is applied.
+pub(crate) struct Retry {
+    pub produce: PendingProduce,
+    pub last_offset: i64,
+}
+
+/// A round of the journal that holds entries of a replica, and is not durable yet.
+#[derive(Clone, Copy)]
+pub(crate) struct InFlightRound {
+    pub number: u64,
+    pub last_index: u64,
+}
+
 /// One replica of a group on this node.
 pub(crate) struct Group {
     pub replica: ReplicaId,
@@ -70,40 +90,38 @@ pub(crate) struct Group {
     pub stage: GroupStage,
     pub applied: u64,
     pub applied_term: u64,
-    /// As of `applied`.
+    /// The membership as of `applied`.
     pub membership: Membership,
     /// Of a partition, the newest table of `__meta` that a change of its members up to `applied` was based on.
     pub basis: u64,
     pub role: Role,
     pub term: u64,
-    /// Leads, and has applied its own Noop: proposals are taken.
+    /// The replica leads and has applied its own Noop, so it takes proposals.
     pub active: bool,
-    /// Since when it is, or was last.
+    /// The time at which the replica last became active.
     pub led_since: Option<Mono>,
-    /// Who waits for which index to be applied.
+    /// Requests by the index that must be applied before they are answered.
     pub waiters: BTreeMap<u64, Waiter>,
-    /// acks=1: who waits for which index to be durable here.
-    pub unsynced: BTreeMap<u64, (Origin, i64)>,
-    /// Rounds under way: (round, last index appended in it).
-    pub rounds: VecDeque<(u64, u64)>,
-    /// Repeats of batches that are still in flight: (last offset, who, base offset).
-    pub repeats: Vec<(i64, Origin, i64)>,
+    /// Requests with acks=1, by the index that must be durable here before they are answered.
+    pub unsynced: BTreeMap<u64, PendingProduce>,
+    pub rounds: VecDeque<InFlightRound>,
+    pub repeats: Vec<Retry>,
     pub stats: GroupStats,
-    /// As of its last entry in the archive, if there is one.
+    /// The partition as of its last archived entry.
     pub archived: Option<Box<Archived>>,
     /// The records in the log.
     pub spans: Spans,
     /// The records below this offset are in no file of the log once the last sweep has ended.
     pub swept_below: i64,
-    /// Of its compaction.
+    /// The delays of the partition's compaction.
     pub delays: Delays,
     /// Some of its records cannot be read, and others have them.
     pub damaged: bool,
     /// Records that cannot be read, and that nobody else has, by the offset of the first.
     pub lost: BTreeMap<i64, LostRecords>,
-    /// While it leads: when it last looked for silent producers, and where the partition ended.
+    /// On the leader: the time of the last search for idle producers, and the partition's end at that time.
     pub looked: Option<(Mono, i64)>,
-    /// While it leads, and coordinates consumer groups.
+    /// On the leader of a coordinating partition: the coordinator.
     pub coordinating: Option<Box<Coordinating>>,
     update: Update,
 }

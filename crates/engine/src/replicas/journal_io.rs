@@ -9,9 +9,9 @@ use wire::{Entry, RecordsPull};
 
 use super::raft_io::Step;
 use super::{News, Replicas};
+use crate::Effect;
 use crate::limits::LOG_READS_FOR_OTHERS_MAX;
 use crate::origin::Origin;
-use crate::{Effect, Reply};
 
 /// Why something is being read from the journal.
 pub(crate) enum ReadFor {
@@ -34,7 +34,8 @@ pub(crate) enum ReadFor {
 }
 
 impl ReadFor {
-    /// Asked for from outside, as often as somebody likes; the others are bounded by the groups that are here.
+    /// Whether a client or another node has asked for the read. Only those reads need a limit: the others are bounded
+    /// by the groups on this node.
     fn is_for_others(&self) -> bool {
         matches!(self, ReadFor::Consumer(..) | ReadFor::Serve { .. } | ReadFor::ServeRecords { .. })
     }
@@ -89,7 +90,8 @@ fn with_remedy(error: &journal::JournalError) -> String {
 }
 
 impl Replicas {
-    /// Takes the next thing that the journal has to say, if there is one; its steps and news come before the next.
+    /// Handles the journal's next output, and returns whether there was one. The resulting steps and news must be taken
+    /// before the next call.
     pub fn next_from_journal(&mut self, now: Now) -> bool {
         let Some(output) = self.journal.poll() else { return false };
         match output {
@@ -123,27 +125,30 @@ impl Replicas {
         self.reads.under_way()
     }
 
+    /// All rounds up to `round` are durable: tells Raft, and answers the produce requests with acks=1.
     fn persisted(&mut self, round: u64, now: Now) {
+        assert!(round < self.next_round, "round {round} is durable, so it must have been appended");
         self.stats.rounds_persisted(round, now.mono);
         self.raft.persisted(round);
-        let mut answers = Vec::new();
+        let mut synced = Vec::new();
         self.appending.retain(|id| {
             let Some(group) = self.groups.get_mut(id) else { return false };
-            let mut durable = 0;
-            while let Some((number, last)) = group.rounds.front().copied()
-                && number <= round
+            let mut durable_index = 0;
+            while let Some(oldest) = group.rounds.front().copied()
+                && oldest.number <= round
             {
-                durable = last;
+                durable_index = oldest.last_index;
                 group.rounds.pop_front();
             }
-            if durable > 0 && !group.unsynced.is_empty() {
-                let rest = group.unsynced.split_off(&(durable + 1));
-                answers.extend(std::mem::replace(&mut group.unsynced, rest).into_values());
+            while let Some(oldest) = group.unsynced.first_entry()
+                && *oldest.key() <= durable_index
+            {
+                synced.push(oldest.remove());
             }
             !group.rounds.is_empty()
         });
-        for (origin, base_offset) in answers {
-            self.answer(origin, Ok(Reply::Produced { base_offset, log_start_offset: 0 }));
+        for produce in synced {
+            self.answer_produced(produce);
         }
     }
 

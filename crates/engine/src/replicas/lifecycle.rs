@@ -65,8 +65,8 @@ impl Replicas {
         self.journal.checkpoint(checkpoint);
     }
 
-    /// A birth checkpoint is durable: the replica may speak.
-    pub(super) fn born(&mut self, group: GroupId, now: Now) {
+    /// Starts a new replica in Raft. It must not send anything before its first checkpoint is durable.
+    pub(super) fn on_first_checkpoint_durable(&mut self, group: GroupId, now: Now) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
         let GroupStage::Birth(checkpoint) = std::mem::replace(&mut entry.stage, GroupStage::Running) else { return };
         entry.applied = checkpoint.meta.index;

@@ -52,7 +52,7 @@ use self::raft_io::Step;
 use self::retention::RetentionClock;
 pub(crate) use self::stats::Stats;
 use crate::limits::CACHED_SEGMENTS_MAX;
-pub(crate) use crate::machines::coordinators::Asked;
+pub(crate) use crate::machines::coordinators::CoordinatorRequest;
 use crate::machines::{StateBudget, Tables};
 use crate::node::clocks::Clocks;
 use crate::origin::Origin;

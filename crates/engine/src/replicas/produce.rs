@@ -10,22 +10,22 @@ use stream::{ActiveProducer, StageError};
 use wire::{Entry, EntryKind};
 
 use super::Replicas;
-use super::group::{Awaited, Group, Waiter};
+use super::group::{Awaited, Group, PendingProduce, Retry, Waiter};
 use super::journal_io::ReadFor;
 use crate::errors::{busy, error};
 use crate::limits::LOG_READS_FOR_OTHERS_MAX;
 use crate::origin::Origin;
 use crate::{Acks, Produce, ReadLog, Reply, RequestError};
 
-/// Why records were not taken. Nothing changed.
+/// The reason why a partition did not take records. Nothing has changed.
 #[derive(Clone)]
 pub(crate) enum NotTaken {
     /// The same batches will come again, and later ones of the same producers have to wait for them.
     ForNow(RequestError),
-    /// The same, as Raft says.
+    /// Like `ForNow`, but Raft has refused the proposal.
     Refused(ProposeError),
     ForGood(RequestError),
-    /// The coordinator of the producer's transaction is to be asked whether the partition belongs to it.
+    /// The transaction's coordinator must first confirm that the partition belongs to the transaction.
     Unverified {
         producer_id: i64,
         epoch: i16,
@@ -33,7 +33,8 @@ pub(crate) enum NotTaken {
 }
 
 impl Replicas {
-    /// Assigns offsets, proposes, and notes who waits for what, in a partition that this node leads.
+    /// Assigns offsets to the batches, proposes them, and registers the request for its answer. This node must lead the
+    /// partition.
     pub fn produce(&mut self, origin: Origin, produce: &Produce, now: Now) -> Result<(), NotTaken> {
         let group = produce.group;
         let Some(replica) = self.groups.get_mut(&group) else {
@@ -53,9 +54,10 @@ impl Replicas {
             let message = format!("group {group} is not a partition");
             return Err(NotTaken::ForGood(error(ErrorCode::InvalidArgument, message)));
         };
-        let staged = match self.metadata.is_restoring(group) {
-            true => partition.stage_restored(&produce.batches),
-            false => partition.stage(&produce.batches, now.wall),
+        let staged = if self.metadata.is_restoring(group) {
+            partition.stage_restored(&produce.batches)
+        } else {
+            partition.stage(&produce.batches, now.wall)
         };
         let staged = match staged {
             Ok(staged) => staged,
@@ -66,7 +68,7 @@ impl Replicas {
                     let events = self.metadata.topics.get(metadata::EVENTS_TOPIC);
                     events.is_some_and(|topic| topic.partitions.contains(&group))
                 });
-                replica.repeats.push((last_offset, origin, base_offset));
+                replica.repeats.push(Retry { produce: PendingProduce { origin, base_offset }, last_offset });
                 self.settle_repeats(group);
                 return Ok(());
             }
@@ -83,26 +85,26 @@ impl Replicas {
             }
         };
         let base_offset = staged.first().map_or(-1, |first| first.base_offset);
-        let mut last = None;
+        let mut last_proposed = None;
         for batch in &staged {
             let proposal = Proposal { group, term, kind: EntryKind::Batch, data: batch.data.clone() };
             let proposed = self.propose(proposal, now);
             if (proposed.is_ok() || planted(Plant::SpeculateThoughRefused))
-                && let Some(partition) = self.groups.get_mut(&group).and_then(|g| g.partition())
+                && let Some(partition) = self.groups.get_mut(&group).and_then(Group::partition)
             {
                 partition.staged(batch);
             }
-            // Between two proposals of one request nothing happens that could refuse the second but not the first
-            // (all of it fits what Raft takes uncommitted), so a refusal leaves no trace.
-            last = Some(proposed.map_err(NotTaken::Refused)?.index);
+            // The whole request fits into Raft's limit for uncommitted bytes, so Raft refuses either the first batch or
+            // none. A refusal therefore leaves no trace.
+            last_proposed = Some(proposed.map_err(NotTaken::Refused)?);
         }
-        if let Some(index) = last {
-            self.await_produced(origin, group, produce.acks, Waiting { index, term, base_offset });
+        if let Some(proposed) = last_proposed {
+            self.await_produced(PendingProduce { origin, base_offset }, group, produce.acks, proposed);
         }
         Ok(())
     }
 
-    /// `None`: no replica of the partition runs here.
+    /// The producers that a partition remembers. Returns `None` if no replica of the partition runs here.
     pub fn active_producers(&mut self, group: GroupId) -> Option<Vec<ActiveProducer>> {
         Some(self.groups.get_mut(&group).filter(|replica| replica.running())?.partition()?.active_producers())
     }
@@ -113,7 +115,7 @@ impl Replicas {
     }
 
     /// The coordinator of a producer's transaction says that the partition belongs to it.
-    pub fn verified(&mut self, group: GroupId, (producer_id, epoch): (i64, i16), number: u64) {
+    pub fn verified(&mut self, group: GroupId, producer_id: i64, epoch: i16, number: u64) {
         if let Some(partition) = self.groups.get_mut(&group).and_then(Group::partition) {
             partition.verified(producer_id, epoch, number);
         }
@@ -139,7 +141,7 @@ impl Replicas {
         let staged = match partition.stage_marker(marker, now.wall) {
             Ok(staged) => staged,
             Err(StageError::Duplicate { base_offset, last_offset }) => {
-                replica.repeats.push((last_offset, origin, base_offset));
+                replica.repeats.push(Retry { produce: PendingProduce { origin, base_offset }, last_offset });
                 self.settle_repeats(group);
                 return Ok(());
             }
@@ -155,12 +157,11 @@ impl Replicas {
         if let Some(partition) = self.groups.get_mut(&group).and_then(Group::partition) {
             partition.staged(&staged);
         }
-        let waiting = Waiting { index: proposed.index, term, base_offset: staged.base_offset };
-        self.await_produced(origin, group, Acks::All, waiting);
+        self.await_produced(PendingProduce { origin, base_offset: staged.base_offset }, group, Acks::All, proposed);
         Ok(())
     }
 
-    /// Notes who waits for a command that this node proposed to `__meta`.
+    /// Registers a request that waits for a command which this node has proposed to `__meta`.
     pub fn await_command(&mut self, origin: Origin, proposed: Proposed) {
         if let Some(meta) = self.groups.get_mut(&GroupId::META) {
             let what = Awaited::Command(origin);
@@ -168,53 +169,54 @@ impl Replicas {
         }
     }
 
-    /// Later batches of the same idempotent producers have to wait for these.
+    /// Makes later batches of the same idempotent producers wait until these are sent again.
     pub fn expect_retry(&mut self, produce: &Produce, wall: Wall) {
         if let Some(partition) = self.groups.get_mut(&produce.group).and_then(Group::partition) {
             partition.expect_retry(&produce.batches, wall);
         }
     }
 
-    fn await_produced(&mut self, origin: Origin, group: GroupId, acks: Acks, waiting: Waiting) {
-        let Waiting { index, term, base_offset } = waiting;
+    /// Answers the request, or lets it wait for its last entry, as `acks` demands.
+    fn await_produced(&mut self, produce: PendingProduce, group: GroupId, acks: Acks, last: Proposed) {
         let Some(replica) = self.groups.get_mut(&group) else { return };
+        assert!(last.index > replica.applied, "group {group}: a new proposal lies beyond the applied index");
         match acks {
             Acks::Leader if !planted(Plant::AcksOneBeforeDurable) => {
-                replica.unsynced.insert(index, (origin, base_offset));
+                replica.unsynced.insert(last.index, produce);
             }
             Acks::All if !planted(Plant::AnsweredBeforeCommit) => {
-                let what = Awaited::Produced { origin, base_offset };
-                replica.waiters.insert(index, Waiter { term, what });
+                let what = Awaited::Produced { origin: produce.origin, base_offset: produce.base_offset };
+                replica.waiters.insert(last.index, Waiter { term: last.term, what });
             }
-            Acks::None | Acks::Leader | Acks::All => {
-                self.answer(origin, Ok(Reply::Produced { base_offset, log_start_offset: 0 }));
-            }
+            Acks::None | Acks::Leader | Acks::All => self.answer_produced(produce),
         }
     }
 
-    /// Answers repeats whose original is applied by now.
+    pub(super) fn answer_produced(&mut self, produce: PendingProduce) {
+        self.answer(produce.origin, Ok(Reply::Produced { base_offset: produce.base_offset, log_start_offset: 0 }));
+    }
+
+    /// Answers the retries whose original is applied by now.
     pub fn settle_repeats(&mut self, group: GroupId) {
         let Some(replica) = self.groups.get_mut(&group) else { return };
         if replica.repeats.is_empty() {
             return;
         }
         let Some(next_offset) = replica.partition().map(|partition| partition.next_offset()) else { return };
-        let (done, waiting) =
-            std::mem::take(&mut replica.repeats).into_iter().partition(|(last, ..)| *last < next_offset);
-        replica.repeats = waiting;
-        let done: Vec<_> = done;
-        for (_, origin, base_offset) in done {
-            self.answer(origin, Ok(Reply::Produced { base_offset, log_start_offset: 0 }));
+        let applied: Vec<Retry> = replica.repeats.extract_if(.., |retry| retry.last_offset < next_offset).collect();
+        for retry in applied {
+            self.answer_produced(retry.produce);
         }
     }
 
-    /// After a step-down: who waits only for this node's disk, or for an original that may be lost, is told. Who waits for a
-    /// majority goes on: what became of the entry mostly shows a moment later, and a hand-over is to fail nothing.
+    /// After a step-down, fails the requests that wait only for this node's disk, or for an original that may be lost.
+    /// Requests that wait for a majority keep waiting: their outcome usually shows a moment later, and a hand-over
+    /// should fail nothing.
     pub fn fail_unsynced(&mut self, group: GroupId) {
         let Some(replica) = self.groups.get_mut(&group) else { return };
         let mut origins: Vec<_> =
-            std::mem::take(&mut replica.unsynced).into_values().map(|(origin, _)| origin).collect();
-        origins.extend(std::mem::take(&mut replica.repeats).into_iter().map(|(_, origin, _)| origin));
+            std::mem::take(&mut replica.unsynced).into_values().map(|produce| produce.origin).collect();
+        origins.extend(std::mem::take(&mut replica.repeats).into_iter().map(|retry| retry.produce.origin));
         for origin in origins {
             mark(Mark::WaiterLostAtStepDown);
             let lost = error(ErrorCode::LeaderChanged, "the leader changed before the records were on disk");
@@ -222,14 +224,14 @@ impl Replicas {
         }
     }
 
-    /// The log was replaced by a checkpoint: nobody will ever see here what became of the entries waited for.
+    /// Fails the waiting requests after a checkpoint has replaced the log. This node will never see their entries.
     pub(super) fn fail_replaced(&mut self, group: GroupId) {
         let why = "the leader changed, and this node cannot tell whether the request was carried out";
         self.fail_waiting(group, Mark::WaiterLostToSnapshot, why);
     }
 
-    /// The disk is stuck: what became of entries in groups that this node does not lead any more is not seen here until it
-    /// moves, and others know it by now. While it leads, nobody does.
+    /// While the disk is stuck, fails the waiting requests of groups that this node no longer leads. It cannot learn
+    /// their outcome until the disk responds, but the new leader knows it.
     pub fn fail_led_elsewhere(&mut self) {
         if planted(Plant::StuckWaitersKept) {
             return;
@@ -243,7 +245,7 @@ impl Replicas {
         }
     }
 
-    /// Whoever waits for entries of a group is told that their outcome is unknown here.
+    /// Tells all requests that wait for entries of a group that their outcome is unknown here.
     fn fail_waiting(&mut self, group: GroupId, reached: Mark, why: &str) {
         let waiters = self.groups.get_mut(&group).map(|g| std::mem::take(&mut g.waiters)).unwrap_or_default();
         for waiter in waiters.into_values() {
@@ -252,10 +254,10 @@ impl Replicas {
         }
     }
 
-    /// A group goes away: nobody waits for it any more.
+    /// Fails all requests that wait for a group which is being removed.
     pub(super) fn abandon(&mut self, group: Group, reason: &str) {
-        let mut origins: Vec<_> = group.unsynced.into_values().map(|(origin, _)| origin).collect();
-        origins.extend(group.repeats.into_iter().map(|(_, origin, _)| origin));
+        let mut origins: Vec<_> = group.unsynced.into_values().map(|produce| produce.origin).collect();
+        origins.extend(group.repeats.into_iter().map(|retry| retry.produce.origin));
         origins.extend(group.waiters.into_values().map(|waiter| waiter.what.origin()));
         for origin in origins {
             self.answer(origin, Err(error(ErrorCode::NotFound, reason)));
@@ -291,11 +293,4 @@ impl Replicas {
         };
         self.answer(origin, outcome);
     }
-}
-
-/// What a produce request waits for.
-struct Waiting {
-    index: u64,
-    term: u64,
-    base_offset: i64,
 }

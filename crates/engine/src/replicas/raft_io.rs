@@ -8,12 +8,12 @@ use journal::{GroupAppend, Round};
 use multiraft::{Committed, Install, LogRead, Output, Proposal, ProposeError, Proposed, Refused, Role, RoleChange};
 use wire::{Entry, Membership, RaftMessage, RaftMessageKind};
 
-use super::group::{Group, Machine};
+use super::group::{Group, InFlightRound, Machine};
 use super::journal_io::ReadFor;
 use super::{News, Replicas, RoleNews};
 use crate::limits::EARLY_VOTES_MAX;
 
-/// What is still to be done, one after the other.
+/// One piece of Raft's output that remains to be carried out. Steps run in order.
 pub(super) enum Step {
     Role(RoleChange),
     Members(GroupId, Membership),
@@ -29,13 +29,13 @@ pub(super) enum Step {
 }
 
 impl Replicas {
-    /// A message of another node's replica.
+    /// Takes a Raft message from a replica on another node.
     pub fn on_message(&mut self, from: NodeId, group: GroupId, message: RaftMessage, now: Now) {
         if message.kind == RaftMessageKind::Snapshot {
             return self.pull_checkpoint(from, group, message, now.mono);
         }
-        let asks = matches!(message.kind, RaftMessageKind::Vote | RaftMessageKind::PreVote);
-        if asks && !self.groups.get(&group).is_some_and(Group::running) {
+        let asks_for_vote = matches!(message.kind, RaftMessageKind::Vote | RaftMessageKind::PreVote);
+        if asks_for_vote && !self.groups.get(&group).is_some_and(Group::running) {
             if self.early_votes.len() < EARLY_VOTES_MAX || self.early_votes.contains_key(&group) {
                 mark(Mark::EarlyVoteKept);
                 self.early_votes.insert(group, message);
@@ -43,15 +43,15 @@ impl Replicas {
             return;
         }
         if self.keeps_room_from(group, &message) {
-            // It may be the first word of a new leader, against whom nobody is to campaign.
+            // This may be the first message of a new leader. It must still count, or this replica would campaign.
             self.raft.hear_leader(group, message.term, message.from);
         } else {
             self.step(group, message, now);
         }
     }
 
-    /// Whether a leader's entries are ignored, as if they had got lost, because what is left of the log is needed for more
-    /// than records.
+    /// Whether to drop a leader's entries, as a network might. On a full disk the rest of the log is reserved for votes
+    /// and deletions.
     fn keeps_room_from(&mut self, group: GroupId, message: &RaftMessage) -> bool {
         if !self.disk_full || message.kind != RaftMessageKind::Append || message.entries.is_empty() {
             return false;
@@ -66,7 +66,8 @@ impl Replicas {
         false
     }
 
-    /// Refusals are the expected fate of late and stray messages. One is not: the proof that this node's log is lost.
+    /// Passes a message to Raft. Late and stray messages are refused routinely. The only fatal refusal is the proof
+    /// that this node has lost its log.
     fn step(&mut self, group: GroupId, message: RaftMessage, now: Now) {
         let kind = message.kind;
         match self.raft.step(group, message) {
@@ -79,9 +80,8 @@ impl Replicas {
         }
     }
 
-    /// A replica runs from now on: it answers whoever asked for its vote before. The first replica of a new group
-    /// campaigns as soon as it is born, which is often before the others have heard of the group; without this it would
-    /// lead only after an election timeout.
+    /// Answers a vote request that arrived before the replica ran. The first replica of a new group campaigns at once,
+    /// often before the others know the group. Without this it would lead only after an election timeout.
     pub(super) fn answer_early_vote(&mut self, group: GroupId, now: Now) {
         if let Some(message) = self.early_votes.remove(&group) {
             mark(Mark::EarlyVoteAnswered);
@@ -89,7 +89,7 @@ impl Replicas {
         }
     }
 
-    /// Proposes, and notes when.
+    /// Proposes an entry, and records the time for the latency statistics.
     pub fn propose(&mut self, proposal: Proposal, now: Now) -> Result<Proposed, ProposeError> {
         let group = proposal.group;
         let proposed = self.raft.propose(proposal)?;
@@ -99,7 +99,7 @@ impl Replicas {
         Ok(proposed)
     }
 
-    /// Takes what Raft has to say, and leaves it for [`Replicas::next_step`]; whether there was anything.
+    /// Takes Raft's output and queues it for [`Replicas::next_step`]. Returns whether there was any.
     pub fn flush_raft(&mut self, now: Now) -> bool {
         let out = self.raft.flush(self.next_round);
         if out == Output::default() {
@@ -137,7 +137,7 @@ impl Replicas {
             Step::Apply(group, entries) => self.apply_next(group, entries, now),
             Step::AppliedThrough(group, index) => self.raft.applied(group, index),
             Step::Install(install) => self.install(install),
-            // Asked for before compaction took them out of the log. What is left of them is not for Raft.
+            // Compaction has changed these entries since Raft asked for them, so Raft must not get them.
             Step::ReadLog(read) if self.is_compacted(read.group, read.low) => {
                 self.raft.entries_fetched(read.group, read.token, None);
             }
@@ -156,24 +156,23 @@ impl Replicas {
         let Some(entry) = entries.pop_front() else { return };
         let index = entry.index;
         self.apply_entry(group, entry, now);
-        self.steps.push_front(match entries.is_empty() {
-            true => Step::AppliedThrough(group, index),
-            false => Step::Apply(group, entries),
-        });
+        let next = if entries.is_empty() { Step::AppliedThrough(group, index) } else { Step::Apply(group, entries) };
+        self.steps.push_front(next);
     }
 
+    /// Passes the entries and hard states of all groups to the journal, as one round.
     fn append(&mut self, round: u64, appends: Vec<multiraft::GroupAppend>, now: Now) {
         self.taken = 0;
         if appends.is_empty() {
             return;
         }
-        debug_assert_eq!(round, self.next_round);
+        assert_eq!(round, self.next_round, "rounds are numbered without gaps");
         self.next_round += 1;
         self.stats.round_began(round, now.mono);
         let mut groups = Vec::with_capacity(appends.len());
         for append in appends {
             if let (Some(last), Some(group)) = (append.entries.last(), self.groups.get_mut(&append.group)) {
-                group.rounds.push_back((round, last.index));
+                group.rounds.push_back(InFlightRound { number: round, last_index: last.index });
                 self.appending.insert(append.group);
                 self.pacing.appended(&append.entries);
             }
@@ -210,6 +209,10 @@ impl Replicas {
     /// assigned and requests taken.
     pub fn activate(&mut self, group: GroupId, term: u64, now: Now) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
+        assert!(
+            entry.role == Role::Leader && entry.term == term,
+            "group {group}: only the leader of term {term} is activated"
+        );
         entry.active = true;
         entry.led_since = Some(now.mono);
         entry.looked = None;

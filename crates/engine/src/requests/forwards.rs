@@ -31,13 +31,17 @@ struct ForwardBody {
     command: Option<CommandOrigin>,
 }
 
-/// Its outcome on the way back.
+/// The outcome of a forwarded request on its way back.
 #[derive(Encode, Decode)]
 enum ForwardOutcome {
     #[n(0)]
     Done(#[n(0)] Reply),
     #[n(1)]
     Failed(#[n(0)] RequestError),
+}
+
+fn channel_for(body: &[u8]) -> Channel {
+    if body.len() > CONTROL_BYTES_MAX { Channel::Bulk } else { Channel::Control }
 }
 
 impl Request {
@@ -49,11 +53,12 @@ impl Request {
 }
 
 impl NodeCore {
+    /// Sends a pending request to another node, under a new id.
     pub(super) fn forward(&mut self, key: u64, to: NodeId, request: Request, command: Option<CommandOrigin>) {
         if let Request::Command(body) = &request
             && let Some(reason) = self.unreadable_for(to, body.since())
         {
-            // This node's table may be behind. What was asked before may have been done: that it was not is not said.
+            // This node's tables may be behind, so an earlier try may have succeeded. Refuse only if there was none.
             if self.requests.pending.get(&key).is_some_and(|pending| !pending.tried) {
                 self.resolve(key, Err(error(ErrorCode::UnsupportedVersion, reason)));
             }
@@ -66,13 +71,13 @@ impl NodeCore {
         let deadline_ms = pending.deadline.since(self.now.mono).0;
         self.requests.sent.insert(send, key);
         let body = wire::encode(&ForwardBody { request, command });
-        let channel = if body.len() > CONTROL_BYTES_MAX { Channel::Bulk } else { Channel::Control };
+        let channel = channel_for(&body);
         self.set_wait(key, Wait::Forwarded { to, send });
         self.requests.forward_again.insert((self.now.mono.plus(FORWARD_AGAIN_AFTER), send));
         self.send(to, channel, PeerMessage::Forward(Forward { id: send, deadline_ms, body }));
     }
 
-    /// Why an older node is not even asked for something that came with version `since`: it might read a part of it.
+    /// The reason not to send `node` a command of version `since`. An older node might decode only a part of it.
     fn unreadable_for(&self, node: NodeId, since: base::ClusterVersion) -> Option<String> {
         let record = self.replicas.metadata.nodes.get(&node)?;
         let too_old = since > record.member.versions.max;
@@ -82,8 +87,8 @@ impl NodeCore {
     pub(crate) fn on_forward(&mut self, from: NodeId, forward: Forward) {
         let left = Millis(forward.deadline_ms.min(REQUEST_DEADLINE_MAX.0));
         let origin = Origin::Remote { node: from, id: forward.id, deadline: self.now.mono.plus(left) };
-        // A second copy is not answered either: the first one is. Even where doing it twice would do no harm, the two
-        // answers could contradict each other.
+        // A duplicate gets no answer. Even if repeating the request is harmless, two answers could contradict each
+        // other.
         if !self.requests.first_time(from, forward.id) {
             return;
         }
@@ -109,7 +114,7 @@ impl NodeCore {
             Ok(reply) => ForwardOutcome::Done(reply),
             Err(failure) => ForwardOutcome::Failed(failure),
         });
-        let channel = if body.len() > CONTROL_BYTES_MAX { Channel::Bulk } else { Channel::Control };
+        let channel = channel_for(&body);
         self.send(to, channel, PeerMessage::ForwardReply(ForwardReply { id, body }));
     }
 
@@ -130,7 +135,7 @@ impl NodeCore {
             )),
         };
         let last = Wait::Forwarded { to: from, send: reply.id };
-        // What an earlier try came to is the outcome only if it was carried out.
+        // The reply to an earlier try counts only if that try has succeeded.
         let superseded = match self.requests.pending.get(&key).map(|pending| &pending.wait) {
             Some(wait) if *wait == last => false,
             Some(Wait::Applied { .. }) | None => true,
@@ -143,8 +148,8 @@ impl NodeCore {
         self.resolve(key, outcome);
     }
 
-    /// Another node leads than the one that was asked: what does no harm if it is done twice goes there at once. The one
-    /// that was asked is often dead, and that shows only later.
+    /// Forwards repeatable requests again as soon as their group has a new leader. The old leader is often dead, and
+    /// its connection times out only later.
     pub(crate) fn follow_leaders(&mut self) {
         let led: BTreeMap<GroupId, NodeId> =
             self.leaders.changed().filter_map(|group| Some((group, self.leaders.leader(group)?))).collect();

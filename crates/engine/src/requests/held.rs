@@ -71,7 +71,7 @@ mod tests {
         let mut core = core();
         let result = CommandResult::SessionOpened { session: SessionId(1) };
         let now = core.now.mono;
-        assert!(core.own.session.opened(Ok(Reply::Command { index: 0, result }), now).is_none());
+        assert!(core.local.session.opened(Ok(Reply::Command { index: 0, result }), now).is_none());
         core.peer_up(NodeId(2), Incarnation(1));
         core.leaders.learn(GroupId::META, 2, Some(NodeId(2)));
         core

@@ -35,35 +35,35 @@ use crate::errors::{busy, error};
 use crate::limits::STEP_DOWN_HOLD;
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
-use crate::replicas::Asked;
+use crate::replicas::CoordinatorRequest;
 use crate::{Effect, EngineId, Event, Reply, Request, RequestError, Target};
 
-/// Who was silent for this long has no replicas born on it: some rounds of gossip ([`crate::limits::GOSSIP_INTERVAL`]).
+/// A node that has been silent for this long gets no new replicas. It is a few [`crate::limits::GOSSIP_INTERVAL`]s.
 const BIRTH_SILENCE: Millis = Millis(500);
 
-/// Who is to be told in the end.
+/// The recipient of a request's final outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Client {
-    /// Somebody outside.
+    /// A caller outside of the core.
     Request(RequestId),
     /// The core itself.
     Internal(Internal),
-    /// Another engine of this node, which calls the request so.
+    /// Another engine of this node, with its own key for the request.
     Engine(EngineId, u64),
 }
 
 /// Where a pending request stands.
 #[derive(Clone, Debug, PartialEq)]
 enum Wait {
-    /// For a leader, a session, or the end of recovery: tried again each tick.
+    /// The request waits for a leader, a session, or the end of recovery, and is tried again on each tick.
     Queued,
-    /// For another request of this node.
+    /// The request waits for another request of this node.
     Held,
-    /// For another node's answer to what was sent under that name.
+    /// The request waits for another node's reply to the forward with the id `send`.
     Forwarded { to: NodeId, send: u64 },
-    /// Carried out here.
+    /// The request is being carried out here.
     Executing,
-    /// Done elsewhere; this node has yet to apply that index.
+    /// The request has succeeded elsewhere, and this node has yet to apply `index`.
     Applied { index: u64, reply: Reply },
 }
 
@@ -74,11 +74,11 @@ struct Pending {
     request: Request,
     command: Option<CommandOrigin>,
     wait: Wait,
-    /// The names under which it was sent to other nodes.
+    /// The ids of the forwards that carried the request to other nodes.
     sends: Vec<u64>,
     /// An earlier try may have been carried out, or may still be.
     tried: bool,
-    /// The last try was refused so, and another is due.
+    /// The `busy` error of the last try, if another try is due.
     busy: Option<RequestError>,
 }
 
@@ -90,19 +90,19 @@ pub(crate) struct Requests {
     queued: BTreeSet<u64>,
     /// Writes that came during recovery. They wait for a tick, and later ones must not overtake them.
     early_writes: Vec<u64>,
-    /// By the request whose outcome they wait for.
+    /// Held requests, by the request whose outcome they wait for.
     held: BTreeMap<u64, Vec<u64>>,
     deadlines: BTreeSet<(Mono, u64)>,
-    /// Requests by the names under which they were sent. Each sending has one of its own, so that neither a second copy of it
-    /// nor a second copy of its answer passes for a later one.
+    /// Requests by the ids of their forwards. Each forward has its own id, so that a duplicate of it or of its reply is
+    /// not mistaken for a later one.
     sent: BTreeMap<u64, u64>,
-    /// When to look whether something that was sent is still unanswered.
+    /// The times at which to check whether a forward is still unanswered.
     forward_again: BTreeSet<(Mono, u64)>,
     applied: BTreeSet<(u64, u64)>,
     /// Questions that the driver answers, by ticket.
     tickets: BTreeMap<u64, Origin>,
     next_ticket: u64,
-    /// What other nodes asked for: no copy is carried out, or refused, again.
+    /// The forwards that other nodes have sent, so that duplicates are ignored.
     once: BTreeMap<NodeId, Once>,
     reads: ReadPoints,
     shared: SharedReads,
@@ -115,7 +115,7 @@ impl Requests {
         self.pending.is_empty()
     }
 
-    /// A question that the driver will answer; `None` while it has as many as it may.
+    /// Issues a ticket for a question to the driver. Returns `None` if too many questions are open.
     fn ticket(&mut self, origin: Origin) -> Option<u64> {
         if self.tickets.len() >= DRIVER_QUESTIONS_MAX {
             return None;
@@ -125,7 +125,7 @@ impl Requests {
         Some(self.next_ticket)
     }
 
-    /// How many there are, and wait.
+    /// Fills in the lengths of the request queues.
     pub fn depths(&self, queues: &mut crate::Queues) {
         queues.requests = self.pending.len() as u64;
         queues.requests_waiting = self.queued.len() as u64;
@@ -137,8 +137,8 @@ impl Requests {
         planted(Plant::ForwardsCarriedOutTwice) || self.once.entry(from).or_default().first_time(id)
     }
 
-    /// None yet. Names of requests are never used again by a later process of the node: an answer to the process before
-    /// must not pass for one to this.
+    /// No requests. Keys begin at the process's incarnation, so that a reply to an earlier process of this node is
+    /// never mistaken for a reply to this one.
     pub fn new(incarnation: Incarnation) -> Self {
         let next = if planted(Plant::RequestNamesReused) { 0 } else { incarnation.0 << 40 };
         Requests { next, ..Requests::default() }
@@ -166,7 +166,7 @@ impl NodeCore {
         self.tell_client(client, request, Err(busy(REQUESTS_PENDING_MAX, "requests")));
     }
 
-    /// When nobody waits for an answer any more.
+    /// The time after which the origin no longer waits for an answer.
     pub(crate) fn deadline_of(&self, origin: Origin) -> Option<Mono> {
         match origin {
             Origin::Local(key) => self.requests.pending.get(&key).map(|pending| pending.deadline),
@@ -187,22 +187,24 @@ impl NodeCore {
             if self.stage < Stage::Running {
                 self.requests.early_writes.push(key);
             } else {
-                std::mem::take(&mut self.requests.early_writes).into_iter().for_each(|early| self.advance(early));
+                for early in std::mem::take(&mut self.requests.early_writes) {
+                    self.advance(early);
+                }
             }
         }
-        let wait = Wait::Queued;
         let pending = Pending {
             client,
             deadline,
             target,
             request,
             command: None,
-            wait,
+            wait: Wait::Queued,
             sends: Vec::new(),
             tried: false,
             busy: None,
         };
-        self.requests.pending.insert(key, pending);
+        let previous = self.requests.pending.insert(key, pending);
+        assert!(previous.is_none(), "the key of a request is never reused");
         self.requests.deadlines.insert((deadline, key));
         self.begin(key);
     }
@@ -231,19 +233,22 @@ impl NodeCore {
             && self.config.engine != EngineId::FIRST
             && !self.replicas.is_active(group)
         {
-            let (deadline, request) = (pending.deadline, pending.request.clone());
+            let deadline = pending.deadline;
+            let request = pending.request.clone();
             self.set_wait(key, Wait::Executing);
             return self.ask_first(key, deadline, Target::Leader(group), request);
         }
         if matches!(&pending.request, Request::Command(command) if !matches!(command, Command::OpenSession { .. }))
             && pending.command.is_none()
         {
-            match self.own.session.next() {
+            match self.local.session.next() {
                 Some(origin) => pending.command = Some(origin),
                 None => return,
             }
         }
-        let (request, command, target) = (pending.request.clone(), pending.command, pending.target);
+        let request = pending.request.clone();
+        let command = pending.command;
+        let target = pending.target;
         match target {
             Target::Here => self.execute_pending(key, request, command),
             Target::Node(node) if node == self.me() => self.execute_pending(key, request, command),
@@ -260,7 +265,7 @@ impl NodeCore {
         }
     }
 
-    /// By this engine, or by another one as far as that has told.
+    /// Whether this engine leads the group, or another engine of this node has announced that it does.
     fn is_led_here(&self, group: GroupId) -> bool {
         self.replicas.is_active(group) || !self.owns(group) && self.leaders.leader(group) == Some(self.me())
     }
@@ -271,9 +276,10 @@ impl NodeCore {
     }
 
     fn set_wait(&mut self, key: u64, wait: Wait) {
-        match wait {
-            Wait::Queued => drop(self.requests.queued.insert(key)),
-            _ => drop(self.requests.queued.remove(&key)),
+        if wait == Wait::Queued {
+            self.requests.queued.insert(key);
+        } else {
+            self.requests.queued.remove(&key);
         }
         if let Some(pending) = self.requests.pending.get_mut(&key) {
             pending.wait = wait;
@@ -323,12 +329,12 @@ impl NodeCore {
                 }
             }
             Request::Groups { group, request } => {
-                self.ask_coordinator(origin, group, Asked::Groups(request));
+                self.ask_coordinator(origin, group, CoordinatorRequest::Groups(request));
             }
             Request::Transactions { group, request } => {
-                let producer_id = request.may_need_producer_id().then(|| self.own.session.producer_id(&self.config));
-                let producer_id = producer_id.flatten();
-                self.ask_coordinator(origin, group, Asked::Transactions { request, producer_id });
+                let producer_id =
+                    if request.may_need_producer_id() { self.local.session.producer_id(&self.config) } else { None };
+                self.ask_coordinator(origin, group, CoordinatorRequest::Transactions { request, producer_id });
             }
             Request::ProduceInTransaction { produce, transaction } => {
                 self.produce_in_transaction(origin, produce, transaction);
@@ -350,50 +356,52 @@ impl NodeCore {
 
     /// Proposes a command as leader of `__meta`. Without an origin it is the planner's own, and nobody waits for it.
     pub(crate) fn propose_command(&mut self, origin: Option<Origin>, command: Option<CommandOrigin>, body: Command) {
-        let reply = |core: &mut NodeCore, failure| {
-            if let Some(origin) = origin {
-                core.answer(origin, Err(failure));
-            }
-        };
-        let Some(term) = self.replicas.groups.get(&GroupId::META).filter(|g| g.active).map(|g| g.term) else {
-            let refusal = self.not_leader(GroupId::META);
-            return reply(self, refusal);
-        };
-        if let Err(refusal) = self.check_proposal(&body) {
-            return reply(self, refusal);
+        if let Err(refusal) = self.try_propose_command(origin, command, body)
+            && let Some(origin) = origin
+        {
+            self.answer(origin, Err(refusal));
         }
+    }
+
+    fn try_propose_command(
+        &mut self,
+        origin: Option<Origin>,
+        command: Option<CommandOrigin>,
+        body: Command,
+    ) -> Result<(), RequestError> {
+        let Some(meta) = self.replicas.groups.get(&GroupId::META).filter(|meta| meta.active) else {
+            return Err(self.not_leader(GroupId::META));
+        };
+        let term = meta.term;
+        self.check_proposal(&body)?;
+
         let silent = if body.creates_partitions() { self.silent_nodes() } else { Vec::new() };
         let wall = self.replicas.clocks.confirmed(self.now).unwrap_or(self.now.wall);
         let envelope = CommandEnvelope { silent, ..CommandEnvelope::new(command, wall, body) };
         let data = wire::encode(&envelope);
         if data.len() > crate::limits::COMMAND_BYTES_MAX {
             let message = format!("the request has {} bytes, which is too large", data.len());
-            return reply(self, error(ErrorCode::TooLarge, message));
+            return Err(error(ErrorCode::TooLarge, message));
         }
-        let checkpoint_bytes_max = self.config.checkpoint_bytes_max;
-        let growth = match self.replicas.budget.room_for(&envelope.command, data.len(), checkpoint_bytes_max) {
-            Ok(growth) => growth,
-            Err(refusal) => return reply(self, refusal),
-        };
-        match self.replicas.propose(Proposal { group: GroupId::META, term, kind: EntryKind::Command, data }, self.now) {
-            Ok(proposed) => {
-                self.replicas.budget.proposed(proposed.index, growth);
-                let Some(origin) = origin else { return self.controllers.planner.proposed(proposed.index) };
-                if command.is_some() && planted(Plant::CommandsAnsweredBeforeCommit) {
-                    let result = self.replicas.metadata.clone().apply(proposed.index, &envelope);
-                    return self.answer(origin, Ok(Reply::Command { index: proposed.index, result }));
-                }
-                self.replicas.await_command(origin, proposed);
+        let growth = self.replicas.budget.room_for(&envelope.command, data.len(), self.config.checkpoint_bytes_max)?;
+
+        let proposal = Proposal { group: GroupId::META, term, kind: EntryKind::Command, data };
+        let proposed =
+            self.replicas.propose(proposal, self.now).map_err(|refused| self.refused(GroupId::META, refused))?;
+        self.replicas.budget.proposed(proposed.index, growth);
+        match origin {
+            None => self.controllers.planner.proposed(proposed.index),
+            Some(origin) if command.is_some() && planted(Plant::CommandsAnsweredBeforeCommit) => {
+                let result = self.replicas.metadata.clone().apply(proposed.index, &envelope);
+                self.answer(origin, Ok(Reply::Command { index: proposed.index, result }));
             }
-            Err(refused) => {
-                let refusal = self.refused(GroupId::META, refused);
-                reply(self, refusal);
-            }
+            Some(origin) => self.replicas.await_command(origin, proposed),
         }
+        Ok(())
     }
 
-    /// Whether a command may be proposed, as far as what it asks for goes. Stricter than applying it, which has to give the
-    /// same result for what earlier releases proposed.
+    /// Checks whether a command may be proposed. This is stricter than applying, which must keep its results for the
+    /// commands that earlier releases proposed.
     fn check_proposal(&self, command: &Command) -> Result<(), RequestError> {
         if !command.is_taken_on_full_disk()
             && let Some(refusal) = self.lacks_space(GroupId::META)
@@ -415,19 +423,19 @@ impl NodeCore {
         }
     }
 
-    fn ask_coordinator(&mut self, origin: Origin, group: GroupId, asked: Asked) {
-        if asked.is_refused_on_full_disk()
+    fn ask_coordinator(&mut self, origin: Origin, group: GroupId, request: CoordinatorRequest) {
+        if request.is_refused_on_full_disk()
             && let Some(refusal) = self.lacks_space(group)
         {
             return self.answer(origin, Err(refusal));
         }
-        if self.with_replicas(|replicas, now| replicas.ask_coordinator(origin, group, asked, now)).is_err() {
+        if self.with_replicas(|replicas, now| replicas.ask_coordinator(origin, group, request, now)).is_err() {
             let refusal = self.not_leader(group);
             self.answer(origin, Err(refusal));
         }
     }
 
-    /// Why Raft took nothing.
+    /// The error for a proposal that Raft has refused.
     fn refused(&self, group: GroupId, refused: ProposeError) -> RequestError {
         match refused {
             ProposeError::UnknownGroup | ProposeError::NotLeader => self.not_leader(group),
@@ -485,7 +493,7 @@ impl NodeCore {
 
     // ---- Answers ----
 
-    /// Tells whoever asked how a request that was carried out here ended.
+    /// Sends the outcome of a request that was carried out here to its origin.
     pub(crate) fn answer(&mut self, origin: Origin, outcome: Result<Reply, RequestError>) {
         match origin {
             Origin::Local(key) => self.resolve(key, outcome),
@@ -495,21 +503,21 @@ impl NodeCore {
 
     /// A pending request has an outcome: final, or a reason to try again.
     fn resolve(&mut self, key: u64, outcome: Result<Reply, RequestError>) {
-        // Whose outcome is known already, and waited for here, is tried again by no other answer.
-        let open = |it: &&Pending| !matches!(it.wait, Wait::Applied { .. });
-        let Some(pending) = self.requests.pending.get(&key).filter(open) else { return };
+        let Some(pending) = self.requests.pending.get(&key) else { return };
+        if matches!(pending.wait, Wait::Applied { .. }) {
+            // The command has committed and only waits to be applied locally. A late reply must not trigger a retry.
+            return;
+        }
         match outcome {
             Err(failure) if may_retry(pending, &failure) => {
-                if let (Target::Leader(group), ErrorCode::NotLeader) = (pending.target, failure.code) {
+                if failure.code == ErrorCode::NotLeader
+                    && let Target::Leader(group) = pending.target
+                    && let Wait::Forwarded { to, .. } = pending.wait
+                    && self.leaders.leader(group) == Some(to)
+                {
+                    mark(Mark::LeaderUnlearned);
                     let term = self.leaders.term(group);
-                    let asked = match pending.wait {
-                        Wait::Forwarded { to, .. } => Some(to),
-                        _ => None,
-                    };
-                    if asked.is_some() && self.leaders.leader(group) == asked {
-                        mark(Mark::LeaderUnlearned);
-                        self.leaders.unlearn(group, term);
-                    }
+                    self.leaders.unlearn(group, term);
                 }
                 self.try_again(key, failure.code == ErrorCode::LeaderChanged);
                 if let Some(pending) = self.requests.pending.get_mut(&key) {
@@ -529,15 +537,15 @@ impl NodeCore {
         }
     }
 
-    /// Puts a request back into the queue; `open` if nobody knows what became of it so far.
-    fn try_again(&mut self, key: u64, open: bool) {
+    /// Puts a request back into the queue. `outcome_unknown` says that the last try may have been carried out.
+    fn try_again(&mut self, key: u64, outcome_unknown: bool) {
         self.set_wait(key, Wait::Queued);
         if let Some(pending) = self.requests.pending.get_mut(&key) {
-            pending.tried |= open;
+            pending.tried |= outcome_unknown;
         }
     }
 
-    /// `__meta` was applied further: whoever waited for that is told.
+    /// Answers the requests that have waited for this node to apply `__meta` this far.
     pub(crate) fn meta_advanced(&mut self) {
         while let Some((index, key)) = self.requests.applied.first().copied()
             && index <= self.replicas.metadata.applied
@@ -566,12 +574,12 @@ impl NodeCore {
             self.publisher.read();
         }
         if let Some(command) = pending.command {
-            self.own.session.settled(command.sequence);
+            self.local.session.settled(command.sequence);
         }
         if let Ok(Reply::Command { result: CommandResult::Refused { code: ErrorCode::UnknownSession, .. }, .. }) =
             &outcome
         {
-            self.own.session.lost();
+            self.local.session.lost();
         }
         self.tell_client(pending.client, pending.request, outcome);
         for held in self.requests.held.remove(&key).unwrap_or_default() {
@@ -590,17 +598,16 @@ impl NodeCore {
 
     fn internal_done(&mut self, what: Internal, request: Request, outcome: Result<Reply, RequestError>) {
         match what {
-            Internal::OpenSession => self.attend(|own, view| own.session.opened(outcome, view.now.mono)),
-            Internal::UpdateNode => self.attend(|own, view| own.session.node_updated(outcome, view.now.mono)),
-            Internal::VmReport => self.attend(|own, view| own.vms.report_done(request, &outcome, view)),
-            Internal::VmLeases => self.attend(|own, view| own.vms.renewed(outcome, view)),
-            Internal::VmBarrier => self.attend(|own, _| own.vms.barrier_done(outcome.is_ok())),
+            Internal::OpenSession => self.run_local(|local, view| local.session.opened(outcome, view.now.mono)),
+            Internal::UpdateNode => self.run_local(|local, view| local.session.node_updated(outcome, view.now.mono)),
+            Internal::VmReport => self.run_local(|local, view| local.vms.report_done(request, &outcome, view)),
+            Internal::VmLeases => self.run_local(|local, view| local.vms.renewed(outcome, view)),
+            Internal::VmBarrier => self.run_local(|local, _| local.vms.barrier_done(outcome.is_ok())),
             Internal::Publish { sequence } => self.control(|controllers, view| {
-                let (metadata, now) = (view.metadata, view.now.mono);
-                controllers.outbox.published(sequence, outcome.is_ok(), metadata, now)
+                controllers.outbox.published(sequence, outcome.is_ok(), view.metadata, view.now.mono)
             }),
             Internal::MembersTold(group) => self.controllers.membership.told(group),
-            // It shows in the table or the log; otherwise it is asked again.
+            // Success shows in the tables or the log. Otherwise the controller asks again.
             Internal::DamageTold | Internal::EntryWanted => {}
             Internal::Verified { group, producer_id, epoch } => self.verified((group, producer_id, epoch), outcome),
             Internal::EndTold { coordinator, partition, transaction } if is_marker_written(&outcome) => {
@@ -612,7 +619,7 @@ impl NodeCore {
         }
     }
 
-    /// Deadlines, and another try for what is queued.
+    /// Fails overdue requests, repeats unanswered forwards, and retries queued requests.
     pub(crate) fn requests_tick(&mut self) {
         let now = self.now.mono;
         self.requests.reads.drop_overdue(now);

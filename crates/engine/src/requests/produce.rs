@@ -1,4 +1,4 @@
-//! Records that are to be written here: taken, or refused with the reason.
+//! Produce requests on the leader: the checks before a partition takes the records, and the refusals.
 
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, GroupId};
@@ -14,7 +14,7 @@ use crate::replicas::NotTaken;
 use crate::{Produce, Reply, RequestError};
 
 impl NodeCore {
-    /// Takes records for a partition, or says why not.
+    /// Proposes the records to their partition, or answers with a refusal.
     pub(super) fn produce(&mut self, origin: Origin, produce: &Produce) {
         if let Err(reason) = self.try_produce(origin, produce) {
             self.not_taken(origin, produce, reason);
@@ -30,17 +30,21 @@ impl NodeCore {
     pub(super) fn try_produce(&mut self, origin: Origin, produce: &Produce) -> Result<(), NotTaken> {
         let group = produce.group;
         if !self.replicas.is_active(group) {
-            Err(NotTaken::Refused(ProposeError::NotLeader))
-        } else if let Some(refusal) = self.lacks_space(group) {
-            mark(Mark::WriteRefusedDiskFull);
-            Err(NotTaken::ForNow(refusal))
-        } else if let Some(refusal) = self.stale_console(produce) {
-            Err(NotTaken::ForGood(refusal))
-        } else {
-            self.expect_in_sync(origin, produce).map_err(NotTaken::ForNow)?;
-            let taken = self.with_replicas(|replicas, now| replicas.produce(origin, produce, now));
-            taken.inspect_err(|_| self.requests.in_sync.forget(origin))
+            return Err(NotTaken::Refused(ProposeError::NotLeader));
         }
+        if let Some(refusal) = self.lacks_space(group) {
+            mark(Mark::WriteRefusedDiskFull);
+            return Err(NotTaken::ForNow(refusal));
+        }
+        if let Some(refusal) = self.stale_console(produce) {
+            return Err(NotTaken::ForGood(refusal));
+        }
+        self.expect_in_sync(origin, produce).map_err(NotTaken::ForNow)?;
+        let taken = self.with_replicas(|replicas, now| replicas.produce(origin, produce, now));
+        if taken.is_err() {
+            self.requests.in_sync.forget(origin);
+        }
+        taken
     }
 
     /// Refuses console lines from a node that has lost the VM. The partition's own producers decide, because this node's
@@ -56,9 +60,13 @@ impl NodeCore {
         };
         let running = tables.vm(vm).filter(|vm| vm.phase == VmPhase::Running).map(|vm| vm.epoch);
         let written = self.replicas.highest_producer(produce.group, CONSOLE_PRODUCER_EPOCH).map(console_epoch);
-        let (epoch, newest) = (console_epoch(header.producer_id), running.max(written)?);
-        let message = || format!("the lines are of epoch {epoch}, but the VM has run under epoch {newest}");
-        (epoch < newest).then(|| error(ErrorCode::StaleEpoch, message()))
+        let newest = running.max(written)?;
+        let epoch = console_epoch(header.producer_id);
+        if epoch >= newest {
+            return None;
+        }
+        let message = format!("the lines are of epoch {epoch}, but the VM has run under epoch {newest}");
+        Some(error(ErrorCode::StaleEpoch, message))
     }
 
     pub(super) fn not_taken(&mut self, origin: Origin, produce: &Produce, reason: NotTaken) {

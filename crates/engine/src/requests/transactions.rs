@@ -21,7 +21,7 @@ use crate::core::NodeCore;
 use crate::errors::{busy, error};
 use crate::limits::TRANSACTION_VERIFY_WAIT;
 use crate::origin::Origin;
-use crate::replicas::{Asked, NotTaken};
+use crate::replicas::{CoordinatorRequest, NotTaken};
 use crate::{Produce, Reply, Request, RequestError, Target, Transactional};
 
 /// Records that wait for a coordinator's word, by partition and producer.
@@ -98,7 +98,7 @@ impl NodeCore {
         let waiting = self.requests.unverified.0.remove(&(group, producer_id)).unwrap_or_default();
         let refusal = match outcome {
             Ok(Reply::Transactions(TransactionsReply::Belongs { number })) => {
-                self.replicas.verified(group, (producer_id, epoch), number);
+                self.replicas.verified(group, producer_id, epoch, number);
                 for Waiting { origin, produce, transaction } in waiting {
                     self.produce_in_transaction(origin, produce, transaction);
                 }
@@ -124,7 +124,7 @@ impl NodeCore {
         let coordinates = record.is_some_and(|record| record.coordinates.is_some());
         let taken = self.with_replicas(|replicas, now| match coordinates {
             true => {
-                let asked = Asked::Groups(GroupsRequest::EndTransaction(marker));
+                let asked = CoordinatorRequest::Groups(GroupsRequest::EndTransaction(marker));
                 replicas.ask_coordinator(origin, group, asked, now)
             }
             false => replicas.end_transaction(origin, group, &marker, now),

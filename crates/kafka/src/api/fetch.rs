@@ -57,8 +57,8 @@ struct RequestedPartition {
     source: Result<(GroupId, Arc<PartitionReader>), (Option<GroupId>, ResponseError)>,
 }
 
-/// What comes back for it.
-struct Got {
+/// The result of reading one partition.
+struct FetchedPartition {
     result: Result<Vec<Bytes>, ResponseError>,
     aborted: Vec<AbortedTransaction>,
     last_stable_offset: i64,
@@ -112,14 +112,15 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mu
             Err(reason) => return Outcome::Close(reason.to_string()),
         }
     }
-    let got = read(&call, connection, &asked, budget).await;
+    let fetched = read(&call, connection, &asked, budget).await;
     if let Some(meter) = meter {
-        meter.charge(got.iter().flat_map(|got| &got.result).map(|batches| size(batches) as u64).sum());
+        meter.charge(fetched.iter().flat_map(|fetched| &fetched.result).map(|batches| size(batches) as u64).sum());
     }
-    let mut response = respond(&call, context, &request, &asked, &got).with_session_id(session);
+    let mut response = respond(&call, context, &request, &asked, &fetched).with_session_id(session);
     connection.sessions().trim(&mut response);
     response.throttle_time_ms = client.throttle(delay);
-    let batches = got.into_iter().flat_map(|got| got.result).filter(|batches| !batches.is_empty()).collect();
+    let batches =
+        fetched.into_iter().flat_map(|fetched| fetched.result).filter(|batches| !batches.is_empty()).collect();
     let version = context.version;
     let mut answer =
         context.answer_by::<FetchResponse>(version, move |out| splice::encode(response, batches, version, out));
@@ -159,7 +160,7 @@ fn respond(
     context: Context,
     request: &FetchRequest,
     asked: &[RequestedPartition],
-    got: &[Got],
+    fetched: &[FetchedPartition],
 ) -> FetchResponse {
     let view = call.view(false);
     let mut leaders = BTreeSet::new();
@@ -168,8 +169,8 @@ fn respond(
         .iter()
         .map(|t| FetchableTopicResponse::default().with_topic(t.topic.clone()).with_topic_id(t.topic_id));
     let mut responses: Vec<FetchableTopicResponse> = named.collect();
-    for (asked, got) in asked.iter().zip(got) {
-        let data = describe(call, &view, context.version, asked, got, &mut leaders);
+    for (asked, fetched) in asked.iter().zip(fetched) {
+        let data = describe(call, &view, context.version, asked, fetched, &mut leaders);
         if let Some(topic) = responses.get_mut(asked.topic) {
             topic.partitions.push(data);
         }
@@ -283,7 +284,7 @@ async fn read(
     connection: &ConnectionState,
     asked: &[RequestedPartition],
     budget: Option<usize>,
-) -> Vec<Got> {
+) -> Vec<FetchedPartition> {
     let (mut min_one, mut budget) = (budget.is_some(), budget.unwrap_or(0));
     let mut left = budget;
     let mut reads = Vec::with_capacity(asked.len());
@@ -317,22 +318,22 @@ async fn read(
                 (result, _) => (result, Vec::new()),
             };
             let last_stable_offset = one.source.as_ref().map_or(-1, |(_, reader)| reader.read().last_stable_offset());
-            Got { result, aborted, last_stable_offset, high_watermark, log_start_offset }
+            FetchedPartition { result, aborted, last_stable_offset, high_watermark, log_start_offset }
         });
     }
     let mut reads = futures::stream::iter(reads).buffered(FETCH_READS_MAX);
     let (mut all, mut first) = (Vec::with_capacity(asked.len()), true);
-    while let Some(mut got) = reads.next().await {
+    while let Some(mut fetched) = reads.next().await {
         // The archive returns a whole batch, however little was planned.
-        if let Ok(batches) = &mut got.result
+        if let Ok(batches) = &mut fetched.result
             && !batches.is_empty()
         {
             if !std::mem::take(&mut first) && size(batches) > left {
-                (*batches, got.aborted) = (Vec::new(), Vec::new());
+                (*batches, fetched.aborted) = (Vec::new(), Vec::new());
             }
             left = left.saturating_sub(size(batches));
         }
-        all.push(got);
+        all.push(fetched);
     }
     all
 }
@@ -428,24 +429,24 @@ fn describe(
     view: &View,
     version: i16,
     asked: &RequestedPartition,
-    got: &Got,
+    fetched: &FetchedPartition,
     leaders: &mut BTreeSet<NodeId>,
 ) -> PartitionData {
     let data = PartitionData::default()
         .with_partition_index(asked.partition.partition)
         .with_preferred_read_replica(BrokerId(if let Served::By(broker) = asked.served { broker } else { -1 }))
-        .with_aborted_transactions((asked.isolation == Isolation::ReadCommitted).then(|| aborted(&got.aborted)));
-    let error = match &got.result {
+        .with_aborted_transactions((asked.isolation == Isolation::ReadCommitted).then(|| aborted(&fetched.aborted)));
+    let error = match &fetched.result {
         Ok(batches) => {
             return data
-                .with_high_watermark(got.high_watermark)
-                .with_last_stable_offset(got.last_stable_offset)
-                .with_log_start_offset(got.log_start_offset)
+                .with_high_watermark(fetched.high_watermark)
+                .with_last_stable_offset(fetched.last_stable_offset)
+                .with_log_start_offset(fetched.log_start_offset)
                 .with_records(Some(batches.first().cloned().unwrap_or_default()));
         }
         // Only the leader may make a consumer reset its position.
         Err(ResponseError::OffsetOutOfRange) if asked.served == Served::AsFollower => {
-            let ahead = asked.partition.fetch_offset > got.high_watermark;
+            let ahead = asked.partition.fetch_offset > fetched.high_watermark;
             if ahead { ResponseError::OffsetNotAvailable } else { ResponseError::NotLeaderOrFollower }
         }
         Err(error) => *error,

@@ -32,23 +32,39 @@ use crate::limits::RECORD_ERRORS_MAX;
 use crate::slow_checks::TURN;
 use crate::topics::{TopicRef, View, partition_of};
 
-/// Since when topics are named by id.
+/// The first version that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 13;
-/// Since when partitions join a transaction with their first record (KIP-890's second protocol).
+/// The first version in which a partition joins a transaction with its first record (KIP-890's second protocol).
 const JOINS_SINCE: i16 = 12;
-/// Since when the answer names the leader when this node is not it.
+/// The first version in which a refusal names the partition's leader.
 const LEADERS_SINCE: i16 = 10;
 const NOT_FOUND: &str = "this topic or partition does not exist";
 
-/// What came of one partition.
-struct Done {
+/// The outcome for one partition.
+struct PartitionResult {
     /// The time that its records got from this broker, or -1.
     append_time: i64,
     index: i32,
     group: Option<GroupId>,
-    result: Result<(i64, i64), (ResponseError, String)>,
+    result: Result<Offsets, Failure>,
     /// The records for which the batch is refused, by their index in it (KIP-467).
     record_errors: Vec<(i32, BatchError)>,
+}
+
+/// The offsets that a successful write reports.
+struct Offsets {
+    base_offset: i64,
+    log_start_offset: i64,
+}
+
+/// The parts of a request that hold for all partitions of one topic.
+struct TopicWrite<'a> {
+    call: &'a Call,
+    view: &'a View,
+    topic: &'a TopicRecord,
+    acks: Acks,
+    transaction: Option<&'a Transactional>,
+    deadline: Millis,
 }
 
 /// Checks everything and hands it to the engine before it returns, so that the requests of a connection keep their
@@ -71,16 +87,16 @@ pub(crate) async fn start(
     let mut turn = Instant::now();
     for topic in request.topic_data {
         let reference = TopicRef::of(&topic.name, topic.topic_id, context.version, TOPIC_IDS_SINCE);
-        let found = acks.clone().and_then(|acks| Ok((acks, writable(&view, &reference)?)));
-        let mut start = |data| match &found {
-            Ok((acks, topic)) => {
-                one(&call, &view, topic, data, (*acks, transaction.as_ref()), deadline, &mut record_errors_left)
-            }
-            Err(refused) => failed(data.index, None, refused.clone()),
-        };
+        let write = acks.clone().and_then(|acks| {
+            let topic = writable(&view, &reference)?;
+            Ok(TopicWrite { call: &call, view: &view, topic, acks, transaction: transaction.as_ref(), deadline })
+        });
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
-            partitions.push(start(data));
+            partitions.push(match &write {
+                Ok(write) => write_partition(write, data, &mut record_errors_left),
+                Err(refused) => failed(data.index, None, refused.clone()),
+            });
             if turn.elapsed() > TURN {
                 tokio::task::yield_now().await;
                 turn = Instant::now();
@@ -132,12 +148,19 @@ fn allowed_acks(call: &Call, acks: i16, transaction: Option<&Transactional>) -> 
     }
 }
 
-fn refusal(error: ResponseError, message: impl Into<String>) -> (ResponseError, String) {
+fn refusal(error: ResponseError, message: impl Into<String>) -> Failure {
     (error, message.into())
 }
 
-fn failed(index: i32, group: Option<GroupId>, refused: (ResponseError, String)) -> BoxFuture<'static, Done> {
-    std::future::ready(Done { index, group, append_time: -1, result: Err(refused), record_errors: Vec::new() }).boxed()
+fn failed(index: i32, group: Option<GroupId>, refused: Failure) -> BoxFuture<'static, PartitionResult> {
+    std::future::ready(PartitionResult {
+        index,
+        group,
+        append_time: -1,
+        result: Err(refused),
+        record_errors: Vec::new(),
+    })
+    .boxed()
 }
 
 fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Failure> {
@@ -150,27 +173,25 @@ fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Fai
     }
 }
 
-fn one(
-    call: &Call,
-    view: &View,
-    topic: &TopicRecord,
+/// Checks the batch for one partition and hands it to the engine. The future waits for the engine's reply.
+fn write_partition(
+    write: &TopicWrite<'_>,
     data: PartitionProduceData,
-    (acks, transaction): (Acks, Option<&Transactional>),
-    deadline: Millis,
     record_errors_left: &mut usize,
-) -> BoxFuture<'static, Done> {
+) -> BoxFuture<'static, PartitionResult> {
+    let TopicWrite { call, view, topic, acks, transaction, deadline } = *write;
     let index = data.index;
     let group = match partition_of(topic, index) {
         Ok(group) => group,
         Err(error) => return failed(index, None, refusal(error, NOT_FOUND)),
     };
     let rules = WriteRules::of(&view.metadata.topic_config(topic));
-    if let Err(refused) = follows_settings(view, &rules, group, (data.records.as_ref().map_or(0, Bytes::len), acks)) {
+    let records = data.records.unwrap_or_default();
+    if let Err(refused) = check_topic_settings(view, &rules, group, records.len(), acks) {
         return failed(index, Some(group), refused);
     }
-    let records = data.records.unwrap_or_default();
     let wall = runtime::Clock.now().wall;
-    let (batch, append_time) = match check(records.clone(), &rules, wall) {
+    let (batch, append_time) = match check_batch(records.clone(), &rules, wall) {
         Ok(checked) => checked,
         Err(
             error @ (BatchError::KeyMissing | BatchError::TimestampAhead { .. } | BatchError::TimestampBehind { .. }),
@@ -178,10 +199,20 @@ fn one(
             let record_errors = rules.refused_records(&records, wall, *record_errors_left);
             *record_errors_left -= record_errors.len();
             // As in Kafka, one wrong timestamp decides the error code of the batch.
-            let error = record_errors.iter().map(|it| it.1).find(|it| *it != BatchError::KeyMissing).unwrap_or(error);
+            let error = record_errors
+                .iter()
+                .map(|(_, error)| *error)
+                .find(|error| *error != BatchError::KeyMissing)
+                .unwrap_or(error);
             let result = Err(refusal(errors::batch(&error), error.to_string()));
-            return std::future::ready(Done { index, group: Some(group), append_time: -1, result, record_errors })
-                .boxed();
+            return std::future::ready(PartitionResult {
+                index,
+                group: Some(group),
+                append_time: -1,
+                result,
+                record_errors,
+            })
+            .boxed();
         }
         Err(error) => return failed(index, Some(group), refusal(errors::batch(&error), error.to_string())),
     };
@@ -197,16 +228,21 @@ fn one(
         None => Request::Produce(produce),
     };
     let reply = call.broker.request(Target::Here, deadline, request);
-    async move { Done { index, group: Some(group), append_time, result: outcome(reply.await), record_errors: Vec::new() } }.boxed()
+    async move {
+        let result = outcome(reply.await);
+        PartitionResult { index, group: Some(group), append_time, result, record_errors: Vec::new() }
+    }
+    .boxed()
 }
 
-/// Whether the topic's own settings allow a batch of so many bytes.
-fn follows_settings(
+/// Checks that the topic's settings allow a batch of this size with these acks.
+fn check_topic_settings(
     view: &View,
     rules: &WriteRules,
     group: GroupId,
-    (bytes, acks): (usize, Acks),
-) -> Result<(), (ResponseError, String)> {
+    bytes: usize,
+    acks: Acks,
+) -> Result<(), Failure> {
     let voters = (acks == Acks::All).then(|| view.metadata.voters(group));
     rules.check(bytes, voters).map_err(|refused| {
         let error = match refused {
@@ -217,26 +253,27 @@ fn follows_settings(
     })
 }
 
-/// The batch, whole, with the right checksum, and with records that consumers can read; and the time that its records got from
-/// this broker, or -1.
-fn check(records: Bytes, rules: &WriteRules, wall: Wall) -> Result<(Bytes, i64), BatchError> {
+/// Checks that `records` is one complete batch with a valid checksum and readable records. Returns the batch to write,
+/// and the append time that this broker gave it, or -1.
+fn check_batch(records: Bytes, rules: &WriteRules, wall: Wall) -> Result<(Bytes, i64), BatchError> {
     let mut batches = batch::split(records)?;
-    let one = batches.pop().ok_or(BatchError::Empty)?;
+    let batch = batches.pop().ok_or(BatchError::Empty)?;
     if !batches.is_empty() {
         return Err(BatchError::Several(batches.len() + 1));
     }
-    let header = batch::check_produced(&one)?;
+    let header = batch::check_produced(&batch)?;
     if (0..=PRODUCER_ID_RESERVED_MAX).contains(&header.producer_id) {
         return Err(BatchError::ReservedProducer { producer_id: header.producer_id });
     }
     let check_records = if rules.keyed { stream::check_keyed_records } else { stream::check_records };
-    let times = check_records(&header, &one)?;
-    Ok((rules.apply(one, times, wall)?, if rules.append_time { wall.0 } else { -1 }))
+    let times = check_records(&header, &batch)?;
+    let append_time = if rules.append_time { wall.0 } else { -1 };
+    Ok((rules.apply(batch, times, wall)?, append_time))
 }
 
-fn outcome(reply: Result<Reply, RequestError>) -> Result<(i64, i64), (ResponseError, String)> {
+fn outcome(reply: Result<Reply, RequestError>) -> Result<Offsets, Failure> {
     match reply {
-        Ok(Reply::Produced { base_offset, log_start_offset }) => Ok((base_offset, log_start_offset)),
+        Ok(Reply::Produced { base_offset, log_start_offset }) => Ok(Offsets { base_offset, log_start_offset }),
         Ok(other) => Err(refusal(errors::produce(ErrorCode::Internal), format!("an unexpected reply: {other:?}"))),
         Err(error) => Err(refusal(errors::produce(error.code), error.message)),
     }
@@ -246,12 +283,12 @@ fn describe(
     call: &Call,
     view: &View,
     version: i16,
-    done: Done,
+    done: PartitionResult,
     leaders: &mut BTreeSet<base::NodeId>,
 ) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default().with_index(done.index).with_log_append_time_ms(done.append_time);
     let (error, message) = match done.result {
-        Ok((base_offset, log_start_offset)) => {
+        Ok(Offsets { base_offset, log_start_offset }) => {
             return response.with_base_offset(base_offset).with_log_start_offset(log_start_offset);
         }
         Err(failure) => failure,

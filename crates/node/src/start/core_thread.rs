@@ -9,7 +9,7 @@ use transport::{Inboxes, Transport};
 
 use super::QUEUE;
 use crate::disk::Disk;
-use crate::driver::{Departed, Driver, End, NodeSinks, Post, Sinks, Sources};
+use crate::driver::{Departed, Driver, End, EngineMailboxes, NodeSinks, Sinks, Sources};
 use crate::error::NodeError;
 use crate::handle::{CoreRequest, NodeHandle};
 use crate::journals::Journals;
@@ -55,7 +55,7 @@ impl Wiring<'_> {
                 views: self.handle.views.clone(),
                 supervisor: self.supervisor.clone(),
                 turns: Turns::new(self.registry),
-                post: Post { from: engine, mailboxes: mailboxes.clone() },
+                mailboxes: EngineMailboxes { from: engine, senders: mailboxes.clone() },
                 node,
             };
             let vms = vms.unwrap_or_else(|| mpsc::channel(1).1);

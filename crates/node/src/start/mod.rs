@@ -29,7 +29,7 @@ pub(crate) use self::stop::async_runtime;
 pub use self::stop::run;
 use crate::config::Config;
 use crate::console;
-use crate::data_dir::{ClusterRecord, DataDir, Keeper};
+use crate::data_dir::{ClusterRecord, ClusterRecordWriter, DataDir};
 use crate::driver::{Departed, End, NodeSinks};
 use crate::error::NodeError;
 use crate::formation;
@@ -333,7 +333,7 @@ impl Parts {
             vm_actions,
             joins,
             metadata: ground.metadata,
-            record: Keeper::new(ground.data.clone(), record),
+            record: ClusterRecordWriter::new(ground.data.clone(), record),
             recovered: Some(recovered),
             departed: Some(departed_told),
         };

@@ -78,7 +78,7 @@ pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
     let core_config = core_config(&config, me, &record);
     let ((vm_actions, _), (joins, _), (_, vms)) = (mpsc::channel(1), mpsc::channel(1), mpsc::channel(1));
     let (recovered, recovery) = oneshot::channel();
-    let record = Keeper::new(data.clone(), record);
+    let record = ClusterRecordWriter::new(data.clone(), record);
     let node = NodeSinks { vm_actions, joins, metadata, record, recovered: Some(recovered), departed: None };
     let wiring = Wiring {
         journals: &journals,

@@ -110,7 +110,9 @@ pub(crate) async fn run_actions(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAct
     let renewals = async move {
         while let Some(action) = actions.recv().await {
             match action {
-                VmAction::Renew { vm, epoch, lease } => _ = vmm.renew(vm, epoch, lease),
+                VmAction::Renew { vm, epoch, lease } => {
+                    vmm.renew(vm, epoch, lease);
+                }
                 VmAction::Fence { start: compute::StartId { vm, epoch, incarnation }, until } => {
                     if vmm.renew(vm, epoch, compute::VmLease::Until(until)) {
                         let fenced = VmReport { vm, epoch, incarnation, event: VmReportEvent::Fenced };
@@ -118,8 +120,10 @@ pub(crate) async fn run_actions(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAct
                         let _ = reports.try_send(Event::Vm(fenced));
                     }
                 }
-                // It fails only when the core has ended.
-                other => _ = others.send(other).await,
+                other => {
+                    // Sending fails only when the core has ended.
+                    let _ = others.send(other).await;
+                }
             }
         }
     };
