@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, SessionId};
 use engine::{Engines, LeaderInfo, Reply, Request, RequestError, Target};
 use kafka::{PartitionReader, PendingReply};
 use metadata::{Command, CommandResult, Metadata};
+use parking_lot::RwLock;
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -91,55 +92,55 @@ impl Views {
     }
 
     pub fn set_leaders(&self, changed: Vec<LeaderInfo>) {
-        let mut leaders = self.leaders.write().unwrap_or_else(PoisonError::into_inner);
+        let mut leaders = self.leaders.write();
         leaders.extend(changed.into_iter().map(|info| (info.group, info)));
         drop(leaders);
         self.changed();
     }
 
     pub fn set_unreachable(&self, nodes: BTreeSet<NodeId>) {
-        *self.unreachable.write().unwrap_or_else(PoisonError::into_inner) = nodes;
+        *self.unreachable.write() = nodes;
         self.changed();
     }
 
     pub fn set_lagging(&self, replicas: BTreeSet<(GroupId, NodeId)>) {
-        *self.lagging.write().unwrap_or_else(PoisonError::into_inner) = replicas;
+        *self.lagging.write() = replicas;
     }
 
     pub fn lags(&self, group: GroupId, node: NodeId) -> bool {
-        self.lagging.read().unwrap_or_else(PoisonError::into_inner).contains(&(group, node))
+        self.lagging.read().contains(&(group, node))
     }
 
     /// Whether a node is heard of.
     pub fn is_up(&self, node: NodeId) -> bool {
-        !self.unreachable.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        !self.unreachable.read().contains(&node)
     }
 
     pub fn reader(&self, group: GroupId) -> Option<Arc<PartitionReader>> {
-        self.readers.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        self.readers.read().get(&group).cloned()
     }
 
     pub fn reader_or_new(&self, group: GroupId) -> Arc<PartitionReader> {
         if let Some(reader) = self.reader(group) {
             return reader;
         }
-        let mut readers = self.readers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.write();
         readers.entry(group).or_default().clone()
     }
 
     /// The partition is gone: those who wait on its reader are woken and find it so.
     pub fn remove(&self, group: GroupId) {
-        if let Some(reader) = self.readers.write().unwrap_or_else(PoisonError::into_inner).remove(&group) {
+        if let Some(reader) = self.readers.write().remove(&group) {
             reader.close();
         }
     }
 
     pub fn forget_leader(&self, group: GroupId) {
-        self.leaders.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.leaders.write().remove(&group);
     }
 
     fn leader(&self, group: GroupId) -> Option<LeaderInfo> {
-        self.leaders.read().unwrap_or_else(PoisonError::into_inner).get(&group).copied()
+        self.leaders.read().get(&group).copied()
     }
 }
 

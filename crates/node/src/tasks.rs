@@ -2,9 +2,9 @@
 //! ends unasked, the node ends with the reason.
 
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use runtime::{Supervisor, TaskFailure, TaskSpec};
 
 use crate::error::NodeError;
@@ -17,7 +17,7 @@ where
     let body = Mutex::new(Some(Box::pin(body)));
     let spec = TaskSpec::new(name).critical().intensity(0, Duration::from_secs(1));
     let task = move |context: runtime::TaskContext| {
-        let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let body = body.lock().take();
         async move {
             let Some(body) = body else { return Err(TaskFailure::new("it cannot be started a second time")) };
             tokio::select! {

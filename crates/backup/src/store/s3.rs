@@ -1,6 +1,6 @@
 //! The client of a store in S3.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -9,6 +9,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use url::Url;
 
@@ -145,23 +146,19 @@ impl HttpService for PacedClient {
 
 impl PacedClient {
     async fn exchange(&self, request: HttpRequest) -> Exchange {
-        let not_before = self.pace().not_before;
+        let not_before = self.pacer.0.lock().not_before;
         if let Some(time) = not_before {
             tokio::time::sleep_until(time).await;
         }
         let response = self.client.execute(request).await.map_err(|error| {
             // A mistyped endpoint is reported before the caller's deadline. The library does not repeat this kind of error.
-            let is_absent = !self.pace().has_answered && self.opened.elapsed() >= STORE_CONTACT_MAX;
+            let is_absent = !self.pacer.0.lock().has_answered && self.opened.elapsed() >= STORE_CONTACT_MAX;
             if is_absent { HttpError::new(HttpErrorKind::Unknown, error) } else { error }
         })?;
         let asked = rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
-        let mut pace = self.pace();
+        let mut pace = self.pacer.0.lock();
         pace.has_answered = true;
         pace.not_before = pace.not_before.max(asked.map(|pause| Instant::now() + pause.min(STORE_RETRY_AFTER_MAX)));
         Ok(response)
-    }
-
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pacer.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

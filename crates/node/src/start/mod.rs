@@ -30,7 +30,7 @@ pub(crate) use self::stop::async_runtime;
 pub use self::stop::run;
 use crate::config::Config;
 use crate::console;
-use crate::data_dir::{ClusterRecord, DataDir, Keeper};
+use crate::data_dir::{ClusterRecord, ClusterRecordWriter, DataDir};
 use crate::driver::{Departed, End, NodeSinks};
 use crate::error::NodeError;
 use crate::formation;
@@ -354,7 +354,7 @@ impl Parts {
             vm_actions,
             joins,
             metadata: resources.metadata,
-            record: Keeper::new(resources.data.clone(), record),
+            record: ClusterRecordWriter::new(resources.data.clone(), record),
             recovered: Some(recovered_tx),
             departed: Some(departed_tx),
         };
