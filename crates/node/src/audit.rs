@@ -3,19 +3,17 @@
 //! Requests never wait for it. Each partition has a queue and an idempotent producer, which repeats a batch until it is
 //! acknowledged: a change of leader neither loses nor doubles an entry.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use auth::{AuditEntry, AuditPartition, AuditQueue, AuditRecord};
+use auth::{AuditEntry, AuditPartition, AuditRecord};
 use base::limits::RECORD_BATCH_BYTES_MAX;
 use base::{ErrorCode, GroupId, Millis};
 use engine::{Acks, Produce, Request, RequestError, Target};
 use futures::future::join_all;
 use metadata::Command;
-use parking_lot::{Mutex, MutexGuard};
-use runtime::{CancellationToken, Clock};
+use runtime::Clock;
 use stream::{ProducerStamp, Record, encode_batch};
-use tokio::sync::Notify;
 
 use crate::console::{next_sequence, own_producer_id};
 use crate::handle::NodeHandle;
@@ -31,36 +29,6 @@ const CREATE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a node that stops tries to write the rest.
 const FLUSH_WITHIN: Duration = Duration::from_secs(4);
 
-/// What waits to be written.
-pub(crate) struct Backlog {
-    queues: [(Mutex<AuditQueue>, Notify); AuditPartition::ALL.len()],
-    /// This node needs the topic, whether or not it exists yet.
-    wanted: AtomicBool,
-    stopping: CancellationToken,
-    flushed: CancellationToken,
-}
-
-impl Default for Backlog {
-    fn default() -> Backlog {
-        Backlog {
-            queues: AuditPartition::ALL.map(|partition| (Mutex::new(AuditQueue::new(partition)), Notify::new())),
-            wanted: AtomicBool::new(false),
-            stopping: CancellationToken::new(),
-            flushed: CancellationToken::new(),
-        }
-    }
-}
-
-impl Backlog {
-    fn queue(&self, partition: AuditPartition) -> MutexGuard<'_, AuditQueue> {
-        self.queues[partition as usize].0.lock()
-    }
-
-    fn news(&self, partition: AuditPartition) -> &Notify {
-        &self.queues[partition as usize].1
-    }
-}
-
 /// A node's way into the audit trail.
 #[derive(Clone)]
 pub(crate) struct Audit(NodeHandle);
@@ -74,12 +42,12 @@ impl NodeHandle {
 impl Audit {
     /// Whether entries are kept.
     pub fn is_on(&self) -> bool {
-        self.0.views.audit.wanted.load(Ordering::Relaxed) || self.0.metadata.borrow().audit_started
+        self.0.shared.audit.wanted.load(Ordering::Relaxed) || self.0.metadata.borrow().audit_started
     }
 
     /// Keeps entries from now on. The first one creates the topic.
     pub fn switch_on(&self) {
-        self.0.views.audit.wanted.store(true, Ordering::Relaxed);
+        self.0.shared.audit.wanted.store(true, Ordering::Relaxed);
     }
 
     /// Adds an entry, if the cluster has an audit trail. Does not block.
@@ -89,8 +57,8 @@ impl Audit {
 
     pub fn record_in(&self, partition: AuditPartition, entry: AuditEntry) {
         if self.is_on() {
-            self.0.views.audit.queue(partition).push(Clock.now(), entry);
-            self.0.views.audit.news(partition).notify_one();
+            self.0.shared.audit.queue(partition).push(Clock.now(), entry);
+            self.0.shared.audit.news(partition).notify_one();
         }
     }
 
@@ -98,14 +66,14 @@ impl Audit {
     pub async fn run(self) -> Result<(), String> {
         let writer = |partition| Writer { handle: &self.0, partition, producers: 0, sequence: 0, batch: Vec::new() };
         join_all(AuditPartition::ALL.map(writer).map(Writer::run)).await;
-        self.0.views.audit.flushed.cancel();
+        self.0.shared.audit.flushed.cancel();
         std::future::pending().await
     }
 
     /// Writes what is left. For a node that stops, once its clients are gone.
     pub async fn flush(&self) {
-        self.0.views.audit.stopping.cancel();
-        let _ = tokio::time::timeout(FLUSH_WITHIN, self.0.views.audit.flushed.cancelled()).await;
+        self.0.shared.audit.stopping.cancel();
+        let _ = tokio::time::timeout(FLUSH_WITHIN, self.0.shared.audit.flushed.cancelled()).await;
     }
 }
 
@@ -121,7 +89,7 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     async fn run(mut self) {
-        let backlog = &self.handle.views.audit;
+        let backlog = &self.handle.shared.audit;
         loop {
             let stopping = backlog.stopping.is_cancelled();
             self.take(stopping, BATCH_BYTES);
@@ -146,7 +114,7 @@ impl Writer<'_> {
     fn take(&mut self, stopping: bool, bytes_max: usize) {
         let (now, metadata) = (Clock.now(), self.handle.metadata());
         let node = metadata.name_of(self.handle.me(), "");
-        let mut queue = self.handle.views.audit.queue(self.partition);
+        let mut queue = self.handle.shared.audit.queue(self.partition);
         if stopping {
             queue.close_window(now.wall);
         }

@@ -49,7 +49,7 @@ struct Producer {
 
 /// Adopted guests deliver their output at once, when this node does not know yet that they exist.
 pub(crate) async fn write_when_ready(handle: NodeHandle, process: Incarnation, queue: mpsc::Receiver<ConsoleLines>) {
-    crate::start::becomes_ready(handle.clone()).await;
+    handle.clone().becomes_ready().await;
     write_lines(handle, process, queue).await;
 }
 
@@ -258,6 +258,7 @@ mod tests {
         let (queue, asked) = mpsc::channel(64);
         let (keep, metadata) = watch::channel(Arc::new(metadata));
         let handle = NodeHandle {
+            shared: Default::default(),
             engines: engine::Engines::ONE,
             queues: [queue].into(),
             views: Arc::new(Views::default()),

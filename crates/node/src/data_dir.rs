@@ -326,7 +326,7 @@ impl DataDir {
         let boot = match std::fs::read("/proc/sys/kernel/random/boot_id") {
             Ok(boot) => boot,
             // Then each process has a name of its own: a restart waits until the connections of the one before have ended.
-            Err(_) => crate::formation::random::<16>()?.to_vec(),
+            Err(_) => crate::random::bytes::<16>()?.to_vec(),
         };
         let parts: Vec<u64> = [file.dev(), file.ino()].into_iter().chain(boot.into_iter().map(u64::from)).collect();
         Ok(base::hash64(&parts))

@@ -433,7 +433,6 @@ mod tests {
     use wire::{Channel, ForwardReply, NodeAddress, PeerMessage};
 
     use super::*;
-    use crate::start::becomes_ready;
     use crate::start::tests::{Founder, founder};
 
     /// Longer than anything here takes.
@@ -458,7 +457,7 @@ mod tests {
         let mut driver = Driver::new(NodeCore::new(config, Clock.now()), handle.clone(), sources, sinks, offload);
         tokio::select! {
             end = driver.run(CancellationToken::new(), Pulse::default()) => panic!("{end:?}"),
-            () = becomes_ready(handle) => {}
+            () = handle.becomes_ready() => {}
         }
         let supervisor = Supervisor::new(tokio::runtime::Handle::current());
         let (identity, listen) = (Identity::from_secret([2; 32]), SocketAddr::from(([127, 0, 0, 1], 0)));

@@ -38,7 +38,7 @@ pub(crate) fn found_cluster(data: &DataDir, config: &Config) -> Result<(), NodeE
         )));
     }
     data.save(&ClusterRecord {
-        cluster: ClusterId(random()?),
+        cluster: ClusterId(crate::random::bytes()?),
         node: NodeId(1),
         // It has not started yet.
         incarnation: Incarnation(0),
@@ -164,16 +164,8 @@ pub(crate) fn formation(record: &ClusterRecord) -> Formation {
     }
 }
 
-/// As many random bytes.
-pub(crate) fn random<const N: usize>() -> Result<[u8; N], NodeError> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| NodeError::Start { what: "without random bytes", reason: error.to_string() })?;
-    Ok(bytes)
-}
-
 fn seed() -> Result<u64, NodeError> {
-    random().map(u64::from_le_bytes)
+    crate::random::bytes().map(u64::from_le_bytes)
 }
 
 #[cfg(test)]

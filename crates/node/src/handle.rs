@@ -12,6 +12,8 @@ use parking_lot::RwLock;
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use crate::shared::Shared;
+
 /// Requests handed over and not yet seen by the core; above it they are answered "busy".
 pub(crate) const REQUEST_QUEUE: usize = 8_192;
 
@@ -23,47 +25,23 @@ pub(crate) struct CoreRequest {
     pub reply: oneshot::Sender<Result<Reply, RequestError>>,
 }
 
-/// What the core's driver gives out for all to see.
+/// The parts of the core's state that its driver publishes.
+#[derive(Default)]
 pub(crate) struct Views {
     /// Who this node is, once that is known.
     pub place: OnceLock<(NodeId, ClusterId)>,
     /// Which process of this node this is, once that is known.
     pub process: OnceLock<Incarnation>,
-    pub logins: crate::access::Logins,
-    /// The certificates of all listeners.
-    pub acceptor: tls::Acceptor,
     /// Counts changes of metadata and leaders.
     pub changes: watch::Sender<u64>,
     /// How many wait for the next state of the cluster.
     looking: AtomicUsize,
     /// Wakes the core when the first one does.
     looks: Notify,
-    pub issuer: crate::sso::CurrentIssuer,
-    pub audit: crate::audit::Backlog,
     leaders: RwLock<BTreeMap<GroupId, LeaderInfo>>,
     unreachable: RwLock<BTreeSet<NodeId>>,
     lagging: RwLock<BTreeSet<(GroupId, NodeId)>>,
     readers: RwLock<BTreeMap<GroupId, Arc<PartitionReader>>>,
-}
-
-impl Default for Views {
-    fn default() -> Views {
-        Views {
-            place: OnceLock::new(),
-            process: OnceLock::new(),
-            logins: Default::default(),
-            acceptor: tls::Acceptor::with_clock(|| Clock.now().wall),
-            changes: watch::Sender::new(0),
-            looking: AtomicUsize::new(0),
-            looks: Notify::new(),
-            issuer: Default::default(),
-            audit: Default::default(),
-            leaders: RwLock::default(),
-            unreachable: RwLock::default(),
-            lagging: RwLock::default(),
-            readers: RwLock::default(),
-        }
-    }
 }
 
 impl Views {
@@ -160,6 +138,7 @@ pub struct NodeHandle {
     /// One for each engine.
     pub(crate) queues: Arc<[mpsc::Sender<CoreRequest>]>,
     pub(crate) views: Arc<Views>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) metadata: watch::Receiver<Arc<Metadata>>,
 }
 
@@ -202,6 +181,18 @@ impl NodeHandle {
     /// The same with a deadline from now.
     pub fn request_within(&self, within: Millis, target: Target, request: Request) -> PendingReply {
         self.request(target, Clock.now().mono.plus(within), request)
+    }
+
+    /// Returns when the core says that the node is ready.
+    pub(crate) async fn becomes_ready(self) {
+        loop {
+            if let Ok(Reply::Status(status)) = self.request_within(Millis(1_000), Target::Here, Request::Status).await
+                && status.ready
+            {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
     }
 
     /// Has a command applied to the cluster's state. A refusal is an error.

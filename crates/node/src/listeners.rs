@@ -163,7 +163,7 @@ impl Listeners {
             kafka.await;
             unless_stopped(&stopped).await
         })?;
-        let with_tls = |listener| rest::Listener::Tcp(listener, handle.views.acceptor.clone());
+        let with_tls = |listener| rest::Listener::Tcp(listener, handle.shared.acceptor.clone());
         if let Some(listener) = self.schemas.map(with_tls) {
             let stopped = stop.clone();
             tasks::start(tree, "listeners/schema-registry", async move {

@@ -8,7 +8,6 @@ use auth::sso::{Callback, Challenge, Provider, Subject};
 use base::ErrorCode;
 use futures::future::BoxFuture;
 use operations::{Issuers, SsoClient};
-use parking_lot::Mutex;
 use rpc::OpError;
 use runtime::Clock;
 use sso::limits::SSO_KEYS_REFRESH;
@@ -19,20 +18,6 @@ use crate::handle::NodeHandle;
 /// After the keys could not be fetched.
 const RETRY: Duration = Duration::from_secs(30);
 
-/// The issuer that was used last, with its keys.
-#[derive(Default)]
-pub(crate) struct CurrentIssuer(Mutex<Option<Arc<Issuer>>>);
-
-impl CurrentIssuer {
-    fn get(&self, provider: &Provider) -> Result<Arc<Issuer>, OpError> {
-        let mut current = self.0.lock();
-        if let Some(issuer) = current.as_ref().filter(|issuer| issuer.provider() == provider) {
-            return Ok(issuer.clone());
-        }
-        Ok(current.insert(Arc::new(Issuer::new(provider.clone()).map_err(failure)?)).clone())
-    }
-}
-
 impl NodeHandle {
     /// Checks a bearer token of the identity provider, for the API and for Kafka's OAUTHBEARER.
     pub(crate) async fn verify_sso_token(&self, token: &str) -> Result<Identity, OpError> {
@@ -41,7 +26,7 @@ impl NodeHandle {
         if current().is_err() {
             self.catch_up().await;
         }
-        let issuer = self.views.issuer.get(&current()?.settings.provider)?;
+        let issuer = self.shared.issuer(&current()?.settings.provider).map_err(failure)?;
         let subject = issuer.verify(token, Clock.now().wall).await;
         let subject = subject.map_err(|error| OpError::new(ErrorCode::Unauthenticated, error.to_string()))?;
         if current()?.admit(&subject).is_err() {
@@ -75,17 +60,18 @@ impl Issuers for NodeHandle {
     fn check<'a>(&'a self, provider: &'a Provider) -> BoxFuture<'a, Result<(), OpError>> {
         Box::pin(async move {
             // Settings that are only being tried must not displace the keys in use.
-            let issuer = match self.metadata().sso.as_ref().is_some_and(|sso| sso.settings.provider == *provider) {
-                true => self.views.issuer.get(provider)?,
-                false => Arc::new(Issuer::new(provider.clone()).map_err(failure)?),
+            let issuer = if self.metadata().sso.as_ref().is_some_and(|sso| sso.settings.provider == *provider) {
+                self.shared.issuer(provider)
+            } else {
+                Issuer::new(provider.clone()).map(Arc::new)
             };
-            issuer.refresh().await.map_err(failure)
+            issuer.map_err(failure)?.refresh().await.map_err(failure)
         })
     }
 
     fn start(&self, client: SsoClient, redirect_uri: Option<String>) -> BoxFuture<'_, Result<Challenge, OpError>> {
         Box::pin(async move {
-            let issuer = self.views.issuer.get(&client.provider)?;
+            let issuer = self.shared.issuer(&client.provider).map_err(failure)?;
             match redirect_uri {
                 Some(uri) => issuer.start(&uri).await.map_err(failure),
                 None => issuer.start_device(client.secret.as_deref()).await.map_err(failure),
@@ -100,7 +86,7 @@ impl Issuers for NodeHandle {
         callback: Option<Callback>,
     ) -> BoxFuture<'_, Result<Subject, OpError>> {
         Box::pin(async move {
-            let issuer = self.views.issuer.get(&client.provider)?;
+            let issuer = self.shared.issuer(&client.provider).map_err(failure)?;
             issuer.finish(client.secret.as_deref(), &secret, callback.as_ref(), Clock.now().wall).await.map_err(failure)
         })
     }

@@ -30,3 +30,11 @@ where
         .start(spec, task)
         .map_err(|error| NodeError::Start { what: "a task", reason: format!("{name}: {error}") })
 }
+
+pub(crate) fn async_runtime() -> Result<tokio::runtime::Runtime, NodeError> {
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("muster")
+        .build()
+        .map_err(|error| NodeError::Start { what: "the async runtime", reason: error.to_string() })
+}

@@ -24,6 +24,8 @@ pub mod ports;
 mod retry;
 mod runners;
 mod services;
+#[cfg(test)]
+mod testing;
 mod transfer;
 mod volumes;
 mod webhooks;

@@ -25,15 +25,15 @@ pub(crate) async fn while_leading<F: Future<Output = ()>>(context: &Context, mut
 
 /// Runs `work` once for each assignment in a table, and drops it when the assignment ends. Never returns.
 ///
-/// `assignment` gives a row's assignment an id that is never used again, or returns `None` if the row needs nothing from this
-/// node. `work` gets the row's name, that id, and the row.
+/// `assignment` gives a row's assignment an id that no later assignment of that row has, or returns `None` if the row needs
+/// nothing from this node. `work` gets the row's name, that id, and the row.
 pub(crate) async fn for_each_assigned<T: Clone, F: Future<Output = ()>>(
     context: &Context,
     table: fn(&Metadata) -> &OrdMap<String, T>,
     assignment: impl Fn(&T) -> Option<u64>,
     work: impl Fn(String, u64, T) -> F,
 ) {
-    let mut started = BTreeMap::<u64, AbortHandle>::new();
+    let mut started = BTreeMap::<(String, u64), AbortHandle>::new();
     let mut running = FuturesUnordered::new();
     let mut rows = OrdMap::new();
     loop {
@@ -48,15 +48,78 @@ pub(crate) async fn for_each_assigned<T: Clone, F: Future<Output = ()>>(
         let mut ended = std::mem::take(&mut started);
         for (name, row) in &rows {
             let Some(id) = assignment(row) else { continue };
-            let handle = ended.remove(&id).unwrap_or_else(|| {
+            let key = (name.clone(), id);
+            let handle = ended.remove(&key).unwrap_or_else(|| {
                 let (task, handle) = abortable(work(name.clone(), id, row.clone()));
                 running.push(task);
                 handle
             });
-            started.insert(id, handle);
+            started.insert(key, handle);
         }
         for handle in ended.values() {
             handle.abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::{Pin, pin};
+    use std::sync::Arc;
+
+    use metadata::{WebhookRecord, WebhookTarget};
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::testing::TestNode;
+
+    /// The names of the pieces of work that have begun and are not dropped.
+    #[derive(Default)]
+    struct Running(Mutex<Vec<(String, std::sync::Weak<()>)>>);
+
+    impl Running {
+        async fn work(&self, name: String) {
+            let alive = Arc::new(());
+            self.0.lock().push((name, Arc::downgrade(&alive)));
+            pending().await
+        }
+
+        fn after_polling(&self, runner: Pin<&mut impl Future<Output = ()>>) -> Vec<String> {
+            assert_eq!(runner.now_or_never(), None, "a runner never returns");
+            self.0.lock().iter().filter(|(_, alive)| alive.strong_count() > 0).map(|(name, _)| name.clone()).collect()
+        }
+    }
+
+    #[test]
+    fn work_of_the_leader_begins_anew_in_each_term() {
+        let node = TestNode::new();
+        let context = node.context();
+        let running = Running::default();
+        let work = || running.work(format!("term {:?}", context.node.leading_term()));
+        let mut runner = pin!(while_leading(&context, work));
+        for (term, expected) in
+            [(None, vec![]), (Some(2), vec!["term Some(2)"]), (Some(4), vec!["term Some(4)"]), (None, vec![])]
+        {
+            node.change(|state| state.leading_term = term);
+            assert_eq!(running.after_polling(runner.as_mut()), expected);
+        }
+    }
+
+    /// A restore assigns all of its attachments in one entry, so rows can share an id.
+    #[test]
+    fn each_assignment_of_each_row_has_its_own_work() {
+        let node = TestNode::new();
+        let context = node.context();
+        let running = Running::default();
+        let work = |name, id, _| running.work(format!("{name}{id}"));
+        let own = |hook: &WebhookRecord| (hook.id > 0).then_some(hook.id);
+        let mut runner = pin!(for_each_assigned(&context, |metadata| &metadata.webhooks, own, work));
+        for (name, id, expected) in
+            [("a", 1, vec!["a1"]), ("b", 1, vec!["a1", "b1"]), ("a", 2, vec!["b1", "a2"]), ("b", 0, vec!["a2"])]
+        {
+            let hook = WebhookRecord { id, target: WebhookTarget::default(), next: 0, delivered: None, failure: None };
+            node.change(|state| drop(state.metadata.webhooks.insert(name.to_owned(), hook)));
+            assert_eq!(running.after_polling(runner.as_mut()), expected);
         }
     }
 }

@@ -106,7 +106,7 @@ impl NodeHandle {
         let interface = if credentials.open_port { "schema-registry" } else { "api" };
         let address = credentials.peer.unwrap_or(Ipv4Addr::LOCALHOST.into());
         let name = credentials.user_agent.as_deref().unwrap_or_default();
-        self.views.logins.anonymous.enter(interface, address, name, Clock.now().mono)
+        self.shared.logins.anonymous.enter(interface, address, name, Clock.now().mono)
     }
 }
 

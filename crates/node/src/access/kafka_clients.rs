@@ -10,15 +10,15 @@ use crate::handle::NodeHandle;
 
 impl kafka::Security for NodeHandle {
     fn acceptor(&self) -> &tls::Acceptor {
-        &self.views.acceptor
+        &self.shared.acceptor
     }
 
     fn throttle(&self) -> &Throttle {
-        &self.views.logins.throttle
+        &self.shared.logins.throttle
     }
 
     fn anonymous(&self) -> &AnonymousClients {
-        &self.views.logins.anonymous
+        &self.shared.logins.anonymous
     }
 
     fn audit(&self, entry: AuditEntry) {

@@ -5,7 +5,7 @@ mod kafka_clients;
 mod passwords;
 pub(crate) mod report;
 
-use auth::{AnonymousClients, Identity, Principal, Throttle};
+use auth::{Identity, Principal};
 use base::Millis;
 use engine::{Request, Target};
 use runtime::Clock;
@@ -14,14 +14,6 @@ use crate::handle::NodeHandle;
 
 /// How long a login that is about to fail waits for this node to catch up.
 const CATCH_UP_WITHIN: Millis = Millis(1_000);
-
-/// What all listeners of a node share.
-#[derive(Default)]
-pub(crate) struct Logins {
-    pub throttle: std::sync::Arc<Throttle>,
-    pub anonymous: AnonymousClients,
-    passwords: passwords::Checks,
-}
 
 impl NodeHandle {
     fn principal(&self, identity: &Identity) -> Option<Principal> {

@@ -3,40 +3,21 @@
 //! Hashing takes milliseconds, so it runs on blocking threads, a few at a time. Each address waits in a lane, and only the
 //! head of a lane waits for a thread: a guesser's thousand connections hold up other addresses no more than one does.
 
-use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
-use auth::limits::PASSWORD_CHECKS_MAX;
 use auth::scram::ScramRecord;
 use base::{ErrorCode, Millis};
 use rpc::OpError;
 use runtime::Clock;
-use tokio::sync::{Mutex, Semaphore};
 
 use crate::handle::NodeHandle;
-
-const LANES: usize = 256;
-
-pub(super) struct Checks {
-    lanes: Vec<Arc<Mutex<()>>>,
-    lane_of: RandomState,
-    threads: Arc<Semaphore>,
-}
-
-impl Default for Checks {
-    fn default() -> Checks {
-        let lanes = std::iter::repeat_with(Arc::default).take(LANES).collect();
-        Checks { lanes, lane_of: RandomState::new(), threads: Arc::new(Semaphore::new(PASSWORD_CHECKS_MAX)) }
-    }
-}
 
 impl NodeHandle {
     /// Fails with `unauthenticated`, alike for a wrong password and an unknown user, or with `busy` after too many of those.
     pub(crate) async fn check_password(&self, peer: IpAddr, user: &str, password: &str) -> Result<Identity, OpError> {
-        let delay = self.views.logins.throttle.delay(peer, Clock.now().mono);
+        let delay = self.shared.logins.throttle.delay(peer, Clock.now().mono);
         if delay > Millis(0) {
             tokio::time::sleep(Duration::from_millis(delay.0)).await;
         }
@@ -62,16 +43,16 @@ impl NodeHandle {
         password: &str,
         known: Option<(Identity, ScramRecord)>,
     ) -> Result<Option<Identity>, OpError> {
-        let (checks, throttle) = (&self.views.logins.passwords, self.views.logins.throttle.clone());
-        let lane = checks.lane_of.hash_one(auth::network_of(peer)) as usize % LANES;
-        let lane = checks.lanes[lane].clone().lock_owned().await;
+        let logins = &self.shared.logins;
+        let throttle = logins.throttle.clone();
+        let lane = logins.lane_of(peer).lock_owned().await;
         if let Some(left) = throttle.blocked(peer, user, Clock.now().mono) {
             let message = format!("too many wrong passwords for {} from this address", quoted(user));
             return Err(
                 OpError::new(ErrorCode::Busy, message).hint(format!("try again in {} s", left.0.div_ceil(1_000)))
             );
         }
-        let thread = checks.threads.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let thread = logins.password_threads.clone().acquire_owned().await.expect("the semaphore is never closed");
         let (user, password) = (user.to_owned(), password.to_owned());
         // The thread holds the places and counts the failure, so that a caller gains nothing by hanging up.
         let checked = tokio::task::spawn_blocking(move || {

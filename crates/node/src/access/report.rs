@@ -24,7 +24,7 @@ pub(crate) fn serve(handle: &NodeHandle, services: &Services, config: &Config) {
         let (handle, exposed) = (handle.clone(), exposed.clone());
         async move {
             handle.metadata_after(applied.saturating_sub(1)).await;
-            Ok(AccessReport { exposed, clients: handle.views.logins.anonymous.list(Clock.now().mono) })
+            Ok(AccessReport { exposed, clients: handle.shared.logins.anonymous.list(Clock.now().mono) })
         }
     });
 }

@@ -20,7 +20,7 @@ use crate::image_store::ImageStore;
 use crate::imports::Imports;
 use crate::tasks;
 use crate::vault::Vault;
-use crate::vms::VmHost;
+use crate::vms::host::VmHost;
 
 /// The parts of the workers that the rest of the node calls.
 pub(crate) struct Background {

@@ -106,6 +106,17 @@ pub struct Config {
 }
 
 impl Config {
+    /// The settings of the connections to other nodes.
+    pub(crate) fn transport(&self, identity: &transport::Identity) -> transport::TransportConfig {
+        transport::TransportConfig {
+            identity: identity.clone(),
+            listen: self.peer_listen,
+            tcp: self.peer_tcp,
+            relay: self.relay.clone(),
+            hints: self.peers.iter().flat_map(|peer| peer.addresses.clone()).collect(),
+        }
+    }
+
     /// A node that listens on loopback, on the default ports, under this host's name.
     #[must_use]
     pub fn embedded(data_dir: impl Into<PathBuf>) -> Config {

@@ -63,7 +63,7 @@ fn space(dir: &Path) -> Option<Finding> {
 
 /// Sorted, and not empty.
 fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
-    let suffix = u64::from_le_bytes(crate::formation::random().map_err(io::Error::other)?);
+    let suffix = u64::from_le_bytes(crate::random::bytes().map_err(io::Error::other)?);
     let path: PathBuf = dir.join(format!(".muster-doctor-{suffix:x}"));
     let mut file = File::create_new(&path)?;
     std::fs::remove_file(&path)?;

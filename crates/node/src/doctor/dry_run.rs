@@ -48,8 +48,8 @@ pub(super) async fn check(config: &Config, token: &JoinToken) -> Vec<Finding> {
     let (listen, mut findings) = source(config, token);
     let supervisor = Supervisor::new(tokio::runtime::Handle::current());
     let bound = async {
-        let identity = Identity::from_secret(crate::formation::random()?);
-        let config = transport::TransportConfig { listen, ..crate::start::transport_config(config, &identity) };
+        let identity = Identity::from_secret(crate::random::bytes()?);
+        let config = transport::TransportConfig { listen, ..config.transport(&identity) };
         Ok::<_, crate::NodeError>(Transport::bind(config, &supervisor, &Registry::new()).await?)
     };
     match bound.await {

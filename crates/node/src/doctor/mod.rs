@@ -47,7 +47,7 @@ pub fn examine_host(config: &Config) -> Result<Vec<Finding>, NodeError> {
     findings.extend(files(config));
     // A node raises its limit as far as it may.
     findings.extend(host::check(config, getrlimit(Resource::Nofile).maximum, &vmm::find_hypervisor()));
-    let runtime = crate::start::async_runtime()?;
+    let runtime = crate::tasks::async_runtime()?;
     findings.extend(runtime.block_on(disk::check(&config.data_dir)));
     if let Some(token) = &config.join {
         findings.extend(runtime.block_on(dry_run::check(config, token)));

@@ -19,7 +19,6 @@ pub use report::{Comparison, LogReport, MemberReport, PartitionReport, Report, c
 
 use crate::data_dir::{ClusterRecord, DataDir, Recovery};
 use crate::error::NodeError;
-use crate::formation;
 use crate::journals::Journals;
 
 /// A data directory that was looked into, locked until this is dropped.
@@ -103,7 +102,7 @@ impl Inspection {
         let journals = Journals::find(&new, self.journals.engines)?;
         journals.create()?;
         let store = self.data.store_in(&new)?;
-        let recovery = RecoveryId(formation::random()?);
+        let recovery = RecoveryId(crate::random::bytes()?);
         let state = engine::offline::recover(
             &self.survivor,
             WAL_SEGMENT_BYTES,

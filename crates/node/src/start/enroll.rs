@@ -4,7 +4,7 @@ use runtime::{Registry, Supervisor};
 use transport::{Identity, Transport};
 use wire::NodeAddress;
 
-use super::{member, peers_refused, transport_config};
+use super::{member, peers_refused};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::error::NodeError;
@@ -17,11 +17,11 @@ use crate::formation;
 /// If the cluster refuses the token or cannot be reached. Repeating the call never admits a second node.
 pub fn enroll(config: &Config) -> Result<Vec<NodeAddress>, NodeError> {
     crate::vms::check_kernel(config)?;
-    super::stop::async_runtime()?.block_on(async {
+    crate::tasks::async_runtime()?.block_on(async {
         let data = DataDir::open(&config.data_dir)?;
         let identity = Identity::load_or_create(&data.identity())?;
         let supervisor = Supervisor::new(tokio::runtime::Handle::current());
-        let bound = Transport::bind(transport_config(config, &identity), &supervisor, &Registry::new()).await;
+        let bound = Transport::bind(config.transport(&identity), &supervisor, &Registry::new()).await;
         let (transport, _inboxes) = bound.map_err(|error| peers_refused(error, config))?;
         let listeners = (config.kafka_listen, config.api_listen);
         let me = member(config, &data, &transport, listeners, &Err("the node has not started yet".to_owned()))?;

@@ -9,24 +9,22 @@ pub(crate) mod tests;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::limits::{
     CHECKPOINT_BYTES_MAX, CHECKPOINT_CHUNK_BYTES, META_CHECKPOINT_ENTRIES, META_CHECKPOINT_KEEP_ENTRIES,
     WAL_SEGMENT_BYTES,
 };
-use base::{ClusterId, Millis, NodeId, VersionRange};
-use engine::{CoreConfig, EngineId, Engines, Reply, Request, Target};
+use base::{ClusterId, NodeId, VersionRange};
+use engine::{CoreConfig, EngineId, Engines};
 use metadata::Metadata;
 use runtime::{CancellationToken, Registry, Supervisor};
 use tokio::sync::{mpsc, oneshot, watch};
-use transport::{Identity, Local, Transport, TransportConfig, TransportError};
+use transport::{Identity, Local, Transport, TransportError};
 use vmm::{Vmm, VmmConfig};
 use wire::{Member, NodeAddress};
 
 use self::core_thread::{Wiring, ended_by_core, start_cores, wait_recovered};
 pub use self::enroll::enroll;
-pub(crate) use self::stop::async_runtime;
 pub use self::stop::run;
 use crate::config::Config;
 use crate::console;
@@ -34,7 +32,7 @@ use crate::data_dir::{ClusterRecord, ClusterRecordWriter, DataDir};
 use crate::driver::{Departed, End, NodeSinks};
 use crate::error::NodeError;
 use crate::formation;
-use crate::handle::{NodeHandle, REQUEST_QUEUE, Views};
+use crate::handle::{NodeHandle, REQUEST_QUEUE};
 use crate::health::Health;
 use crate::host;
 use crate::join;
@@ -74,19 +72,6 @@ pub struct Node {
     log_ends: crate::log_ends::LogEndRecorder,
 }
 
-/// Returns when the core says that the node is ready.
-pub(crate) async fn becomes_ready(handle: NodeHandle) {
-    let within = Millis(1_000);
-    loop {
-        if let Ok(Reply::Status(status)) = handle.request_within(within, Target::Here, Request::Status).await
-            && status.ready
-        {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 /// The resources that exist before the node knows its cluster.
 struct NodeResources {
     data: Arc<DataDir>,
@@ -115,7 +100,13 @@ impl NodeResources {
         }
         let (queues, requests): (Vec<_>, _) = engines.all().map(|_| mpsc::channel(REQUEST_QUEUE)).unzip();
         let (metadata, view) = watch::channel(Arc::new(Metadata::default()));
-        let handle = NodeHandle { engines, queues: queues.into(), views: Arc::new(Views::default()), metadata: view };
+        let handle = NodeHandle {
+            engines,
+            queues: queues.into(),
+            views: Arc::default(),
+            shared: Arc::default(),
+            metadata: view,
+        };
         Ok(NodeResources { data, supervisor, registry: Registry::new(), handle, journals, requests, metadata })
     }
 }
@@ -143,7 +134,7 @@ impl Node {
         let vmm = Arc::new(Vmm::new(vmm_config, vm_events)?);
         let vault = Vault::new(resources.handle.clone(), identity.clone(), config.secrets_key_file.as_deref())?;
         vmm.set_secret_source(vms::secret_source(vault.clone()));
-        let bound = Transport::bind(transport_config(&config, &identity), &resources.supervisor, &resources.registry);
+        let bound = Transport::bind(config.transport(&identity), &resources.supervisor, &resources.registry);
         let (bound, hypervisor) = tokio::join!(bound, vmm.detect());
         let (transport, first) = bound.map_err(|error| peers_refused(error, &config))?;
         let engines = resources.journals.engines;
@@ -213,16 +204,6 @@ impl Node {
             }
             std::future::pending().await
         })
-    }
-}
-
-pub(crate) fn transport_config(config: &Config, identity: &Identity) -> TransportConfig {
-    TransportConfig {
-        identity: identity.clone(),
-        listen: config.peer_listen,
-        tcp: config.peer_tcp,
-        relay: config.relay.clone(),
-        hints: config.peers.iter().flat_map(|peer| peer.addresses.clone()).collect(),
     }
 }
 
@@ -333,7 +314,7 @@ impl Parts {
         let data_dir = Arc::<Path>::from(resources.data.path());
         let (context, services) = background::connect(handle, &transport);
         let host =
-            vms::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports: listeners.ports() };
+            vms::host::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports: listeners.ports() };
         vms::serve(&host)?;
         let background::Background { attachments, imports } = background::start(&context, &host, &vault)?;
         let health = Health {

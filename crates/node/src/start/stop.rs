@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::Millis;
 use engine::{Reply, Request, Target};
 
-use super::{Node, becomes_ready, ended_by_core};
+use super::{Node, ended_by_core};
 use crate::config::Config;
 use crate::driver::Departed;
 use crate::error::NodeError;
@@ -23,7 +23,7 @@ pub(super) const TASKS_END: Duration = Duration::from_secs(3);
 /// # Errors
 /// If it cannot start, or stops because of a failure.
 pub fn run(config: Config, ready: impl FnOnce(&Node)) -> Result<(), NodeError> {
-    let runtime = async_runtime()?;
+    let runtime = crate::tasks::async_runtime()?;
     let data_dir = config.data_dir.clone();
     let ends_vms = runtime.block_on(async {
         let mut signals = Signals::new()?;
@@ -68,14 +68,6 @@ pub fn run(config: Config, ready: impl FnOnce(&Node)) -> Result<(), NodeError> {
     ends_vms.map(drop)
 }
 
-pub(crate) fn async_runtime() -> Result<tokio::runtime::Runtime, NodeError> {
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_name("muster")
-        .build()
-        .map_err(|error| NodeError::Start { what: "the async runtime", reason: error.to_string() })
-}
-
 /// Why a node stops gracefully.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Why {
@@ -92,7 +84,7 @@ async fn until_ended(node: &mut Node, signals: &mut Signals, ready: impl FnOnce(
     let supervisor = node.supervisor.clone();
     let handle = node.handle.clone();
     let mut ready = Some(ready);
-    let becomes_ready = becomes_ready(handle);
+    let becomes_ready = handle.becomes_ready();
     tokio::pin!(becomes_ready);
     loop {
         tokio::select! {

@@ -101,7 +101,7 @@ impl Renewer {
             authorities: metadata.authorities.iter().map(|authority| authority.certificate.clone()).collect(),
         };
         if certificates != self.installed {
-            match self.handle.views.acceptor.install(certificates.clone()) {
+            match self.handle.shared.acceptor.install(certificates.clone()) {
                 Ok(()) => self.installed = certificates,
                 Err(error) => problems.push(error.to_string()),
             }

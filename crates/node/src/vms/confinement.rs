@@ -3,8 +3,8 @@
 use operations::{Confinement, GetConfinement, HostLimit};
 use vmm::Restriction;
 
-use super::VmHost;
 use crate::error::NodeError;
+use crate::vms::host::VmHost;
 
 pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     let vmm = host.vmm.clone();

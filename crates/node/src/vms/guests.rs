@@ -5,8 +5,8 @@ use futures::TryFutureExt;
 use guest_protocol::Refusal;
 use operations::{GuestCommand, ReadConsole, WriteConsole};
 
-use super::VmHost;
 use crate::error::NodeError;
+use crate::vms::host::VmHost;
 
 pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     let vmm = host.vmm.clone();

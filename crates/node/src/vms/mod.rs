@@ -2,6 +2,7 @@
 
 mod confinement;
 mod guests;
+pub(crate) mod host;
 mod network;
 mod standby;
 mod usage;
@@ -17,29 +18,17 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::sync::mpsc;
 use vmm::{AdoptedVm, StartVm, VmEvent, VmEventKind, Vmm, VmmError};
 
+use self::host::VmHost;
 use crate::config::Config;
 use crate::console::ConsoleLines;
 use crate::error::NodeError;
-use crate::handle::NodeHandle;
-use workers::Services;
 
 /// Pause before a request is repeated that a VM was too busy for.
 const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// How often it is repeated.
 const BUSY_RETRIES: usize = 100;
 
-/// What the services for VMs work with.
-pub(crate) struct VmHost<'a> {
-    pub handle: &'a NodeHandle,
-    pub vmm: &'a Arc<Vmm>,
-    pub services: &'a Services,
-    pub tree: &'a runtime::Supervisor,
-    pub config: &'a Config,
-    /// On which this node listens for clients.
-    pub ports: std::collections::BTreeSet<u16>,
-}
-
-/// Starts them. The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
+/// Starts the services for VMs. The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
 pub(crate) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     confinement::serve(host)?;
     guests::serve(host)?;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use compute::{ImageKind, VmPhase, VmRecord};
 use vmm::Vmm;
 
-use super::VmHost;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
 use crate::tasks;
+use crate::vms::host::VmHost;
 
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 

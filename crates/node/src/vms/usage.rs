@@ -11,10 +11,10 @@ use runtime::Clock;
 use tokio::sync::watch;
 use vmm::{Usage, Vmm};
 
-use super::VmHost;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
 use crate::tasks;
+use crate::vms::host::VmHost;
 
 struct Series {
     last: (Now, Usage),

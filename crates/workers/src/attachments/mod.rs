@@ -32,8 +32,8 @@ const PROBLEMS_REPORTED_MAX: usize = 3;
 pub struct Attachments {
     context: Context,
     ports: Ports,
-    /// By epoch. No two attachments share an epoch.
-    holdings: Mutex<BTreeMap<u64, Arc<Holding>>>,
+    /// By name and epoch. The attachments of a restored cluster share their first epoch.
+    holdings: Mutex<BTreeMap<(String, u64), Arc<Holding>>>,
 }
 
 /// An attachment that this node holds during one epoch.
@@ -116,7 +116,8 @@ impl Attachments {
         let mut holdings = self.holdings.lock();
         let metadata = self.context.metadata();
         let attachment = self.own_attachment(&metadata, name, epoch)?;
-        if let Some(holding) = holdings.get(&epoch) {
+        let key = (name.to_owned(), epoch);
+        if let Some(holding) = holdings.get(&key) {
             return Ok(holding.clone());
         }
         let holding = Arc::new(Holding {
@@ -126,7 +127,7 @@ impl Attachments {
             latest: Mutex::default(),
             outcomes: requests::Outcomes::default(),
         });
-        holdings.insert(epoch, holding.clone());
+        holdings.insert(key, holding.clone());
         Ok(holding)
     }
 
@@ -135,8 +136,8 @@ impl Attachments {
         let release = || {
             let mut holdings = self.holdings.lock();
             let metadata = self.context.metadata();
-            holdings.retain(|epoch, holding| {
-                let is_current = self.own_attachment(&metadata, &holding.name, *epoch).is_ok();
+            holdings.retain(|(name, epoch), holding| {
+                let is_current = self.own_attachment(&metadata, name, *epoch).is_ok();
                 if is_current || planted(Plant::FormerHolderStaysConnected) {
                     return true;
                 }

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::addresses::local_addresses;
 use crate::handle::NodeHandle;
-use crate::vms::VmHost;
+use crate::vms::host::VmHost;
 use workers::Services;
 
 const SERVICE: &str = "network.listeners";

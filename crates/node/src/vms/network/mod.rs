@@ -15,10 +15,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::guard::Survey;
 use self::switch::Switch;
-use super::VmHost;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
 use crate::tasks;
+use crate::vms::host::VmHost;
 
 pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     let (survey, switch) = (Survey::serve(host), Switch::serve(host));

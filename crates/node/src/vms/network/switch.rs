@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::watch;
 
 use crate::handle::NodeHandle;
-use crate::vms::VmHost;
+use crate::vms::host::VmHost;
 use workers::{Services, Stream};
 
 const SERVICE: &str = "network.packets";

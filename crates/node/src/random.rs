@@ -1,0 +1,10 @@
+//! Random bytes for the ids of clusters, stores and recoveries.
+
+use crate::error::NodeError;
+
+pub(crate) fn bytes<const N: usize>() -> Result<[u8; N], NodeError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| NodeError::Start { what: "without random bytes", reason: error.to_string() })?;
+    Ok(bytes)
+}
