@@ -6,7 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Millis;
-use compute::{VolumeChange, VolumeRecord, VolumeWork};
+use compute::{VOLUMES_MAX, VolumeChange, VolumeRecord, VolumeWork};
+use futures::channel::mpsc;
+use futures::future::join;
+use futures::{FutureExt, SinkExt, StreamExt};
 use metadata::{Command, Metadata};
 use tokio::sync::Semaphore;
 
@@ -27,19 +30,21 @@ struct VolumeWorker {
 }
 
 pub(crate) async fn run(context: Context, volumes: Arc<dyn Volumes>) {
-    let worker = Arc::new(VolumeWorker { context: context.clone(), volumes, copies: Semaphore::new(COPIES_MAX) });
+    let worker = &VolumeWorker { context: context.clone(), volumes, copies: Semaphore::new(COPIES_MAX) };
     worker.report_unknown().await;
+    // A change of files must not be dropped halfway, so an assignment only puts it into a queue.
+    let (queue, queued) = mpsc::channel(VOLUMES_MAX);
     let own_task = |volume: &VolumeRecord| Some(volume.task.as_ref()?.id).filter(|_| volume.node == context.me());
-    let start = |name, task, _| {
-        // A change of files must not be dropped halfway.
-        let carried_out = context.run_to_end(worker.clone().carry_out(name, task));
-        async { drop(carried_out.await) }
+    let enqueue = |name, task, _| {
+        let mut queue = queue.clone();
+        async move { drop(queue.send((name, task)).await) }
     };
-    for_each_assigned(&context, |metadata| &metadata.volumes, own_task, start).await;
+    let carry_out = queued.for_each_concurrent(None, |(name, task)| worker.carry_out(name, task).map(drop));
+    join(for_each_assigned(&context, |metadata| &metadata.volumes, own_task, enqueue), carry_out).await;
 }
 
 impl VolumeWorker {
-    async fn carry_out(self: Arc<Self>, name: String, task: u64) -> Result<()> {
+    async fn carry_out(&self, name: String, task: u64) -> Result<()> {
         let Some(work) = pending_work(&*self.latest().await?, &name, task) else { return Ok(()) };
         let mut permit = None;
         if matches!(work.task.change, VolumeChange::Clone { .. } | VolumeChange::Snapshot(_) | VolumeChange::Restore(_))

@@ -39,10 +39,10 @@ impl workers::ports::Volumes for Volumes {
     fn change(&self, work: VolumeWork) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let progress = Arc::<CopyProgress>::default();
+            // A finished task stays until the next one begins, because callers ask until the cluster has its report.
+            self.running.lock().retain(|_, progress| Arc::strong_count(progress) > 1);
             self.running.lock().insert(work.task.id, progress.clone());
-            let changed = self.vmm.change_volume(&work, &progress).await;
-            self.running.lock().remove(&work.task.id);
-            changed.map_err(|(code, reason)| Failure::new(code, reason))
+            self.vmm.change_volume(&work, &progress).await.map_err(|(code, reason)| Failure::new(code, reason))
         })
     }
 

@@ -80,30 +80,31 @@ impl Attachments {
         (time >= attached).then_some(sample)
     }
 
+    /// The events come first, because the next holder takes those of the last stored sample for published.
     async fn store_all(&self, holding: &Holding, mut queue: mpsc::Receiver<Findings>) {
-        while let Some(findings) = queue.recv().await {
+        while let Some(Findings { report, record }) = queue.recv().await {
             let mut warned = false;
-            let should_retry = |failure: &Failure| {
+            let mut should_retry = |failure: &Failure| {
                 if !warned {
                     warned = true;
                     tracing::warn!(cluster = holding.name, error = failure.message, "cannot store a sample");
                 }
                 !matches!(failure.code, ErrorCode::TooLarge | ErrorCode::InvalidArgument)
             };
-            drop(RETRY.run(&self.context, should_retry, || self.store(holding, &findings)).await);
+            if let Some(report) = report {
+                let commit = || self.commit(&holding.name, report.clone());
+                if RETRY.run(&self.context, &mut should_retry, commit).await.is_err() {
+                    continue;
+                }
+            }
+            drop(RETRY.run(&self.context, should_retry, || self.store_sample(holding, &record)).await);
         }
     }
 
-    /// The events come first, because the next holder takes those of the last stored sample for published. Repeating a report
-    /// changes nothing.
-    async fn store(&self, holding: &Holding, findings: &Findings) -> Result<()> {
-        if let Some(report) = &findings.report {
-            self.commit(&holding.name, report.clone()).await?;
-        } else {
-            // This node may have been cut off and replaced.
-            self.own_attachment(&*self.latest().await?, &holding.name, holding.epoch)?;
-        }
-        let batch = stream::encode_batch(std::slice::from_ref(&findings.record), None);
+    async fn store_sample(&self, holding: &Holding, record: &Record) -> Result<()> {
+        // This node may have been cut off and replaced.
+        self.own_attachment(&*self.latest().await?, &holding.name, holding.epoch)?;
+        let batch = stream::encode_batch(std::slice::from_ref(record), None);
         let batches = vec![batch.map_err(|error| Failure::new(ErrorCode::TooLarge, error.to_string()))?];
         let group = self.context.only_partition(&samples_topic(&holding.name))?;
         let produce = Request::Produce(Produce { group, acks: Acks::All, batches });

@@ -38,12 +38,10 @@ impl Backups {
         destination: Destination,
         progress: &Progress,
     ) -> Result<()> {
-        let read = |(offset, chunk): (u64, ChunkId)| async move {
-            let data = repository.chunk(chunk).await?;
-            progress.advance(data.len());
-            Ok(Block { offset, data })
-        };
-        let blocks = stream::iter(file.blocks.clone()).map(read).buffered(STORE_REQUESTS_MAX).boxed();
+        let read =
+            |(offset, chunk): (u64, ChunkId)| async move { Ok(Block { offset, data: repository.chunk(chunk).await? }) };
+        let blocks = stream::iter(file.blocks.clone()).map(read).buffered(STORE_REQUESTS_MAX);
+        let blocks = blocks.inspect_ok(|block| progress.advance(block.data.len())).boxed();
         transfer::upload(&self.context, &self.services, node, destination, blocks).await
     }
 }
