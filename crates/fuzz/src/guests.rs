@@ -29,7 +29,7 @@ pub(crate) fn answers() -> Vec<Vec<u8>> {
         Ok(Answer::Output { stdout: chunk(), stderr: chunk(), exit_code: Some(-1) }),
         Ok(Answer::Input { offset: u64::MAX, closed: true }),
         Ok(Answer::Uptime { us: u64::MAX }),
-        Err(Refusal::from("no".to_owned())),
+        Err(Refusal::new(base::ErrorCode::FailedPrecondition, "no")),
     ];
     all.map(|body| wire::encode(&FromGuest::Call(Numbered { number: 1, body })).to_vec()).into()
 }

@@ -11,10 +11,11 @@ use rustix::event::PollFlags;
 use rustix::io::{Errno, write};
 
 use crate::children::{Child, OUT_OF_MEMORY};
+use crate::error::{Context, Error};
 use crate::spawn::{SETUP_FAILED, spawn};
 use crate::streams::{self, Streams};
 use crate::threads::{self, Monitor};
-use crate::{Context, volumes};
+use crate::volumes;
 
 /// How long one call waits for the command to take its input.
 const INPUT_WAIT: Duration = Duration::from_secs(2);
@@ -49,7 +50,7 @@ struct Output {
 }
 
 impl Command {
-    pub fn start(process: &Process, terminal: Option<TerminalSize>, is_program: bool) -> Result<Arc<Command>, String> {
+    pub fn start(process: &Process, terminal: Option<TerminalSize>, is_program: bool) -> Result<Arc<Command>, Error> {
         let Streams { input, outputs, terminal, of_process } =
             Streams::open(terminal).cannot("open the command's streams")?;
         let mut output = Output { open_streams: outputs.len(), ..Output::default() };
@@ -104,9 +105,9 @@ impl Command {
     /// Releases the exit code. The code of the VM's program waits until the volumes are durable.
     fn finish(&self, mut code: i32) {
         if self.is_program
-            && let Err(reason) = volumes::sync_all()
+            && let Err(error) = volumes::sync_all()
         {
-            self.complain(&reason);
+            self.complain(&error.to_string());
             code = SETUP_FAILED;
         }
         self.output.update(|output| output.exit_code = Some(code));
@@ -154,9 +155,8 @@ impl Command {
         Ok(Answer::Output { stdout, stderr, exit_code })
     }
 
-    pub fn resize(&self, size: TerminalSize) -> Result<(), String> {
-        streams::resize(self.terminal.as_ref().ok_or("the command has no terminal")?, size)
-            .cannot("resize the terminal")
+    pub fn resize(&self, size: TerminalSize) -> Result<(), Error> {
+        streams::resize(self.terminal.as_ref().ok_or(Error::NoTerminal)?, size).cannot("resize the terminal")
     }
 
     /// Whether its client has been sent all there is.

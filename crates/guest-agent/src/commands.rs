@@ -8,6 +8,7 @@ use guest_protocol::limits::{ABANDONED_AFTER_PINGS, COMMANDS_MAX};
 use guest_protocol::{Action, Answer, Process, Refusal, TerminalSize};
 
 use crate::command::Command;
+use crate::error::Error;
 use crate::program;
 use crate::threads::Monitor;
 
@@ -67,7 +68,7 @@ fn find(id: &str) -> Result<Arc<Command>, Refusal> {
     Ok(Arc::clone(&entry.command))
 }
 
-fn start(id: String, mut process: Process, terminal: Option<TerminalSize>) -> Result<(), String> {
+fn start(id: String, mut process: Process, terminal: Option<TerminalSize>) -> Result<(), Error> {
     let _turn = STARTING.lock();
     if find(&id).is_ok() {
         return Ok(());
@@ -82,11 +83,11 @@ fn start(id: String, mut process: Process, terminal: Option<TerminalSize>) -> Re
     awaited.and(command.child.as_ref()).map_or(Ok(()), program::supervise)
 }
 
-fn make_room() -> Result<(), String> {
+fn make_room() -> Result<(), Error> {
     let mut commands = COMMANDS.lock();
     if commands.len() >= COMMANDS_MAX {
         let finished = commands.iter().position(|entry| entry.command.is_delivered());
-        commands.remove(finished.ok_or_else(|| format!("the VM already has {COMMANDS_MAX} commands: end one first"))?);
+        commands.remove(finished.ok_or(Error::TooManyCommands)?);
     }
     Ok(())
 }

@@ -6,12 +6,12 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use guest_protocol::LACKS_DRIVER;
 use rustix::io::Errno;
 use rustix::mount::MountFlags;
 
+use crate::error::{Context, Error};
+use crate::sys;
 use crate::threads::poll_for;
-use crate::{Context, sys};
 
 /// How long the kernel may take to notice a disk, or its new size.
 pub const NOTICED_WITHIN: Duration = Duration::from_secs(10);
@@ -40,9 +40,9 @@ fn ext4_size(device: &Path) -> Option<u64> {
 }
 
 /// Mounts a disk's file system, grows it if the disk has grown, and returns its top folder.
-pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, String> {
-    let device = poll_for(NOTICED_WITHIN, || find(serial))
-        .ok_or_else(|| format!("cannot find the disk {serial}: probably {LACKS_DRIVER} virtio_blk"))?;
+pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, Error> {
+    let device =
+        poll_for(NOTICED_WITHIN, || find(serial)).ok_or_else(|| Error::NoDisk { serial: serial.to_owned() })?;
     let what = format!("mount the disk {serial} on {path}");
     fs::create_dir_all(path).cannot(&what)?;
     let flags = if read_only { MountFlags::RDONLY } else { MountFlags::empty() };
@@ -52,7 +52,7 @@ pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, String> 
     match rustix::mount::mount(&device, path, "ext4", flags, c"noinit_itable,discard") {
         // The journal cannot be replayed on a read-only disk.
         Err(Errno::ROFS) if read_only => rustix::mount::mount(&device, path, "ext4", flags, c"noload").cannot(&what)?,
-        Err(Errno::NODEV) => return Err(format!("cannot {what}: {LACKS_DRIVER} ext4")),
+        Err(Errno::NODEV) => return Err(Error::NoExt4 { serial: serial.to_owned(), path: path.to_owned() }),
         // A whole system has restarted its agent.
         Err(Errno::BUSY) if is_mounted() => {}
         outcome => outcome.cannot(&what)?,
@@ -67,7 +67,7 @@ pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, String> 
     Ok(top)
 }
 
-pub fn grow(top: &File, bytes: u64) -> Result<(), String> {
+pub fn grow(top: &File, bytes: u64) -> Result<(), Error> {
     let block_bytes = rustix::fs::fstatvfs(top).cannot("grow the file system")?.f_bsize;
     sys::resize_ext4(top, bytes / block_bytes).cannot("grow the file system")
 }

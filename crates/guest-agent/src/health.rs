@@ -42,7 +42,9 @@ fn run(check: &HealthCheck) -> Result<(), String> {
         watched.wait_at_most(timeout);
         watched.signal_group(libc::SIGKILL);
     };
-    threads::start(enforce_timeout).inspect_err(|_| child.signal_group(libc::SIGKILL))?;
+    threads::start(enforce_timeout)
+        .inspect_err(|_| child.signal_group(libc::SIGKILL))
+        .map_err(|error| error.to_string())?;
     let mut tail = Window::default();
     streams::pump(&output, &child, |bytes| tail.push(bytes, QUOTE_BYTES_MAX));
     let quote = tail.read(tail.end().saturating_sub(QUOTE_BYTES_MAX as u64), QUOTE_BYTES_MAX);

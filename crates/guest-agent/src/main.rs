@@ -22,6 +22,7 @@ mod command;
 mod commands;
 mod console;
 mod disks;
+mod error;
 mod health;
 mod modules;
 mod network;
@@ -40,7 +41,6 @@ mod tools;
 mod users;
 mod volumes;
 
-use std::fmt::Display;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -63,15 +63,4 @@ fn main() -> ExitCode {
 
 fn is_init() -> bool {
     rustix::process::getpid().is_init()
-}
-
-/// Errors are sentences for the user: nothing in the agent tells them apart.
-trait Context<T> {
-    fn cannot(self, what: impl Display) -> Result<T, String>;
-}
-
-impl<T, E: Display> Context<T> for Result<T, E> {
-    fn cannot(self, what: impl Display) -> Result<T, String> {
-        self.map_err(|error| format!("cannot {what}: {error}"))
-    }
 }

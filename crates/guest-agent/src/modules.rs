@@ -8,15 +8,16 @@ use std::path::Path;
 use guest_protocol::modules::{Entry, SERIAL, plain};
 use rustix::io::Errno;
 
+use crate::disks;
+use crate::error::{Context, Error};
 use crate::root::INITRD;
-use crate::{Context, disks};
 
 /// The index, or one module.
 const PART_BYTES_MAX: u64 = 64 << 20;
 const LENGTH_BYTES: u64 = 8;
 
 /// Makes the agent the `modprobe` of the kernel and of programs. That of the image would find no modules for this kernel.
-pub fn load_on_demand() -> Result<(), String> {
+pub fn load_on_demand() -> Result<(), Error> {
     let modprobe = format!("{INITRD}/modprobe");
     let _ = fs::create_dir_all("/usr/local/sbin").and_then(|()| symlink(&modprobe, "/usr/local/sbin/modprobe"));
     symlink("init", &modprobe)
@@ -25,20 +26,18 @@ pub fn load_on_demand() -> Result<(), String> {
 }
 
 /// Loads the modules with this name or alias, after their dependencies.
-pub fn load(name: &str) -> Result<(), String> {
+pub fn load(name: &str) -> Result<(), Error> {
     let name = plain(name);
     if is_loaded(&name) {
         return Ok(());
     }
-    let device = disks::find(SERIAL).ok_or("the VM has no disk of kernel modules")?;
+    let device = disks::find(SERIAL).ok_or(Error::NoModulesDisk)?;
     let mut disk = Disk::open(&device).cannot("read the disk of kernel modules")?;
     let matching = disk.index.iter().filter(|entry| entry.name == name || entry.aliases.contains(&name));
     let names: Vec<String> = matching.map(|entry| entry.name.clone()).collect();
     // Of several, some may need another processor.
     let outcome = names.iter().map(|name| disk.load(name)).reduce(Result::or);
-    outcome
-        .ok_or_else(|| format!("the guest's kernel has no module {name}"))?
-        .cannot(format_args!("load module {name}"))
+    outcome.ok_or_else(|| Error::UnknownModule(name.clone()))?.cannot(format_args!("load module {name}"))
 }
 
 fn is_loaded(name: &str) -> bool {

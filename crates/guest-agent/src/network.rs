@@ -3,8 +3,9 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use crate::error::{Context, Error};
 use crate::setup::replace_file;
-use crate::{Context, sys};
+use crate::sys;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 15);
 const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
@@ -17,7 +18,7 @@ const SETTINGS: [(&str, &str); 3] = [
     ("ipv6/conf/eth0/disable_ipv6", "1"),
 ];
 
-pub fn configure(hostname: &str) -> Result<(), String> {
+pub fn configure(hostname: &str) -> Result<(), Error> {
     rustix::system::sethostname(hostname.as_bytes()).cannot("set the host name")?;
     for (path, content) in [
         ("/etc/hostname", format!("{hostname}\n")),

@@ -8,7 +8,8 @@ use guest_protocol::limits::{LOG_CHUNK_BYTES_MAX, WAIT_MS_MAX, WINDOW_BYTES_MAX}
 use guest_protocol::{Answer, Exit, Process, Refusal, Setup, Status, Window};
 
 use crate::children::Child;
-use crate::spawn::{SETUP_FAILED, spawn_unattended};
+use crate::error::Error;
+use crate::spawn::{setup_failed, spawn_unattended};
 use crate::threads::{self, Monitor};
 use crate::{health, power, setup, streams, volumes};
 
@@ -34,13 +35,12 @@ struct Program {
 
 /// Starts it, unless there is none or a client will.
 pub fn start(setup: &Setup) -> Result<(), Exit> {
-    let failed = |reason| Exit { code: SETUP_FAILED, reason };
     if setup.attached || setup.program.arguments.is_empty() {
         PROGRAM.update(|program| program.status.ready = true);
-        return if setup.attached { Ok(()) } else { check_health().map_err(failed) };
+        return if setup.attached { Ok(()) } else { check_health().map_err(setup_failed) };
     }
     let (child, output) = spawn_unattended(&setup.program)?;
-    supervise(&child).map_err(failed)?;
+    supervise(&child).map_err(setup_failed)?;
     PROGRAM.update(|program| (program.status.ready, program.logging) = (true, true));
     let follow = move || {
         streams::pump(&output, &child, log);
@@ -53,9 +53,9 @@ pub fn start(setup: &Setup) -> Result<(), Exit> {
         }
         // The exit code promises that the program's files are durable, on a kept root too.
         rustix::fs::sync();
-        finish(volumes::sync_all().map_or_else(failed, |()| Exit { code, reason }));
+        finish(volumes::sync_all().map_or_else(setup_failed, |()| Exit { code, reason }));
     };
-    threads::start(follow).map_err(failed)
+    threads::start(follow).map_err(setup_failed)
 }
 
 /// The program, if a client has yet to start it.
@@ -64,7 +64,7 @@ pub fn awaiting_client() -> Option<&'static Process> {
 }
 
 /// Makes `child` the program.
-pub fn supervise(child: &Arc<Child>) -> Result<(), String> {
+pub fn supervise(child: &Arc<Child>) -> Result<(), Error> {
     PROGRAM.lock().child = Some(Arc::clone(child));
     check_health()
 }
@@ -73,7 +73,7 @@ pub fn is(child: &Arc<Child>) -> bool {
     PROGRAM.lock().child.as_ref().is_some_and(|own| Arc::ptr_eq(own, child))
 }
 
-fn check_health() -> Result<(), String> {
+fn check_health() -> Result<(), Error> {
     let Some(check) = setup::current().and_then(|setup| setup.health.as_ref()) else { return Ok(()) };
     threads::start(move || {
         let detail = health::until_unhealthy(check, || PROGRAM.update(|program| program.status.healthy = true));

@@ -8,12 +8,13 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{PermissionsExt, chroot, symlink};
 use std::sync::OnceLock;
 
-use guest_protocol::{LACKS_DRIVER, Root};
+use guest_protocol::Root;
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount, mount_bind, mount_move, mount_remount};
 
-use crate::{Context, boot, disks, modules};
+use crate::error::{Context, Error};
+use crate::{boot, disks, modules};
 
 /// Where the initrd, with the agent and busybox, stays visible.
 pub const INITRD: &str = "/.muster";
@@ -27,7 +28,7 @@ const MISC_MAJOR: u32 = 10;
 /// The file system of the disk `root`, to which no path leads after the switch.
 static ROOT_DISK: OnceLock<File> = OnceLock::new();
 
-pub fn switch(root: Root) -> Result<(), String> {
+pub fn switch(root: Root) -> Result<(), Error> {
     fs::create_dir_all(NEW).cannot("create the new root")?;
     match root {
         Root::Overlay => mount_overlay()?,
@@ -52,7 +53,7 @@ pub fn switch(root: Root) -> Result<(), String> {
     Ok(())
 }
 
-fn mount_overlay() -> Result<(), String> {
+fn mount_overlay() -> Result<(), Error> {
     disks::mount("image", "/mnt/image", true)?;
     let disk = disks::mount("root", "/mnt/root", false)?;
     ROOT_DISK.get_or_init(|| disk);
@@ -64,7 +65,7 @@ fn mount_overlay() -> Result<(), String> {
     // Without `redirect_dir`, folders of the image cannot be renamed.
     let layers = c"lowerdir=/mnt/image,upperdir=/mnt/root/upper,workdir=/mnt/root/work,redirect_dir=on";
     match (mount("overlay", NEW, "overlay", MountFlags::empty(), layers), loaded) {
-        (Err(Errno::NODEV), Err(cause)) => Err(format!("cannot mount the root: {LACKS_DRIVER} overlay ({cause})")),
+        (Err(Errno::NODEV), Err(cause)) => Err(Error::NoOverlay(Box::new(cause))),
         (outcome, _) => outcome.cannot("mount the root file system"),
     }
 }
@@ -87,7 +88,7 @@ fn furnish() {
     let _ = fs::set_permissions("/tmp", Permissions::from_mode(0o1777));
 }
 
-fn bind_runtime_stores() -> Result<(), String> {
+fn bind_runtime_stores() -> Result<(), Error> {
     let Some(disk) = root_disk() else { return Ok(()) };
     for name in RUNTIME_STORES {
         let (source, target) = (format!("{disk}/{name}"), format!("/var/lib/{name}"));
@@ -100,7 +101,7 @@ fn bind_runtime_stores() -> Result<(), String> {
     Ok(())
 }
 
-fn bind(source: &str, target: &str) -> Result<(), String> {
+fn bind(source: &str, target: &str) -> Result<(), Error> {
     fs::create_dir_all(target).and_then(|()| Ok(mount_bind(source, target)?)).cannot(format_args!("mount {target}"))
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use guest_protocol::Setup;
 use rustix::mount::{MountFlags, mount};
 
-use crate::Context;
+use crate::error::{Context, Error};
 use crate::users::User;
 
 const DIRECTORY: &str = "/run/secrets";
@@ -18,7 +18,7 @@ pub fn add_variables(setup: &mut Setup) {
     }
 }
 
-pub fn write_files(setup: &Setup, user: &User) -> Result<(), String> {
+pub fn write_files(setup: &Setup, user: &User) -> Result<(), Error> {
     let mut files = setup.secrets.iter().flatten().filter(|secret| secret.variable.is_none()).peekable();
     if files.peek().is_none() {
         return Ok(());

@@ -9,10 +9,11 @@ use guest_protocol::limits::CALLS_MAX;
 use guest_protocol::{Action, Answer, Frame, Numbered, Refusal, Request};
 use wire::agent::{AgentMessage, HostMessage};
 
+use crate::error::{Context, Error};
 use crate::port::{self, Sender};
-use crate::{Context, boot, children, clock, commands, console, is_init, power, program, setup, threads, volumes};
+use crate::{boot, children, clock, commands, console, is_init, power, program, setup, threads, volumes};
 
-pub fn run() -> Result<Infallible, String> {
+pub fn run() -> Result<Infallible, Error> {
     let (sender, mut receiver) = boot::find_port().and_then(port::split).cannot("connect to the host")?;
     let sender = Arc::new(sender);
     threads::start(children::reap)?;
@@ -57,12 +58,13 @@ fn on_call(sender: &Arc<Sender>, Numbered { number, body: request }: Numbered<Re
         return reply(sender, answer(request));
     }
     let held = Arc::clone(sender);
-    let started = match Arc::strong_count(sender) > CALLS_MAX {
-        true => Err("the guest agent has too many calls to answer".to_owned()),
-        false => threads::start(move || reply(&held, answer(request))),
+    let started = if Arc::strong_count(sender) > CALLS_MAX {
+        Err(Error::TooManyCalls)
+    } else {
+        threads::start(move || reply(&held, answer(request)))
     };
-    if let Err(reason) = started {
-        reply(sender, Err(Refusal::new(ErrorCode::Busy, reason)));
+    if let Err(error) = started {
+        reply(sender, Err(Refusal::new(ErrorCode::Busy, error.to_string())));
     }
 }
 

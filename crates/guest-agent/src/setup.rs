@@ -6,12 +6,13 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::sync::OnceLock;
 
-use guest_protocol::{Exit, Setup};
+use guest_protocol::Setup;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
-use crate::spawn::SETUP_FAILED;
+use crate::error::{Context, Error};
+use crate::spawn::setup_failed;
 use crate::users::User;
-use crate::{Context, is_init, network, program, root, secrets, volumes};
+use crate::{is_init, network, program, root, secrets, volumes};
 
 /// Servers expect more than the kernel's 1,024.
 const OPEN_FILES: Rlimit = Rlimit { current: Some(65_536), maximum: Some(1 << 20) };
@@ -26,14 +27,14 @@ pub fn current() -> Option<&'static Setup> {
 pub fn apply(mut setup: Setup) {
     secrets::add_variables(&mut setup);
     let Some(setup) = SETUP.set(setup).ok().and_then(|()| current()) else { return };
-    let prepared = prepare(setup).map_err(|reason| Exit { code: SETUP_FAILED, reason });
+    let prepared = prepare(setup).map_err(setup_failed);
     if let Err(exit) = prepared.and_then(|()| program::start(setup)) {
         say!("{}", exit.reason);
         program::finish(exit);
     }
 }
 
-fn prepare(setup: &Setup) -> Result<(), String> {
+fn prepare(setup: &Setup) -> Result<(), Error> {
     if is_init() {
         root::switch(setup.root)?;
         network::configure(&setup.hostname)?;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use guest_protocol::{AGENT_COMMAND, Exit, Process};
 
 use crate::children::Child;
+use crate::error::Error;
 use crate::users::User;
 use crate::{root, setup, sys};
 
@@ -17,6 +18,11 @@ const PATH_DEFAULT: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 pub const SETUP_FAILED: i32 = 125;
 const CANNOT_RUN: i32 = 126;
 const NOT_FOUND: i32 = 127;
+
+/// The exit of a program that failed because of the guest, not because of its own code.
+pub fn setup_failed(error: Error) -> Exit {
+    Exit { code: SETUP_FAILED, reason: error.to_string() }
+}
 
 /// The image's shell, or muster's if it has none.
 pub fn shell() -> String {
@@ -27,7 +33,8 @@ pub fn shell() -> String {
 pub fn spawn(process: &Process, stdio: [OwnedFd; 3]) -> Result<Arc<Child>, Exit> {
     let defaults = setup::current().map(|setup| setup.program.clone()).unwrap_or_default();
     let refused = |reason| Exit { code: CANNOT_RUN, reason };
-    let user = User::find(if process.user.is_empty() { &defaults.user } else { &process.user }).map_err(refused)?;
+    let user = User::find(if process.user.is_empty() { &defaults.user } else { &process.user })
+        .map_err(|error| refused(error.to_string()))?;
     let workdir = Path::new("/").join(&defaults.workdir).join(&process.workdir);
     if !workdir.is_dir() {
         return Err(refused(format!("the working directory {} does not exist", workdir.display())));

@@ -3,14 +3,14 @@
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::Context;
+use crate::error::{Context, Error};
 
 /// Less than a huge page, which the kernel would otherwise spend on each stack.
 const STACK_BYTES: usize = 256 << 10;
 const POLL_PAUSE: Duration = Duration::from_millis(5);
 
 /// Fails if the guest has run out of memory or processes.
-pub fn start(work: impl FnOnce() + Send + 'static) -> Result<(), String> {
+pub fn start(work: impl FnOnce() + Send + 'static) -> Result<(), Error> {
     let work: Box<dyn FnOnce() + Send> = Box::new(work);
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work).map(drop).cannot("start a thread")
 }

@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::error::Error;
 use crate::modules;
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -25,9 +26,9 @@ pub fn run() -> Option<ExitCode> {
     Some(outcome.inspect_err(|error| eprintln!("{error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
-fn modprobe(arguments: &[&str]) -> Result<(), String> {
+fn modprobe(arguments: &[&str]) -> Result<(), Error> {
     if arguments.iter().any(|word| matches!(*word, "-r" | "--remove") || word.contains('=')) {
-        return Err("muster's modprobe only loads modules, and without parameters".to_owned());
+        return Err(Error::ModprobeUsage);
     }
     arguments.iter().filter(|word| !word.starts_with('-')).try_for_each(|name| modules::load(name))
 }

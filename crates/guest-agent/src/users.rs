@@ -1,5 +1,7 @@
 //! Users and groups, from the image's /etc/passwd and /etc/group, by the rules of the OCI image specification.
 
+use crate::error::Error;
+
 /// Whom a process runs as.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct User {
@@ -11,22 +13,22 @@ pub struct User {
 
 impl User {
     /// From `USER[:GROUP]`; root if it is empty.
-    pub fn find(wanted: &str) -> Result<User, String> {
+    pub fn find(wanted: &str) -> Result<User, Error> {
         let read = |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
         resolve(wanted, &read("/etc/passwd"), &read("/etc/group"))
     }
 }
 
-fn resolve(wanted: &str, passwd: &str, groups: &str) -> Result<User, String> {
+fn resolve(wanted: &str, passwd: &str, groups: &str) -> Result<User, Error> {
     let (user, group) = wanted.split_once(':').unwrap_or((wanted, ""));
     let user = if user.is_empty() { "0" } else { user };
     let account = rows(passwd, 6).find(|row| row[0] == user || row[2] == user);
     let field = |index: usize| account.as_ref().map(|row| row[index]);
-    let uid = id(field(2).unwrap_or(user)).ok_or_else(|| format!("there is no user {user:?} in /etc/passwd"))?;
+    let uid = id(field(2).unwrap_or(user)).ok_or_else(|| Error::UnknownUser(user.to_owned()))?;
     let home = field(5).unwrap_or(if uid == 0 { "/root" } else { "/" }).to_owned();
     if !group.is_empty() {
         let number = rows(groups, 3).find(|row| row[0] == group).map_or(group, |row| row[2]);
-        let gid = id(number).ok_or_else(|| format!("there is no group {group:?} in /etc/group"))?;
+        let gid = id(number).ok_or_else(|| Error::UnknownGroup(group.to_owned()))?;
         return Ok(User { uid, gid, groups: vec![gid], home });
     }
     let gid = field(3).and_then(id).unwrap_or(0);
@@ -58,7 +60,7 @@ mod tests {
             ("app:logs", 70, vec![4], "/srv"),
             ("5:6", 5, vec![6], "/"),
         ] {
-            assert_eq!(find(wanted), Ok(User { uid, gid: groups[0], groups, home: home.into() }));
+            assert_eq!(find(wanted).unwrap(), User { uid, gid: groups[0], groups, home: home.into() });
         }
         for wanted in ["broken", "app:none", "4294967295"] {
             assert!(find(wanted).is_err(), "{wanted}");

@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use guest_protocol::Volume;
 use rustix::mount::{MountFlags, UnmountFlags, mount_remount, unmount};
 
+use crate::error::{Context, Error};
 use crate::threads::{self, Monitor, poll_for};
 use crate::users::User;
-use crate::{Context, disks, sys};
+use crate::{disks, sys};
 
 /// In the order of mounting.
 static MOUNTED: Monitor<Vec<Mounted>> = Monitor::new(Vec::new());
@@ -23,7 +24,7 @@ struct Mounted {
     frozen_until: Option<Instant>,
 }
 
-pub fn mount_all(volumes: &[Volume], user: &User) -> Result<(), String> {
+pub fn mount_all(volumes: &[Volume], user: &User) -> Result<(), Error> {
     let mut volumes: Vec<_> = (0..).zip(volumes).collect();
     // One may lie inside another.
     volumes.sort_unstable_by_key(|(_, volume)| volume.path.len());
@@ -52,7 +53,7 @@ fn hand_over(path: &Path, covered: Option<Metadata>, user: &User) -> io::Result<
     covered.map_or(Ok(()), |folder| fs::set_permissions(path, folder.permissions()))
 }
 
-pub fn freeze(index: u32, limit: Duration) -> Result<(), String> {
+pub fn freeze(index: u32, limit: Duration) -> Result<(), Error> {
     with(index, |mounted| {
         if mounted.frozen_until.is_none() {
             sys::freeze(&mounted.top).cannot("freeze the file system")?;
@@ -69,23 +70,23 @@ pub fn freeze(index: u32, limit: Duration) -> Result<(), String> {
     })
 }
 
-pub fn thaw(index: u32) -> Result<(), String> {
+pub fn thaw(index: u32) -> Result<(), Error> {
     with(index, Mounted::thaw)
 }
 
-pub fn grow(index: u32, bytes: u64) -> Result<(), String> {
+pub fn grow(index: u32, bytes: u64) -> Result<(), Error> {
     let (top, read_only) = with(index, |mounted| Ok((mounted.top.try_clone(), mounted.volume.read_only)))?;
     if read_only {
         return Ok(());
     }
     let grown = || disks::size(&disks::find(&serial(index))?).filter(|size| *size >= bytes);
-    let size = poll_for(disks::NOTICED_WITHIN, grown).ok_or("the guest does not see the disk's new size")?;
+    let size = poll_for(disks::NOTICED_WITHIN, grown).ok_or(Error::NotGrown)?;
     // Not under the lock: it waits while the volume is frozen.
     disks::grow(&top.cannot("open the volume")?, size)
 }
 
 /// Makes everything durable that was written to the volumes.
-pub fn sync_all() -> Result<(), String> {
+pub fn sync_all() -> Result<(), Error> {
     // The lock is not held while the disks work: a snapshot may have to thaw one meanwhile.
     let tops: Vec<_> = MOUNTED.lock().iter().map(|it| (it.volume.clone(), it.top.try_clone())).collect();
     let mut outcome = Ok(());
@@ -114,15 +115,14 @@ pub fn unmount_all() {
 }
 
 impl Mounted {
-    fn thaw(&mut self) -> Result<(), String> {
-        self.frozen_until.take().ok_or("the file system is no longer frozen: the time limit has passed")?;
+    fn thaw(&mut self) -> Result<(), Error> {
+        self.frozen_until.take().ok_or(Error::NotFrozen)?;
         sys::thaw(&self.top).cannot("thaw the file system")
     }
 }
 
-fn with<T>(index: u32, work: impl FnOnce(&mut Mounted) -> Result<T, String>) -> Result<T, String> {
-    MOUNTED
-        .update(|all| work(all.iter_mut().find(|mounted| mounted.index == index).ok_or("the volume is not mounted")?))
+fn with<T>(index: u32, work: impl FnOnce(&mut Mounted) -> Result<T, Error>) -> Result<T, Error> {
+    MOUNTED.update(|all| work(all.iter_mut().find(|mounted| mounted.index == index).ok_or(Error::NotMounted)?))
 }
 
 fn serial(index: u32) -> String {

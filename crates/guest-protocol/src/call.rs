@@ -202,13 +202,6 @@ impl Refusal {
     }
 }
 
-/// The state of the guest does not allow it.
-impl From<String> for Refusal {
-    fn from(message: String) -> Refusal {
-        Refusal { code: ErrorCode::FailedPrecondition, message }
-    }
-}
-
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)

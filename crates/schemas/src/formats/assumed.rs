@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use super::error::{Incompatibility, Mismatch};
+
 /// The pairs that are being compared, or were found compatible.
 #[derive(Default)]
 pub(super) struct Assumed<K> {
@@ -12,7 +14,7 @@ pub(super) struct Assumed<K> {
 
 impl<K: Ord + Clone> Assumed<K> {
     /// Runs `compare` unless the pair is known. If it fails, all that was concluded from the assumption is forgotten.
-    pub fn once(&self, pair: K, compare: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    pub fn once(&self, pair: K, compare: impl FnOnce() -> Result<(), Incompatibility>) -> Result<(), Incompatibility> {
         if !self.known.borrow_mut().insert(pair.clone()) {
             return Ok(());
         }
@@ -27,11 +29,15 @@ impl<K: Ord + Clone> Assumed<K> {
 }
 
 /// Succeeds with the first attempt that does. Otherwise the longest reason is returned: that attempt probably got furthest.
-pub(super) fn any_of(attempts: impl Iterator<Item = Result<(), String>>, path: &str) -> Result<(), String> {
+pub(super) fn any_of(
+    attempts: impl Iterator<Item = Result<(), Incompatibility>>,
+    path: &str,
+) -> Result<(), Incompatibility> {
     let mut reasons = Vec::new();
     for attempt in attempts {
         let Err(reason) = attempt else { return Ok(()) };
         reasons.push(reason);
     }
-    Err(reasons.into_iter().max_by_key(String::len).unwrap_or_else(|| format!("{path}: the reader accepts less")))
+    let longest = reasons.into_iter().max_by_key(|reason| reason.to_string().len());
+    Err(longest.unwrap_or_else(|| Mismatch::NoAlternative.at(path)))
 }

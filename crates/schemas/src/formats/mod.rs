@@ -4,6 +4,7 @@
 
 mod assumed;
 mod avro;
+mod error;
 mod json;
 mod protobuf;
 
@@ -12,6 +13,7 @@ use metadata::schemas::{Digest, Format};
 use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};
 
+use self::error::{Incompatibility, InvalidSchema};
 use crate::limits::{SCHEMA_MESSAGE_CHARS_MAX, SCHEMA_MESSAGES_MAX};
 
 /// A schema with everything that it refers to.
@@ -66,28 +68,28 @@ pub struct Checked {
 
 /// A parsed schema of one language.
 trait Language: Sized {
-    fn parse(source: &Source) -> Result<Self, String>;
+    fn parse(source: &Source) -> Result<Self, InvalidSchema>;
     /// The forms in which it is stored and recognized; `source` is what it was parsed from.
     fn describe(&self, source: &Source) -> Checked;
     /// Whether it reads all that `writer` can write; otherwise where and why not.
-    fn reads(&self, writer: &Self) -> Result<(), String>;
+    fn reads(&self, writer: &Self) -> Result<(), Incompatibility>;
 }
 
 impl Check {
     /// Runs the check on this thread, without limits.
     ///
     /// # Errors
-    /// Why the schema is invalid.
+    /// Why the schema is invalid, as the text that a worker sends to its node.
     pub fn run(&self) -> Result<Checked, String> {
         match self.new.format {
             Format::Avro => self.run_in::<avro::Avro>(),
             Format::Json => self.run_in::<json::JsonSchema>(),
             Format::Protobuf => self.run_in::<protobuf::Protobuf>(),
         }
-        .map_err(|reason| shortened(&reason))
+        .map_err(|error| shortened(&error.to_string()))
     }
 
-    fn run_in<L: Language>(&self) -> Result<Checked, String> {
+    fn run_in<L: Language>(&self) -> Result<Checked, InvalidSchema> {
         let new = L::parse(&self.new)?;
         let mut found = Vec::new();
         for (version, source) in &self.earlier {
@@ -95,7 +97,8 @@ impl Check {
                 found.push(format!("version {version} has another schema type, {}", source.format.name()));
                 continue;
             }
-            let old = L::parse(source).map_err(|reason| format!("version {version} cannot be parsed: {reason}"))?;
+            let old = L::parse(source)
+                .map_err(|error| InvalidSchema::EarlierVersion { version: *version, error: Box::new(error) })?;
             if self.backward
                 && let Err(reason) = new.reads(&old)
             {
@@ -124,8 +127,8 @@ pub(crate) fn shortened(message: &str) -> String {
     }
 }
 
-fn parse_json(text: &str) -> Result<serde_json::Value, String> {
-    serde_json::from_str(text).map_err(|error| format!("not valid JSON: {error}"))
+fn parse_json(text: &str) -> Result<serde_json::Value, InvalidSchema> {
+    serde_json::from_str(text).map_err(InvalidSchema::Json)
 }
 
 /// Valid JSON without white space. Unlike parsing and printing, this keeps the order of keys and all digits of numbers.

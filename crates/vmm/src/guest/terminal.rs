@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::ErrorCode;
 use guest_protocol::limits::WAIT_MS_MAX;
 use guest_protocol::{Chunk, Refusal, Window};
 use tokio::io::AsyncWriteExt;
@@ -44,6 +45,7 @@ impl Terminal {
     /// A guest that has ended or does not read.
     pub async fn write(&self, bytes: &[u8]) -> Result<(), Refusal> {
         let written = timeout(WRITE_WITHIN, async { self.keyboard.lock().await.write_all(bytes).await }).await;
-        written.map_err(|_| "the guest does not read its console".to_owned())?.map_err(|_| not_here())
+        let not_reading = |_| Refusal::new(ErrorCode::FailedPrecondition, "the guest does not read its console");
+        written.map_err(not_reading)?.map_err(|_| not_here())
     }
 }

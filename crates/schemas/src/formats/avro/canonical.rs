@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+use crate::formats::error::InvalidSchema;
+
 /// The attribute that stands for a field's default in [`Form::Wire`].
 pub(super) const HAS_DEFAULT: &str = "muster.default";
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
@@ -19,7 +21,7 @@ pub(super) enum Form {
 }
 
 /// The schema with full names and sorted keys. What is malformed is left for the parser to report.
-pub(super) fn rewritten(mut schema: Value, form: Form) -> Result<Value, String> {
+pub(super) fn rewritten(mut schema: Value, form: Form) -> Result<Value, InvalidSchema> {
     Rewriter { form, defined: BTreeSet::new() }.schema(&mut schema, "")?;
     Ok(schema)
 }
@@ -30,7 +32,7 @@ struct Rewriter {
 }
 
 impl Rewriter {
-    fn schema(&mut self, schema: &mut Value, namespace: &str) -> Result<(), String> {
+    fn schema(&mut self, schema: &mut Value, namespace: &str) -> Result<(), InvalidSchema> {
         match schema {
             Value::String(name) if !PRIMITIVES.contains(&name.as_str()) => {
                 let full = self.full_name(name, namespace);
@@ -60,13 +62,13 @@ impl Rewriter {
         Ok(())
     }
 
-    fn definition(&mut self, object: &mut Map<String, Value>, enclosing: &str) -> Result<(), String> {
+    fn definition(&mut self, object: &mut Map<String, Value>, enclosing: &str) -> Result<(), InvalidSchema> {
         let own = object.remove("namespace");
-        let name = object.get("name").and_then(Value::as_str).ok_or("a record, enum or fixed type has no name")?;
+        let name = object.get("name").and_then(Value::as_str).ok_or(InvalidSchema::UnnamedType)?;
         let name = self.full_name(name, own.as_ref().and_then(Value::as_str).unwrap_or(enclosing));
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         if !self.defined.insert(name.clone()) {
-            return Err(format!("{} is defined twice", name.trim_start_matches('.')));
+            return Err(InvalidSchema::DefinedTwice { name: name.trim_start_matches('.').to_owned() });
         }
         object.insert("name".into(), name.as_str().into());
         if self.form == Form::Wire && object["type"] == "error" {
@@ -75,18 +77,18 @@ impl Rewriter {
         sort_aliases(object, |alias| self.full_name(alias, namespace));
         let fields = object.get_mut("fields").and_then(Value::as_array_mut);
         for field in fields.into_iter().flatten() {
-            self.field(field.as_object_mut().ok_or("a field must be an object")?, namespace)?;
+            self.field(field.as_object_mut().ok_or(InvalidSchema::FieldNotObject)?, namespace)?;
         }
         Ok(())
     }
 
-    fn field(&mut self, field: &mut Map<String, Value>, namespace: &str) -> Result<(), String> {
+    fn field(&mut self, field: &mut Map<String, Value>, namespace: &str) -> Result<(), InvalidSchema> {
         sort_aliases(field, str::to_owned);
         field.retain(|key, value| !(key == "order" && value == "ascending" || key == "doc" && value.is_null()));
         if self.form == Form::Wire && field.remove("default").is_some() {
             field.insert(HAS_DEFAULT.into(), true.into());
         }
-        self.schema(field.get_mut("type").ok_or("a field has no type")?, namespace)
+        self.schema(field.get_mut("type").ok_or(InvalidSchema::FieldWithoutType)?, namespace)
     }
 
     /// A name without a namespace begins with a dot.

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use self::canonical::{Form, HAS_DEFAULT, rewritten};
 use super::assumed::{Assumed, any_of};
+use super::error::{Incompatibility, InvalidSchema, Mismatch};
 use super::{Checked, Language, Source, digest, minified, parse_json};
 
 pub(super) struct Avro {
@@ -22,7 +23,7 @@ pub(super) struct Avro {
 }
 
 impl Language for Avro {
-    fn parse(source: &Source) -> Result<Avro, String> {
+    fn parse(source: &Source) -> Result<Avro, InvalidSchema> {
         // As fields of one record, each schema sees all names of those before it, whatever their own type is.
         let mut fields = Vec::new();
         for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
@@ -30,8 +31,7 @@ impl Language for Avro {
                 json!({ "name": format!("f{}", fields.len()), "type": rewritten(parse_json(text)?, Form::Wire)? }),
             );
         }
-        let all = Schema::parse(&json!({ "type": "record", "name": "__imports", "fields": fields }));
-        let all = all.map_err(|error| error.to_string())?;
+        let all = Schema::parse(&json!({ "type": "record", "name": "__imports", "fields": fields }))?;
         let mut named = BTreeMap::new();
         collect(&all, &mut named);
         let Schema::Record(mut all) = all else { unreachable!("a record was parsed") };
@@ -47,7 +47,7 @@ impl Language for Avro {
         Checked { text, canonical, normalized: canonical, ..Checked::default() }
     }
 
-    fn reads(&self, writer: &Avro) -> Result<(), String> {
+    fn reads(&self, writer: &Avro) -> Result<(), Incompatibility> {
         Resolution { writer, reader: self, assumed: Assumed::default() }.compare(&writer.root, &self.root, "#")
     }
 }
@@ -77,9 +77,9 @@ struct Resolution<'a> {
 }
 
 impl Resolution<'_> {
-    fn compare(&self, writer: &Schema, reader: &Schema, path: &str) -> Result<(), String> {
+    fn compare(&self, writer: &Schema, reader: &Schema, path: &str) -> Result<(), Incompatibility> {
         let (writer, reader) = (self.writer.definition(writer), self.reader.definition(reader));
-        let mismatch = || format!("{path}: {} cannot be read as {}", label(writer), label(reader));
+        let mismatch = || Mismatch::Types { writer: label(writer), reader: label(reader) }.at(path);
         match (writer, reader) {
             (Schema::Union(union), _) => union.variants().iter().try_for_each(|one| self.compare(one, reader, path)),
             (_, Schema::Union(union)) => {
@@ -93,25 +93,24 @@ impl Resolution<'_> {
             }
             (Schema::Enum(from), Schema::Enum(to)) => {
                 let renamed = Schema::Enum(EnumSchema { name: to.name.clone(), ..from.clone() });
-                can_read(&renamed, reader)
-                    .ok_or_else(|| format!("{path}: the reader's enum lacks symbols and has no default"))
+                can_read(&renamed, reader).ok_or_else(|| Mismatch::EnumSymbols.at(path))
             }
             (Schema::Fixed(from), Schema::Fixed(to)) => {
                 let renamed = Schema::Fixed(FixedSchema { name: to.name.clone(), ..from.clone() });
-                can_read(&renamed, reader).ok_or_else(|| format!("{path}: the fixed sizes differ"))
+                can_read(&renamed, reader).ok_or_else(|| Mismatch::FixedSize.at(path))
             }
             _ => can_read(writer, reader).ok_or_else(mismatch),
         }
     }
 
-    fn fields(&self, writer: &RecordSchema, reader: &RecordSchema, path: &str) -> Result<(), String> {
+    fn fields(&self, writer: &RecordSchema, reader: &RecordSchema, path: &str) -> Result<(), Incompatibility> {
         let written: BTreeMap<_, _> = writer.fields.iter().map(|field| (&field.name, &field.schema)).collect();
         reader.fields.iter().try_for_each(|field| {
             let path = format!("{path}/{}", field.name);
             match [&field.name].into_iter().chain(&field.aliases).find_map(|name| written.get(name)) {
                 Some(written) => self.compare(written, &field.schema, &path),
                 None if field.custom_attributes.contains_key(HAS_DEFAULT) => Ok(()),
-                None => Err(format!("{path}: the writer lacks this field, and the reader has no default for it")),
+                None => Err(Mismatch::FieldWithoutDefault.at(&path)),
             }
         })
     }

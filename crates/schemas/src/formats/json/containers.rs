@@ -7,15 +7,16 @@ use regex::bytes::RegexBuilder;
 use super::inclusion::{Case, Inclusion};
 use super::node::Node;
 use crate::formats::assumed::any_of;
+use crate::formats::error::{Incompatibility, Mismatch};
 
 const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
 
 impl Inclusion {
-    pub fn object(&self, case: &Case, reader: Node, path: &str) -> Result<(), String> {
+    pub fn object(&self, case: &Case, reader: Node, path: &str) -> Result<(), Incompatibility> {
         let required: BTreeSet<_> = case.parts.iter().flat_map(|part| required_by(*part)).collect();
         let has_default = |name: &str| reader.value["properties"][name].get("default").is_some();
         if let Some(name) = required_by(reader).find(|name| !required.contains(name) && !has_default(name)) {
-            return Err(format!("{path}/{name}: only the reader requires this property, and it has no default"));
+            return Err(Mismatch::RequiredProperty.at(&format!("{path}/{name}")));
         }
         let declared = case.parts.iter().chain([&reader]).flat_map(|part| part.entries("properties"));
         for name in declared.map(|(name, _)| name).collect::<BTreeSet<_>>() {
@@ -48,7 +49,7 @@ impl Inclusion {
     }
 
     /// Properties that neither side names. Different patterns are assumed to overlap.
-    fn undeclared(&self, writer: Node, reader: Node, path: &str) -> Result<(), String> {
+    fn undeclared(&self, writer: Node, reader: Node, path: &str) -> Result<(), Incompatibility> {
         let (patterns, path) = ("patternProperties", format!("{path}/*"));
         for (pattern, read) in reader.entries(patterns) {
             let candidates = match writer.get(patterns).and_then(|all| all.get(pattern)) {
@@ -62,20 +63,20 @@ impl Inclusion {
         others.try_for_each(|written| self.includes(&[written], additional(reader), &path))
     }
 
-    fn dependency(&self, case: &Case, name: &str, read: Node, path: &str) -> Result<(), String> {
+    fn dependency(&self, case: &Case, name: &str, read: Node, path: &str) -> Result<(), Incompatibility> {
         let written = case.parts.iter().flat_map(|part| DEPENDENCIES.map(|keyword| part.get(keyword)?.get(name)));
         let attempts = written.flatten().map(|written| match (written.value.as_array(), read.value.as_array()) {
             (None, None) => self.includes(&[written], read, path),
             (Some(written), Some(read)) if read.iter().all(|name| written.contains(name)) => Ok(()),
-            _ => Err(format!("{path}: the reader requires more")),
+            _ => Err(Mismatch::Dependency.at(path)),
         });
         any_of(attempts, path)
     }
 
-    pub fn array(&self, case: &Case, reader: Node, path: &str) -> Result<(), String> {
+    pub fn array(&self, case: &Case, reader: Node, path: &str) -> Result<(), Incompatibility> {
         let unique = |node: &Node| node.value["uniqueItems"] == true;
         if unique(&reader) && !case.parts.iter().any(unique) {
-            return Err(format!("{path}: only the reader requires unique items"));
+            return Err(Mismatch::UniqueItems.at(path));
         }
         let (written, read): (Vec<_>, _) = (case.parts.iter().map(|part| items(*part)).collect(), items(reader));
         let positions = written.iter().map(Vec::len).fold(read.len(), usize::max);

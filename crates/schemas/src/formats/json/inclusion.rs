@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::node::Node;
 use super::{TYPES, bounds};
 use crate::formats::assumed::{Assumed, any_of};
+use crate::formats::error::{Incompatibility, Mismatch};
 
 pub(super) const UNIONS: [&str; 2] = ["anyOf", "oneOf"];
 /// Keywords that can be kept or dropped, but not changed: the type that they apply to, and those that work together.
@@ -44,7 +45,7 @@ pub(super) struct Inclusion {
 
 impl Inclusion {
     /// Whether `reader` accepts what is valid against all of `writer`.
-    pub fn includes(&self, writer: &[Node], reader: Node, path: &str) -> Result<(), String> {
+    pub fn includes(&self, writer: &[Node], reader: Node, path: &str) -> Result<(), Incompatibility> {
         if reader.value == true {
             return Ok(());
         }
@@ -55,7 +56,7 @@ impl Inclusion {
     }
 
     /// A branch has been chosen of the first `chosen` unions in `parts`.
-    fn split(&self, parts: &[Node], chosen: usize, reader: Node, path: &str) -> Result<(), String> {
+    fn split(&self, parts: &[Node], chosen: usize, reader: Node, path: &str) -> Result<(), Incompatibility> {
         if parts.iter().any(|part| part.value == false) {
             return Ok(());
         }
@@ -81,22 +82,21 @@ impl Inclusion {
         possible.try_for_each(|case| self.accepts(case, reader, path))
     }
 
-    pub fn accepts(&self, case: &Case, reader: Node, path: &str) -> Result<(), String> {
+    pub fn accepts(&self, case: &Case, reader: Node, path: &str) -> Result<(), Incompatibility> {
         let mut parts = Vec::new();
         reader.conjoin(&mut parts)?;
         parts.into_iter().try_for_each(|part| self.keywords(case, part, path))
     }
 
-    fn keywords(&self, case: &Case, reader: Node, path: &str) -> Result<(), String> {
+    fn keywords(&self, case: &Case, reader: Node, path: &str) -> Result<(), Incompatibility> {
         if !admits(reader.value, case) {
-            return Err(match case.value {
-                _ if reader.value == false => format!("{path}: the reader does not allow this"),
-                _ if case.parts.iter().all(|part| part.value == true) => {
-                    format!("{path}: the writer allows anything here (an open content model), the reader does not")
-                }
-                Some(value) => format!("{path}: the reader does not accept {value}"),
-                None => format!("{path}: the reader does not accept every {}", case.kind),
-            });
+            let mismatch = match case.value {
+                _ if reader.value == false => Mismatch::Forbidden,
+                _ if case.parts.iter().all(|part| part.value == true) => Mismatch::OpenContent,
+                Some(value) => Mismatch::Value(value.clone()),
+                None => Mismatch::Kind(case.kind),
+            };
+            return Err(mismatch.at(path));
         }
         for keyword in UNIONS.into_iter().filter(|keyword| reader.get(keyword).is_some()) {
             any_of(reader.list(keyword).map(|branch| self.accepts(case, branch, path)), path)?;
@@ -111,13 +111,13 @@ impl Inclusion {
                 continue;
             }
             if !case.parts.iter().any(same) {
-                return Err(format!("{path}: the reader adds or changes {}", group.join("/")));
+                return Err(Mismatch::ChangedKeywords(group).at(path));
             }
             let kept = |writer| group.iter().try_for_each(|keyword| self.kept(case, writer, reader, keyword, path));
             any_of(case.parts.iter().copied().filter(same).map(kept), path)?;
         }
         if let Some(keyword) = bounds::narrowed(case, reader.value) {
-            return Err(format!("{path}: the reader's {keyword} is stricter"));
+            return Err(Mismatch::StricterBound { keyword }.at(path));
         }
         match case.kind {
             "object" => self.object(case, reader, path),
@@ -128,7 +128,7 @@ impl Inclusion {
 
     /// Checks that a keyword with the same text is no stricter in the reader: the target of a `$ref` within it may differ, and
     /// so may the neighbours that it depends on.
-    fn kept(&self, case: &Case, writer: Node, reader: Node, keyword: &str, path: &str) -> Result<(), String> {
+    fn kept(&self, case: &Case, writer: Node, reader: Node, keyword: &str, path: &str) -> Result<(), Incompatibility> {
         if !writer.has_same(reader, keyword) {
             let path = format!("{path}/{keyword}");
             self.includes(&[writer.or_anything(keyword)], reader.or_anything(keyword), &path)?;

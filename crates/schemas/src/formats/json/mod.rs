@@ -9,6 +9,7 @@ mod unevaluated;
 use serde_json::Value;
 
 use self::node::{LISTS, MAPS, Node, SINGLE};
+use super::error::{Incompatibility, InvalidSchema, Mismatch};
 use super::{Checked, Language, Source, digest, minified, parse_json};
 
 /// Where it is the type of a value, `number` means a number that is no integer.
@@ -44,16 +45,17 @@ pub(super) struct JsonSchema {
 }
 
 impl Language for JsonSchema {
-    fn parse(source: &Source) -> Result<JsonSchema, String> {
+    fn parse(source: &Source) -> Result<JsonSchema, InvalidSchema> {
         let imports = source.imports.iter().map(|(name, text)| Ok((name.clone(), parse_json(text)?)));
-        let schema = JsonSchema { root: parse_json(&source.text)?, imports: imports.collect::<Result<_, String>>()? };
+        let schema =
+            JsonSchema { root: parse_json(&source.text)?, imports: imports.collect::<Result<_, InvalidSchema>>()? };
         if !is_schema(&schema.root) {
-            return Err("a JSON Schema must be an object or a boolean".into());
+            return Err(InvalidSchema::NotASchema);
         }
         for node in Node::root(&schema).descendants() {
             let mut keywords = node.value.as_object().into_iter().flatten();
             if let Some((keyword, value)) = keywords.find(|(keyword, value)| !is_valid(keyword, value)) {
-                return Err(format!("the keyword {keyword} cannot have the value {value}"));
+                return Err(InvalidSchema::KeywordValue { keyword: keyword.clone(), value: value.clone() });
             }
             node.target()?;
         }
@@ -65,12 +67,12 @@ impl Language for JsonSchema {
         Checked { canonical: digest(&text), normalized: digest(self.root.to_string()), text, ..Checked::default() }
     }
 
-    fn reads(&self, writer: &JsonSchema) -> Result<(), String> {
+    fn reads(&self, writer: &JsonSchema) -> Result<(), Incompatibility> {
         if let Some(keyword) = self.reinterprets(writer) {
-            return Err(format!("#/$schema: only one of the two drafts knows {keyword}"));
+            return Err(Mismatch::Drafts { keyword }.at("#/$schema"));
         }
         if self.may_evaluate_less(writer) {
-            return Err("#/$defs: a definition has changed that a $dynamicRef may show to `unevaluated*`".into());
+            return Err(Mismatch::DynamicDefinition.at("#/$defs"));
         }
         let inclusion = inclusion::Inclusion::default();
         // Any definition may be the target of a dynamic reference.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::{JsonSchema, is_schema};
+use crate::formats::error::UnresolvedRef;
 use crate::request::percent_decoded;
 
 /// Keywords whose value is a schema, ...
@@ -113,7 +114,7 @@ impl<'a> Node<'a> {
     }
 
     /// Adds this schema and those that apply with it, through `$ref` and `allOf`, unless they are there.
-    pub fn conjoin(self, parts: &mut Vec<Node<'a>>) -> Result<(), String> {
+    pub fn conjoin(self, parts: &mut Vec<Node<'a>>) -> Result<(), UnresolvedRef> {
         if parts.iter().any(|part| part.address() == self.address()) {
             return Ok(());
         }
@@ -122,7 +123,7 @@ impl<'a> Node<'a> {
     }
 
     /// Where its `$ref` leads, if it has one.
-    pub fn target(self) -> Result<Option<Node<'a>>, String> {
+    pub fn target(self) -> Result<Option<Node<'a>>, UnresolvedRef> {
         let Some(reference) = self.value["$ref"].as_str() else { return Ok(None) };
         let (base, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let found = if base.is_empty() {
@@ -136,7 +137,7 @@ impl<'a> Node<'a> {
                 .or_else(|| self.find(|name| same_file(name, base)))
                 .and_then(|top| top.fragment(fragment))
         };
-        let unresolved = || format!("the $ref {reference:?} is neither in the schema nor among its references");
+        let unresolved = || UnresolvedRef(reference.to_owned());
         found.filter(|found| is_schema(found.value)).map(Some).ok_or_else(unresolved)
     }
 

@@ -4,6 +4,7 @@
 use super::containers::item_keywords;
 use super::inclusion::{Case, Inclusion, UNIONS};
 use super::node::Node;
+use crate::formats::error::{Incompatibility, UnresolvedRef};
 
 /// Keywords whose schemas evaluate only some documents, with those that work together.
 const CONDITIONAL: [&[&str]; 4] = [&["anyOf"], &["oneOf"], &["if", "then", "else"], &["dependentSchemas"]];
@@ -17,7 +18,7 @@ impl Inclusion {
         reader: Node,
         keyword: &str,
         path: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), Incompatibility> {
         let read = self.surely_applied(case, reader, path)?;
         if read[1..].iter().any(|part| part.get(keyword).is_some()) {
             return Ok(());
@@ -35,7 +36,7 @@ impl Inclusion {
     }
 
     /// The reader, and the schemas within it that every document of the case is valid against.
-    fn surely_applied<'a>(&self, case: &Case, reader: Node<'a>, path: &str) -> Result<Vec<Node<'a>>, String> {
+    fn surely_applied<'a>(&self, case: &Case, reader: Node<'a>, path: &str) -> Result<Vec<Node<'a>>, UnresolvedRef> {
         gather(reader, |part| {
             let branches = UNIONS.iter().flat_map(|keyword| part.list(keyword));
             branches.filter(|branch| self.accepts(case, *branch, path).is_ok()).collect()
@@ -78,7 +79,7 @@ fn dropped_items<'a>(written: &[Node<'a>], read: &[Node]) -> Option<Vec<(String,
 
 /// The writer, and the schemas within it that may evaluate a document of the case. Those that the reader has unchanged are
 /// left out, because they evaluate the same there.
-fn possibly_applied<'a>(case: &Case, writer: Node<'a>, read: &[Node]) -> Result<Vec<Node<'a>>, String> {
+fn possibly_applied<'a>(case: &Case, writer: Node<'a>, read: &[Node]) -> Result<Vec<Node<'a>>, UnresolvedRef> {
     let is_chosen = |branch: &Node| case.parts.iter().any(|part| part.address() == branch.address());
     gather(writer, |part| {
         let is_kept = |group: &[&str]| read.iter().any(|other| group.iter().all(|it| part.has_same(*other, it)));
@@ -92,7 +93,7 @@ fn possibly_applied<'a>(case: &Case, writer: Node<'a>, read: &[Node]) -> Result<
 }
 
 /// `root`, followed by all that `$ref`, `allOf` and `more` lead to.
-fn gather<'a>(root: Node<'a>, more: impl Fn(Node<'a>) -> Vec<Node<'a>>) -> Result<Vec<Node<'a>>, String> {
+fn gather<'a>(root: Node<'a>, more: impl Fn(Node<'a>) -> Vec<Node<'a>>) -> Result<Vec<Node<'a>>, UnresolvedRef> {
     let mut parts = Vec::new();
     root.conjoin(&mut parts)?;
     let mut next = 0;

@@ -12,6 +12,7 @@ use protox::prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage};
 
 use self::imports::{Imports, ROOT, serialized};
 use self::print::{Order, print};
+use super::error::{Incompatibility, InvalidSchema};
 use super::{Checked, Language, Source, digest};
 
 pub(super) struct Protobuf {
@@ -20,7 +21,7 @@ pub(super) struct Protobuf {
 }
 
 impl Language for Protobuf {
-    fn parse(source: &Source) -> Result<Protobuf, String> {
+    fn parse(source: &Source) -> Result<Protobuf, InvalidSchema> {
         let file = compile(source.clone())?;
         if serialized(&source.text).is_none() {
             return Ok(Protobuf { file, text: source.text.clone() });
@@ -44,14 +45,13 @@ impl Language for Protobuf {
         }
     }
 
-    fn reads(&self, writer: &Protobuf) -> Result<(), String> {
+    fn reads(&self, writer: &Protobuf) -> Result<(), Incompatibility> {
         rules::compare(&writer.file, &self.file)
     }
 }
 
-fn compile(source: Source) -> Result<FileDescriptor, String> {
+fn compile(source: Source) -> Result<FileDescriptor, InvalidSchema> {
     let mut compiler = Compiler::with_file_resolver(Imports(source));
-    // The debug form has file, line and column.
-    compiler.open_file(ROOT).map_err(|error| format!("{error:?}"))?;
+    compiler.open_file(ROOT).map_err(InvalidSchema::Protobuf)?;
     Ok(compiler.descriptor_pool().get_file_by_name(ROOT).expect("it was just compiled"))
 }

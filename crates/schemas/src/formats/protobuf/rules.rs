@@ -4,20 +4,20 @@
 use protox::prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
 use crate::formats::assumed::Assumed;
+use crate::formats::error::{Incompatibility, Mismatch};
 
-pub(super) fn compare(writer: &FileDescriptor, reader: &FileDescriptor) -> Result<(), String> {
+pub(super) fn compare(writer: &FileDescriptor, reader: &FileDescriptor) -> Result<(), Incompatibility> {
     if writer.package_name() != reader.package_name() {
-        return Err(format!("the packages differ: {:?} and {:?}", writer.package_name(), reader.package_name()));
+        return Err(Incompatibility::Packages {
+            writer: writer.package_name().into(),
+            reader: reader.package_name().into(),
+        });
     }
     let assumed = Assumed::default();
     let own = |message: &MessageDescriptor| message.parent_file() == *writer && !message.is_map_entry();
     writer.parent_pool().all_messages().filter(own).try_for_each(|written| {
         let read = reader.parent_pool().get_message_by_name(written.full_name());
-        message(
-            &written,
-            &read.ok_or_else(|| format!("{}: the reader lacks this message", written.full_name()))?,
-            &assumed,
-        )
+        message(&written, &read.ok_or_else(|| Mismatch::MessageRemoved.at(written.full_name()))?, &assumed)
     })
 }
 
@@ -25,28 +25,28 @@ fn message(
     writer: &MessageDescriptor,
     reader: &MessageDescriptor,
     assumed: &Assumed<[String; 2]>,
-) -> Result<(), String> {
+) -> Result<(), Incompatibility> {
     assumed.once([writer, reader].map(|message| message.full_name().to_owned()), || {
         for written in writer.fields() {
             match reader.get_field(written.number()) {
                 Some(read) => field(&written, &read, assumed)?,
-                None if is_required(&written) => return fails(&written, "the reader lacks this required field"),
+                None if is_required(&written) => return fails(&written, Mismatch::RequiredFieldRemoved),
                 None if declared_oneof(&written).is_some_and(|own| keeps_part_of(reader, &own)) => {
-                    return fails(&written, "the reader's oneof lacks this field");
+                    return fails(&written, Mismatch::OneofFieldRemoved);
                 }
                 None => {}
             }
         }
         for read in reader.fields().filter(is_required) {
             if !writer.get_field(read.number()).is_some_and(|written| is_required(&written)) {
-                return fails(&read, "only the reader requires this field");
+                return fails(&read, Mismatch::RequiredFieldAdded);
             }
         }
         for oneof in reader.oneofs() {
             let mut written = oneof.fields().filter_map(|read| writer.get_field(read.number()));
             let first = written.next().and_then(|first| first.containing_oneof());
             if let Some(other) = written.find(|other| first.is_none() || other.containing_oneof() != first) {
-                return fails(&other, "the writer can set this together with another field of the reader's oneof");
+                return fails(&other, Mismatch::MovedIntoOneof);
             }
         }
         Ok(())
@@ -59,7 +59,11 @@ fn keeps_part_of(reader: &MessageDescriptor, oneof: &OneofDescriptor) -> bool {
         || oneof.fields().any(|field| reader.get_field(field.number()).is_some())
 }
 
-fn field(writer: &FieldDescriptor, reader: &FieldDescriptor, assumed: &Assumed<[String; 2]>) -> Result<(), String> {
+fn field(
+    writer: &FieldDescriptor,
+    reader: &FieldDescriptor,
+    assumed: &Assumed<[String; 2]>,
+) -> Result<(), Incompatibility> {
     let (written, read) = (writer.kind(), reader.kind());
     if let (Kind::Message(from), Kind::Message(to)) = (&written, &read)
         && (from.full_name() == to.full_name() || (writer.is_map() && reader.is_map()))
@@ -68,10 +72,10 @@ fn field(writer: &FieldDescriptor, reader: &FieldDescriptor, assumed: &Assumed<[
         return message(from, to, assumed);
     }
     match encoding(&written).filter(|same| Some(same) == encoding(&read).as_ref()) {
-        None => fails(reader, &format!("{} cannot be read as {}", type_name(&written), type_name(&read))),
+        None => fails(reader, Mismatch::Types { writer: type_name(&written), reader: type_name(&read) }),
         // Repeated numbers may be packed.
         Some(kind) if kind != Kind::Bytes && writer.is_list() != reader.is_list() => {
-            fails(reader, "a number cannot change between singular and repeated")
+            fails(reader, Mismatch::Cardinality)
         }
         Some(_) => Ok(()),
     }
@@ -94,8 +98,8 @@ fn is_required(field: &FieldDescriptor) -> bool {
     field.cardinality() == Cardinality::Required
 }
 
-fn fails(field: &FieldDescriptor, reason: &str) -> Result<(), String> {
-    Err(format!("{}: {reason}", field.full_name()))
+fn fails(field: &FieldDescriptor, mismatch: Mismatch) -> Result<(), Incompatibility> {
+    Err(mismatch.at(field.full_name()))
 }
 
 /// Not the one that `optional` implies in proto3.
