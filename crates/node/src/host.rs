@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::{Event, VmHost};
 use tokio::sync::mpsc;
-use vmm::{Accelerator, Hypervisor, Vmm};
+use vmm::{Accelerator, DetectError, Hypervisor, Vmm};
 use wire::Capabilities;
 
 /// Between two checks for a hypervisor. While nothing was installed or removed, a check only looks at a few files.
@@ -32,21 +32,20 @@ pub(crate) async fn watch_hypervisor(vmm: Arc<Vmm>, core: mpsc::Sender<Event>) {
     }
 }
 
-fn offer(found: &Result<Hypervisor, String>) -> VmHost {
+fn offer(found: &Result<Hypervisor, DetectError>) -> VmHost {
     VmHost {
         hypervisors: found.iter().map(ToString::to_string).collect(),
         accelerator: found.as_ref().map(|found| found.accelerator.to_string()).unwrap_or_default(),
         without_kvm: match found {
             Ok(found) if found.accelerator == Accelerator::Kvm => None,
             Ok(found) => Some(found.accelerator_reason.clone()),
-            Err(reason) => Some(reason.clone()),
+            Err(reason) => Some(reason.to_string()),
         },
     }
 }
 
 /// Measures cores, memory and disk; the hypervisor is found by `vmm`.
-pub(crate) fn measure(data_dir: &Path, hypervisor: &Result<Hypervisor, String>) -> Capabilities {
-    let VmHost { hypervisors, accelerator, .. } = offer(hypervisor);
+pub(crate) fn measure(data_dir: &Path, hypervisor: Option<&Hypervisor>) -> Capabilities {
     let mib = |bytes: u64| bytes >> 20;
     let memory = rustix::system::sysinfo();
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -57,8 +56,8 @@ pub(crate) fn measure(data_dir: &Path, hypervisor: &Result<Hypervisor, String>) 
         memory_mib: mib(memory.totalram.saturating_mul(u64::from(memory.mem_unit)).min(limit)),
         disk_mib: mib(disk),
         architecture: std::env::consts::ARCH.to_owned(),
-        hypervisors,
-        accelerator,
+        hypervisors: hypervisor.iter().map(ToString::to_string).collect(),
+        accelerator: hypervisor.map(|found| found.accelerator.to_string()).unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     }
 }

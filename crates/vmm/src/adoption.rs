@@ -11,7 +11,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::agent::AgentLink;
-use crate::backend::{self, AGENT_SOCKET, Backend, CONSOLE_SOCKET, Control, ControlCommand, PID_FILE, connect_socket};
+use crate::backend::{
+    self, AGENT_SOCKET, Backend, CONSOLE_SOCKET, Control, ControlCommand, ControlError, PID_FILE, connect_socket,
+};
 use crate::console::LineSplitter;
 use crate::launch::{Connections, Host, open, token};
 use crate::leftover::end_shim;
@@ -34,6 +36,21 @@ pub(crate) enum Found {
     Gone { detail: String },
 }
 
+/// Why a hypervisor that still runs cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum TakeoverError {
+    #[error("this release of muster does not support the hypervisor {0:?}")]
+    UnknownHypervisor(String),
+    #[error("its shim is gone")]
+    ShimGone,
+    #[error("cannot connect to it: {0}")]
+    Connect(io::Error),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    #[error("the machine is {status:?} instead of running")]
+    NotRunning { status: String },
+}
+
 /// Takes over the VM of `record`.
 ///
 /// # Errors
@@ -49,12 +66,12 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
         return Ok(Found::Gone { detail: "the hypervisor was gone when muster was started again".to_owned() });
     };
     let connected = match (backend::by_kind(&record.hypervisor), process.shim()) {
-        (None, _) => Err(format!("this release of muster does not support the hypervisor {:?}", record.hypervisor)),
+        (None, _) => Err(TakeoverError::UnknownHypervisor(record.hypervisor.clone())),
         (Some(backend), Some(shim)) => {
             shim.attach(&directory, host.leases.slot(record.id(), record.epoch()));
             Ok(connect_when_running(backend, &directory, shim.pauses()).await?)
         }
-        (Some(_), None) if record.shim.is_some() => Err("its shim is gone".to_owned()),
+        (Some(_), None) if record.shim.is_some() => Err(TakeoverError::ShimGone),
         (Some(backend), None) => connect_now(backend, &directory).await,
     };
     match connected {
@@ -73,7 +90,8 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
                 host.secrets.clone(),
             ))))
         }
-        Err(reason) => {
+        Err(error) => {
+            let reason = error.to_string();
             tracing::warn!(pid = process.pid(), reason, "killing a hypervisor that cannot be taken over");
             process.kill();
             process.wait().await;
@@ -99,12 +117,11 @@ fn find(record: &Record, directory: &Path) -> io::Result<Option<Process>> {
     Ok(Some(process))
 }
 
-async fn connect_now(backend: &dyn Backend, directory: &Path) -> Result<Connections, String> {
-    let connections =
-        retry(|| open(backend, directory)).await.map_err(|error| format!("cannot connect to it: {error}"))?;
+async fn connect_now(backend: &dyn Backend, directory: &Path) -> Result<Connections, TakeoverError> {
+    let connections = retry(|| open(backend, directory)).await.map_err(TakeoverError::Connect)?;
     match connections.0.call(ControlCommand::Status).await?.as_str() {
         "running" => Ok(connections),
-        other => Err(format!("the machine is {other:?} instead of running")),
+        other => Err(TakeoverError::NotRunning { status: other.to_owned() }),
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use base::limits::{VM_CPUS_EMULATED_MAX, VM_CPUS_MAX};
@@ -12,14 +13,43 @@ use tokio::time::Instant;
 
 use crate::backend::{self, Backend};
 use crate::event::{Accelerator, Hypervisor};
-use crate::image::check_busybox;
+use crate::image::{ImageError, has_busybox};
 use crate::kvm;
 
 /// A refusal is checked again after this long even if no file has changed: the cause may lie elsewhere, such as in a
 /// library that QEMU needs.
 const REFUSAL_LASTS: Duration = Duration::from_secs(60);
 
-type Outcome = Result<(&'static dyn Backend, Hypervisor), String>;
+/// Why this host cannot run VMs, and what to do about it.
+///
+/// Results of the check are cached and compared, so errors of the operating system are kept as text.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum DetectError {
+    #[error("VMs need an x86-64 host, this one is {}", std::env::consts::ARCH)]
+    Architecture,
+    #[error("QEMU is not installed: install qemu-system-x86")]
+    NotInstalled,
+    #[error("cannot run {path}: {cause}")]
+    CannotRun { path: PathBuf, cause: String },
+    #[error("`{path} {arguments}` failed ({status}): {stderr}")]
+    Failed { path: PathBuf, arguments: String, status: ExitStatus, stderr: String },
+    #[error("{path} is not QEMU: install qemu-system-x86")]
+    NotQemu { path: PathBuf },
+    #[error("{path} is QEMU {version}, VMs need {}.{} or newer: upgrade qemu-system-x86", .min.0, .min.1)]
+    TooOld { path: PathBuf, version: String, min: (u32, u32) },
+    #[error(
+        "{path} does not have the machine type `{machine}`: install a QEMU built with it, such as Debian's \
+         qemu-system-x86"
+    )]
+    NoMachineType { path: PathBuf, machine: &'static str },
+    #[error("{}", ImageError::NoBusybox)]
+    NoBusybox,
+    /// The task that runs the check panicked or was cancelled.
+    #[error("the check for QEMU failed: {cause}")]
+    Interrupted { cause: String },
+}
+
+type Outcome = Result<(&'static dyn Backend, Hypervisor), DetectError>;
 
 /// The result of the last check, and the files it depended on.
 #[derive(Default)]
@@ -57,7 +87,7 @@ impl HypervisorCheck {
         });
         match check.await {
             Ok(checked) => last.insert(checked).outcome.clone(),
-            Err(error) => Err(format!("the check for QEMU failed: {error}")),
+            Err(error) => Err(DetectError::Interrupted { cause: error.to_string() }),
         }
     }
 }
@@ -72,7 +102,7 @@ impl Checked {
 ///
 /// # Errors
 /// Why this host cannot run VMs, and what to do about it.
-pub fn find_hypervisor() -> Result<Hypervisor, String> {
+pub fn find_hypervisor() -> Result<Hypervisor, DetectError> {
     detect(None).map(|(_, hypervisor)| hypervisor)
 }
 
@@ -84,12 +114,11 @@ pub fn missing_disk_tools() -> Vec<&'static str> {
 }
 
 fn detect(program: Option<&Path>) -> Outcome {
-    let mut refusal = String::new();
+    let mut refusal = DetectError::NotInstalled;
     for backend in backend::ALL {
         match backend.detect(program) {
-            Ok(hypervisor) => {
-                return check_busybox().map(|()| (backend, hypervisor)).map_err(|error| error.to_string());
-            }
+            Ok(hypervisor) if has_busybox() => return Ok((backend, hypervisor)),
+            Ok(_) => return Err(DetectError::NoBusybox),
             Err(reason) => refusal = reason,
         }
     }

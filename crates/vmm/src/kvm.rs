@@ -23,16 +23,44 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The time of a test that was given up, as on a host that is busy booting. It must not emulate its VMs for good.
 static LATE: Mutex<Option<Duration>> = Mutex::new(None);
 
+/// Why KVM cannot be used, and what to do about it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KvmError {
+    #[error("{DEVICE} does not exist: enable virtualization in the firmware, or nested virtualization of this VM")]
+    NoDevice,
+    #[error(
+        "no permission to open {DEVICE}: add the user that runs muster to the device's group (`kvm`) and restart muster"
+    )]
+    NoPermission,
+    #[error("cannot open {DEVICE}: {0}")]
+    Open(io::Error),
+    #[error("cannot start the KVM self-test: {0}")]
+    Thread(io::Error),
+    #[error("the KVM self-test did not return within {ANSWER_WITHIN:?}")]
+    Timeout,
+    #[error(
+        "this host emulates KVM, which is slower than QEMU's own emulation: the self-test took {took:.1?} instead of less \
+         than {LOOP_TIME_MAX:?}"
+    )]
+    Emulated { took: Duration },
+    #[cfg(target_arch = "x86_64")]
+    #[error(transparent)]
+    Machine(#[from] machine::MachineError),
+    #[cfg(not(target_arch = "x86_64"))]
+    #[error("no KVM self-test for this architecture")]
+    Architecture,
+}
+
 /// Whether [`self_test`] now knows better than it has said.
 pub(crate) fn has_late_result() -> bool {
     LATE.lock().unwrap_or_else(PoisonError::into_inner).is_some()
 }
 
 /// How long the loop took, or why KVM cannot be used and what to do about it. Blocks for up to two seconds.
-pub(crate) fn self_test() -> Result<Duration, String> {
+pub(crate) fn self_test() -> Result<Duration, KvmError> {
     let late = LATE.lock().unwrap_or_else(PoisonError::into_inner).take();
     if let Err(error) = std::fs::OpenOptions::new().read(true).write(true).open(DEVICE) {
-        return Err(cannot_open(&error));
+        return Err(cannot_open(error));
     }
     if let Some(took) = late {
         return judge(took);
@@ -44,45 +72,34 @@ pub(crate) fn self_test() -> Result<Duration, String> {
             *LATE.lock().unwrap_or_else(PoisonError::into_inner) = Some(took);
         }
     });
-    spawned.map_err(|error| format!("cannot start the KVM self-test: {error}"))?;
-    let took = answers
-        .recv_timeout(ANSWER_WITHIN)
-        .map_err(|_| format!("the KVM self-test did not return within {ANSWER_WITHIN:?}"))??;
+    spawned.map_err(KvmError::Thread)?;
+    let took = answers.recv_timeout(ANSWER_WITHIN).map_err(|_| KvmError::Timeout)??;
     judge(took)
 }
 
-fn cannot_open(error: &io::Error) -> String {
+fn cannot_open(error: io::Error) -> KvmError {
     match error.kind() {
-        io::ErrorKind::NotFound => {
-            format!(
-                "{DEVICE} does not exist: enable virtualization in the firmware, or nested virtualization of this VM"
-            )
-        }
-        io::ErrorKind::PermissionDenied => format!(
-            "no permission to open {DEVICE}: add the user that runs muster to the device's group (`kvm`) and restart muster"
-        ),
-        _ => format!("cannot open {DEVICE}: {error}"),
+        io::ErrorKind::NotFound => KvmError::NoDevice,
+        io::ErrorKind::PermissionDenied => KvmError::NoPermission,
+        _ => KvmError::Open(error),
     }
 }
 
-fn judge(took: Duration) -> Result<Duration, String> {
+fn judge(took: Duration) -> Result<Duration, KvmError> {
     if took <= LOOP_TIME_MAX {
         return Ok(took);
     }
-    Err(format!(
-        "this host emulates KVM, which is slower than QEMU's own emulation: the self-test took {took:.1?} instead of less \
-         than {LOOP_TIME_MAX:?}"
-    ))
+    Err(KvmError::Emulated { took })
 }
 
 #[cfg(target_arch = "x86_64")]
-fn best_time() -> Result<Duration, String> {
-    machine::best_time()
+fn best_time() -> Result<Duration, KvmError> {
+    Ok(machine::best_time()?)
 }
 
 #[cfg(not(target_arch = "x86_64"))]
-fn best_time() -> Result<Duration, String> {
-    Err("no KVM self-test for this architecture".to_owned())
+fn best_time() -> Result<Duration, KvmError> {
+    Err(KvmError::Architecture)
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -112,11 +129,22 @@ mod machine {
     const CR4_PHYSICAL_ADDRESS_EXTENSION: u64 = 1 << 5;
     const EFER_LONG_MODE_ENABLED_AND_ACTIVE: u64 = 1 << 8 | 1 << 10;
 
+    /// Why the test machine did not run its loop.
+    #[derive(Debug, thiserror::Error)]
+    pub(crate) enum MachineError {
+        #[error("KVM cannot {action}: {error}")]
+        Ioctl { action: &'static str, error: kvm_ioctls::Error },
+        #[error("KVM left its test loop with {exit} instead of a halt")]
+        NoHalt { exit: String },
+        #[error("KVM left its test loop with {left} of {LOOPS} rounds to go")]
+        Unfinished { left: u64 },
+    }
+
     #[repr(C, align(4096))]
     struct Memory([u8; MEMORY_BYTES]);
 
     /// Runs the loop several times in one machine and returns the shortest time.
-    pub(super) fn best_time() -> Result<Duration, String> {
+    pub(super) fn best_time() -> Result<Duration, MachineError> {
         // Declared first, dropped last: the machine below borrows it behind the compiler's back.
         let mut memory = Box::new(Memory([0; MEMORY_BYTES]));
         fill(&mut memory.0);
@@ -152,23 +180,23 @@ mod machine {
         (0..super::TRIES).try_fold(Duration::MAX, |best, _| Ok(best.min(time_loop(&mut cpu)?)))
     }
 
-    fn failed(what: &'static str) -> impl Fn(kvm_ioctls::Error) -> String {
-        move |error| format!("KVM cannot {what}: {error}")
+    fn failed(action: &'static str) -> impl Fn(kvm_ioctls::Error) -> MachineError {
+        move |error| MachineError::Ioctl { action, error }
     }
 
-    fn time_loop(cpu: &mut VcpuFd) -> Result<Duration, String> {
+    fn time_loop(cpu: &mut VcpuFd) -> Result<Duration, MachineError> {
         let start = kvm_bindings::kvm_regs { rip: CODE_AT as u64, rflags: 2, ..Default::default() };
         cpu.set_regs(&start).map_err(failed("set registers"))?;
 
         let begun = Instant::now();
         match cpu.run().map_err(failed("run"))? {
             VcpuExit::Hlt => {}
-            other => return Err(format!("KVM left its test loop with {other:?} instead of a halt")),
+            other => return Err(MachineError::NoHalt { exit: format!("{other:?}") }),
         }
         let took = begun.elapsed();
         match cpu.get_regs().map_err(failed("read registers"))?.rcx {
             0 => Ok(took),
-            left => Err(format!("KVM left its test loop with {left} of {LOOPS} rounds to go")),
+            left => Err(MachineError::Unfinished { left }),
         }
     }
 
@@ -188,14 +216,13 @@ mod tests {
 
     #[test]
     fn only_a_quick_loop_passes() {
-        assert_eq!(judge(Duration::from_micros(40)), Ok(Duration::from_micros(40)));
-        let reason = judge(Duration::from_millis(8)).unwrap_err();
-        assert!(reason.starts_with("this host emulates KVM"), "{reason}");
+        assert_eq!(judge(Duration::from_micros(40)).unwrap(), Duration::from_micros(40));
+        assert!(matches!(judge(Duration::from_millis(8)), Err(KvmError::Emulated { .. })));
     }
 
     #[test]
     fn a_device_that_cannot_be_opened_is_told_with_the_cure() {
-        let told = |kind: io::ErrorKind| cannot_open(&kind.into());
+        let told = |kind: io::ErrorKind| cannot_open(kind.into()).to_string();
         assert!(told(io::ErrorKind::NotFound).starts_with("/dev/kvm does not exist: enable virtualization"));
         assert!(told(io::ErrorKind::PermissionDenied).contains("group (`kvm`)"));
         assert!(told(io::ErrorKind::Other).starts_with("cannot open /dev/kvm: "));
@@ -203,7 +230,7 @@ mod tests {
 
     #[test]
     fn the_test_gives_a_verdict_with_a_reason() {
-        match self_test() {
+        match self_test().map_err(|error| error.to_string()) {
             Ok(took) => assert!(took <= LOOP_TIME_MAX),
             Err(reason) => assert!(reason.to_lowercase().contains("kvm") && !reason.contains("64-bit"), "{reason}"),
         }

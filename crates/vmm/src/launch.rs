@@ -1,5 +1,7 @@
 //! Starts a guest: image, disks, directory, shim, hypervisor, connections.
 
+mod error;
+
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::PermissionsExt;
@@ -10,6 +12,8 @@ use base::{VmEpoch, VmId, VmIncarnation};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
+use self::error::HypervisorFailure;
+pub(crate) use self::error::LaunchError;
 use crate::agent::AgentLink;
 use crate::backend::qemu_disks::Machine;
 use crate::backend::{
@@ -17,9 +21,8 @@ use crate::backend::{
 };
 use crate::confinement::cgroup::{self, Cgroup};
 use crate::confinement::{self, Restriction, user};
-use crate::detect::{HypervisorCheck, cpus_max};
+use crate::detect::{DetectError, HypervisorCheck, cpus_max};
 use crate::disks::{self, Disk};
-use crate::error::chain;
 use crate::event::{Hypervisor, StartVm};
 use crate::image::{BootFiles, IMAGE_MINIMAL, ImageStore, Progress};
 use crate::leases::Leases;
@@ -54,7 +57,7 @@ pub(crate) struct Host {
 
 impl Host {
     /// The hypervisor to use, or why this host cannot run VMs and what to do about it.
-    pub(crate) async fn hypervisor(&self) -> Result<(&'static dyn Backend, Hypervisor), String> {
+    pub(crate) async fn hypervisor(&self) -> Result<(&'static dyn Backend, Hypervisor), DetectError> {
         self.hypervisor.current(self.qemu.as_deref()).await
     }
 
@@ -89,14 +92,14 @@ impl Drop for Launch<'_> {
 }
 
 /// Starts the VM that `spec` describes. On failure nothing is left running, and the error says why.
-pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> Result<Running, String> {
+pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> Result<Running, LaunchError> {
     let (backend, hypervisor) = host.hypervisor().await?;
     let cpus_max = cpus_max(hypervisor.accelerator);
     if spec.cpus > cpus_max {
-        return Err(format!("{hypervisor} runs at most {cpus_max} CPUs, not {}", spec.cpus));
+        return Err(LaunchError::TooManyCpus { hypervisor, max: cpus_max, requested: spec.cpus });
     }
     let directory = &host.directory(spec.id);
-    clear(directory).map_err(failed("clear the directory"))?;
+    clear(directory).map_err(LaunchError::io("clear the directory"))?;
     crate::guest::setup::save(directory, spec, &host.node, &host.secrets).await?;
     let (boot, disks) = prepare(host, spec, progress).await?;
     let guest = Guest {
@@ -115,8 +118,11 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
     let mut record = Record::new(spec.id, &spec.name, spec.epoch, spec.incarnation);
     record.live = true;
     record.hypervisor = backend.kind().to_owned();
-    let log =
-        OpenOptions::new().create(true).append(true).open(directory.join(LOG_FILE)).map_err(failed("open the log"))?;
+    let log = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(directory.join(LOG_FILE))
+        .map_err(LaunchError::io("open the log"))?;
     let mut launch = Launch { spec, backend, hypervisor, directory, record, shim: None, process: None };
     let process = match spec.options {
         Some(_) => launch.spawn_under_shim(guest, log).await?,
@@ -128,7 +134,11 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
 }
 
 /// Fetches and creates the files that the guest needs.
-async fn prepare(host: &Host, spec: &StartVm, progress: Progress) -> Result<(Option<BootFiles>, Vec<Disk>), String> {
+async fn prepare(
+    host: &Host,
+    spec: &StartVm,
+    progress: Progress,
+) -> Result<(Option<BootFiles>, Vec<Disk>), LaunchError> {
     let options = spec.options.as_deref();
     let image = match options.and_then(|options| options.image.as_ref()) {
         Some(image) => Some(host.image_file(image, progress.clone()).await?),
@@ -136,10 +146,10 @@ async fn prepare(host: &Host, spec: &StartVm, progress: Progress) -> Result<(Opt
     };
     let built_in = if image.is_some() { IMAGE_MINIMAL } else { &spec.image };
     let boot = match Machine::of(options) {
-        Machine::Micro => Some(host.images.ensure(built_in, progress).await.map_err(|error| chain(&error))?),
+        Machine::Micro => Some(host.images.ensure(built_in, progress).await?),
         Machine::System => None,
     };
-    boot.iter().try_for_each(|boot| boot.check_drivers(options)).map_err(|error| chain(&error))?;
+    boot.iter().try_for_each(|boot| boot.check_drivers(options))?;
     let mut disks = disks::prepare(host, spec, image.as_deref()).await?;
     disks
         .extend(options.and(boot.as_ref()).map(|boot| Disk::read_only(&boot.modules, guest_protocol::modules::SERIAL)));
@@ -147,22 +157,24 @@ async fn prepare(host: &Host, spec: &StartVm, progress: Progress) -> Result<(Opt
 }
 
 impl Launch<'_> {
-    fn spawn(&self, guest: &Guest<'_>, log: File) -> Result<Process, String> {
-        self.record.write(self.directory).map_err(failed("write the record"))?;
+    fn spawn(&self, guest: &Guest<'_>, log: File) -> Result<Process, LaunchError> {
+        self.record.write(self.directory).map_err(LaunchError::io("write the record"))?;
         let mut command = self.backend.command(&self.hypervisor, guest);
-        command.stdout(log.try_clone().map_err(failed("open the log"))?).stderr(log);
-        Process::spawn(command).map_err(|error| format!("cannot run {}: {error}", self.hypervisor.path.display()))
+        command.stdout(log.try_clone().map_err(LaunchError::io("open the log"))?).stderr(log);
+        Process::spawn(command).map_err(|error| LaunchError::Spawn { program: self.hypervisor.path.clone(), error })
     }
 
-    async fn spawn_under_shim(&mut self, guest: Guest<'_>, log: File) -> Result<Process, String> {
+    async fn spawn_under_shim(&mut self, guest: Guest<'_>, log: File) -> Result<Process, LaunchError> {
         let directory = self.directory;
-        let shim = self.shim.insert(Shim::spawn(directory, guest.token, log).map_err(failed("start the shim"))?);
+        let shim =
+            self.shim.insert(Shim::spawn(directory, guest.token, log).map_err(LaunchError::io("start the shim"))?);
         let identity = shim.process.identity().clone();
-        let (cgroup, user) = (Cgroup::create(guest.token, &identity).await, user::choose(identity.pid));
+        let cgroup = Cgroup::create(guest.token, &identity).await;
+        let user = user::choose(identity.pid);
         shim.cgroup = cgroup.as_ref().ok().and_then(Cgroup::to_remove);
         let recorded = ShimRecord { process: identity, cgroup: shim.cgroup.clone(), confinement: Vec::new() };
         self.record.shim = Some(recorded.clone());
-        self.record.write(directory).map_err(failed("write the record"))?;
+        self.record.write(directory).map_err(LaunchError::io("write the record"))?;
 
         let guest = Guest { user: user.clone().ok(), ..guest };
         let command = self.backend.command(&self.hypervisor, &guest);
@@ -173,14 +185,14 @@ impl Launch<'_> {
             user: guest.user,
         };
         let pid = shim.run(&plan).await?;
-        let process = Process::started_in(pid, directory).map_err(failed("watch the hypervisor"))?;
+        let process = Process::started_in(pid, directory).map_err(LaunchError::io("watch the hypervisor"))?;
         let mut process =
-            process.ok_or_else(|| with_log(&self.hypervisor.to_string(), "exited immediately", directory))?;
+            process.ok_or_else(|| explain(&self.hypervisor, HypervisorFailure::Exited(None), directory))?;
         process.set_shim(self.shim.take().expect("it was stored above"));
 
         confinement::prefer_as_oom_victim(pid);
         let volumes = guest.disks.iter().filter(|disk| disk.volume.is_some()).map(|disk| disk.path.as_path());
-        let mut confinement = cgroup::limit(&cgroup, pid, self.spec, &volumes.chain([directory]).collect::<Vec<_>>());
+        let mut confinement = cgroup::limit(cgroup, pid, self.spec, &volumes.chain([directory]).collect::<Vec<_>>());
         confinement.push(Restriction::new("user", user.map(|id| format!("id {id}"))));
         confinement.push(confinement::sandbox(&self.hypervisor));
         self.record.shim = Some(ShimRecord { confinement, ..recorded });
@@ -188,21 +200,21 @@ impl Launch<'_> {
     }
 
     /// Connects to the hypervisor, and lets the guest begin as soon as it has a lease.
-    async fn begin(mut self, host: &Host, process: Process) -> Result<Running, String> {
-        let (directory, name) = (self.directory, self.hypervisor.to_string());
+    async fn begin(mut self, host: &Host, process: Process) -> Result<Running, LaunchError> {
+        let directory = self.directory;
         let process = self.process.insert(process);
         self.record.process = Some(process.identity().clone());
-        self.record.write(directory).map_err(failed("write the record"))?;
-        let explain = |reason: String| with_log(&name, &reason, directory);
+        self.record.write(directory).map_err(LaunchError::io("write the record"))?;
+        let explain = |failure| explain(&self.hypervisor, failure, directory);
         let (control, console, agent) = connect(self.backend, directory, process).await.map_err(explain)?;
         if let Some(shim) = process.shim() {
             shim.attach(directory, host.leases.slot(self.spec.id, self.spec.epoch));
         }
-        resume(&control, process).await.map_err(|reason| explain(format!("did not start the machine: {reason}")))?;
+        resume(&control, process).await.map_err(explain)?;
         let process = self.process.take().expect("it was stored above");
         Ok(Running::new(
             self.record.clone(),
-            name,
+            self.hypervisor.to_string(),
             false,
             directory.to_owned(),
             process,
@@ -214,22 +226,18 @@ impl Launch<'_> {
     }
 }
 
-async fn resume(control: &Control, process: &mut Process) -> Result<(), String> {
+async fn resume(control: &Control, process: &mut Process) -> Result<(), HypervisorFailure> {
     let mut pauses = process.pauses();
     tokio::select! {
         _ = pauses.wait_for(|paused| !paused) => {}
-        _ = process.wait() => return Err("it exited".to_owned()),
+        _ = process.wait() => return Err(HypervisorFailure::ExitedWhilePaused),
     }
     tokio::select! {
         biased;
-        answer = control.call(ControlCommand::Resume) => answer.map(drop),
+        answer = control.call(ControlCommand::Resume) => answer.map(drop).map_err(HypervisorFailure::NotResumed),
         // The lease has expired meanwhile. The hypervisor finds the command when it is continued.
         Ok(_) = pauses.wait_for(|paused| *paused) => Ok(()),
     }
-}
-
-fn failed(what: &'static str) -> impl Fn(std::io::Error) -> String {
-    move |error| format!("cannot {what} of the VM: {error}")
 }
 
 /// The argument that identifies the hypervisor of one start of a VM.
@@ -261,14 +269,18 @@ fn clear(directory: &Path) -> std::io::Result<()> {
 pub(crate) type Connections = (Control, tokio::net::UnixStream, AgentLink);
 
 /// Waits until the hypervisor has opened its sockets, or has ended instead.
-async fn connect(backend: &dyn Backend, directory: &Path, process: &mut Process) -> Result<Connections, String> {
+async fn connect(
+    backend: &dyn Backend,
+    directory: &Path,
+    process: &mut Process,
+) -> Result<Connections, HypervisorFailure> {
     let deadline = Instant::now() + CONTROL_WITHIN;
     let connecting = async {
         loop {
             match open(backend, directory).await {
                 Ok(connections) => return Ok(connections),
                 Err(error) if Instant::now() > deadline => {
-                    return Err(format!("did not open its control socket within {CONTROL_WITHIN:?}: {error}"));
+                    return Err(HypervisorFailure::NoControlSocket { limit: CONTROL_WITHIN, error });
                 }
                 Err(_) => tokio::time::sleep(CONNECT_PAUSE).await,
             }
@@ -276,10 +288,7 @@ async fn connect(backend: &dyn Backend, directory: &Path, process: &mut Process)
     };
     tokio::select! {
         connected = connecting => connected,
-        status = process.wait() => Err(match status {
-            Some(status) => format!("exited immediately ({status})"),
-            None => "exited immediately".to_owned(),
-        }),
+        status = process.wait() => Err(HypervisorFailure::Exited(status)),
     }
 }
 
@@ -290,11 +299,16 @@ pub(crate) async fn open(backend: &dyn Backend, directory: &Path) -> std::io::Re
     Ok((control, console, agent))
 }
 
-/// `reason` with the end of the hypervisor's output.
-pub(crate) fn with_log(hypervisor: &str, reason: &str, directory: &Path) -> String {
+/// Adds the hypervisor's name and the end of its output to `failure`.
+fn explain(hypervisor: &Hypervisor, failure: HypervisorFailure, directory: &Path) -> LaunchError {
+    LaunchError::Hypervisor { hypervisor: hypervisor.to_string(), failure, log_quote: log_quote(directory) }
+}
+
+/// The end of the hypervisor's output, to be appended to a message. Empty if the hypervisor printed nothing.
+pub(crate) fn log_quote(directory: &Path) -> String {
     match log_end(&directory.join(LOG_FILE)) {
-        Ok(said) if !said.is_empty() => format!("{hypervisor} {reason}; it says: {said}"),
-        _ => format!("{hypervisor} {reason}"),
+        Ok(said) if !said.is_empty() => format!("; it says: {said}"),
+        _ => String::new(),
     }
 }
 

@@ -52,7 +52,7 @@ mod vmm;
 mod write_out;
 
 pub use confinement::{Confinement, Restriction};
-pub use detect::{find_hypervisor, missing_disk_tools};
+pub use detect::{DetectError, find_hypervisor, missing_disk_tools};
 pub use disks::{CopyProgress, IncomingVolume, VolumeWork};
 pub use error::VmmError;
 pub use event::{Accelerator, AdoptedVm, AgentInfo, ExitReason, Hypervisor, StartVm, VmEvent, VmEventKind};

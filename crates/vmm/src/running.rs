@@ -17,7 +17,7 @@ use crate::console::{LineSplitter, pause_after};
 use crate::dead_end::{ConsoleTail, DeadEnd, KERNEL_PANIC};
 use crate::event::{AgentInfo, ExitReason};
 use crate::guest::{News, Session, Terminal};
-use crate::launch::{LOG_FILE, with_log};
+use crate::launch::{LOG_FILE, log_quote};
 use crate::process::Process;
 use crate::record::Record;
 use crate::write_out::LastingDisks;
@@ -223,7 +223,7 @@ impl Running {
     pub(crate) fn verdict(&self, status: Option<ExitStatus>) -> (ExitReason, String) {
         let (reason, text) = self.cause.verdict(status);
         let detail = match reason {
-            ExitReason::HypervisorFailed => with_log(&self.hypervisor, &text, &self.directory),
+            ExitReason::HypervisorFailed => format!("{} {text}{}", self.hypervisor, log_quote(&self.directory)),
             _ => text,
         };
         (reason, detail)

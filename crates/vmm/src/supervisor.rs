@@ -17,11 +17,11 @@ use wire::agent::{AgentMessage, HostMessage};
 
 use crate::agent::agent_info;
 use crate::backend::ControlCommand;
-use crate::error::VmmError;
+use crate::error::{VmmError, chain};
 use crate::event::{ExitReason, StartVm, VmEvent, VmEventKind};
 use crate::guest::{News, setup};
 use crate::image::Progress;
-use crate::launch::{Host, launch};
+use crate::launch::{Host, LaunchError, launch};
 use crate::outbox::Outbox;
 use crate::record::Record;
 use crate::running::{Happening, Running};
@@ -73,7 +73,7 @@ pub(crate) enum Request {
 /// Says whether a request was accepted; its outcome is an event.
 pub(crate) type Reply = oneshot::Sender<Result<(), VmmError>>;
 
-type Launch = Pin<Box<dyn Future<Output = Result<Box<Running>, String>> + Send>>;
+type Launch = Pin<Box<dyn Future<Output = Result<Box<Running>, LaunchError>> + Send>>;
 
 /// What the VM is doing.
 enum Phase {
@@ -124,7 +124,7 @@ enum EndStep {
 enum Input {
     Request(Option<Request>),
     Progress(String),
-    Launched(Result<Box<Running>, String>),
+    Launched(Result<Box<Running>, LaunchError>),
     Happening(Happening),
     Tick,
     Pumped,
@@ -456,7 +456,7 @@ impl Supervisor {
         match ending.map(|ending| (ending.purpose, ending.step)) {
             None => match (running.boot_failure(), reason) {
                 // The agent has given up, and would do so again. A crash may be a matter of timing.
-                (Some(cause), ExitReason::GuestShutdown) => self.launched(Err(cause)),
+                (Some(cause), ExitReason::GuestShutdown) => self.start_failed(cause),
                 (Some(cause), ExitReason::GuestPanicked | ExitReason::GuestReset) => {
                     self.exited(ExitReason::BootFailed, cause, exit_code)
                 }
@@ -496,7 +496,7 @@ impl Supervisor {
                     self.launch(spec);
                 }
             }
-            Some((Purpose::BootFailure(cause), _)) => self.launched(Err(format!("the guest did not boot: {cause}"))),
+            Some((Purpose::BootFailure(cause), _)) => self.start_failed(format!("the guest did not boot: {cause}")),
             Some((Purpose::AgentTimeout, _)) => {
                 let detail = format!("the guest agent did not connect within {HELLO_WITHIN:?}");
                 self.exited(ExitReason::AgentTimeout, detail, exit_code);
@@ -541,15 +541,17 @@ impl Supervisor {
 
     // ---- What happens ----
 
-    fn launched(&mut self, outcome: Result<Box<Running>, String>) {
+    fn launched(&mut self, outcome: Result<Box<Running>, LaunchError>) {
         match outcome {
             Ok(running) => self.set_running(running),
-            Err(reason) => {
-                self.phase = Phase::Idle;
-                self.settle();
-                self.report(VmEventKind::Failed { reason });
-            }
+            Err(error) => self.start_failed(chain(&error)),
         }
+    }
+
+    fn start_failed(&mut self, reason: String) {
+        self.phase = Phase::Idle;
+        self.settle();
+        self.report(VmEventKind::Failed { reason });
     }
 
     fn set_running(&mut self, running: Box<Running>) {

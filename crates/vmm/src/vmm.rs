@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use crate::adoption::{Found, adopt};
 use crate::confinement::{self, Confinement};
-use crate::detect::HypervisorCheck;
+use crate::detect::{DetectError, HypervisorCheck};
 use crate::error::{VmmError, chain};
 use crate::event::{AdoptedVm, Hypervisor, StartVm, VmEvent};
 use crate::image::{ImageError, ImageStore, Progress};
@@ -109,7 +109,7 @@ impl Vmm {
     ///
     /// # Errors
     /// Why this host cannot run VMs, and what to do about it.
-    pub async fn detect(&self) -> Result<Hypervisor, String> {
+    pub async fn detect(&self) -> Result<Hypervisor, DetectError> {
         self.host.hypervisor().await.map(|(_, hypervisor)| hypervisor)
     }
 

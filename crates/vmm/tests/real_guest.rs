@@ -403,7 +403,7 @@ async fn without_a_hypervisor_the_host_offers_none_and_says_what_to_install() {
     let (sender, mut events) = mpsc::channel(8);
     let config = VmmConfig { qemu: Some("/no/such/qemu".into()), ..VmmConfig::new(data.path(), "n") };
     let vmm = Vmm::new(config, sender).unwrap();
-    let missing = vmm.detect().await.unwrap_err();
+    let missing = vmm.detect().await.unwrap_err().to_string();
     assert!(missing.starts_with("cannot run /no/such/qemu"), "{missing}");
     vmm.start(spec(1, 1)).await.unwrap();
     let event = events.recv().await.unwrap();

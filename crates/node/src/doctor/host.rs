@@ -3,7 +3,7 @@
 use base::limits::{KAFKA_CONNECTIONS_MAX, KAFKA_SPARED_FILES};
 use operations::Finding;
 use rpc::human;
-use vmm::{Accelerator, Hypervisor};
+use vmm::{Accelerator, DetectError, Hypervisor};
 
 use crate::config::Config;
 
@@ -14,7 +14,11 @@ const FILES_USED_PERCENT_MAX: u64 = 80;
 const MEMORY_AVAILABLE_MIB_MIN: u64 = 256;
 
 /// `files_max` is the node's limit on open files. Blocks.
-pub(super) fn check(config: &Config, files_max: Option<u64>, hypervisor: &Result<Hypervisor, String>) -> Vec<Finding> {
+pub(super) fn check(
+    config: &Config,
+    files_max: Option<u64>,
+    hypervisor: &Result<Hypervisor, DetectError>,
+) -> Vec<Finding> {
     let open = std::fs::read_dir("/proc/self/fd").map_or(0, |open| open.count() as u64);
     let mut findings = vec![clock(), open_files(open, files_max.unwrap_or(u64::MAX)), scheduling()];
     findings.extend(memory(config));
@@ -73,7 +77,7 @@ fn memory(config: &Config) -> Option<Finding> {
     })
 }
 
-fn virtualization(hypervisor: &Result<Hypervisor, String>) -> Vec<Finding> {
+fn virtualization(hypervisor: &Result<Hypervisor, DetectError>) -> Vec<Finding> {
     let unless = |remedy: &str| format!("{remedy}; ignore this on a host that runs no VMs");
     let found = match hypervisor {
         Ok(found) => found,

@@ -24,7 +24,7 @@ pub fn enroll(config: &Config) -> Result<Vec<NodeAddress>, NodeError> {
         let bound = Transport::bind(transport_config(config, &identity), &supervisor, &Registry::new()).await;
         let (transport, _inboxes) = bound.map_err(|error| peers_refused(error, config))?;
         let listeners = (config.kafka_listen, config.api_listen);
-        let me = member(config, &data, &transport, listeners, &Err("the node has not started yet".to_owned()))?;
+        let me = member(config, &data, &transport, listeners, None)?;
         let record = formation::find_place(&data, config.join.as_ref(), &transport, &me).await;
         supervisor.shutdown(super::stop::TASKS_END).await;
         let members = record?.joined.into_iter().flat_map(|accepted| accepted.members);

@@ -149,7 +149,7 @@ impl Node {
         inboxes.insert(0, first);
 
         let addresses = (listeners.kafka_address, listeners.api_address);
-        let mut me = member(&config, &ground.data, &transport, addresses, &hypervisor)?;
+        let mut me = member(&config, &ground.data, &transport, addresses, hypervisor.as_ref().ok())?;
         let record = formation::find_place(&ground.data, config.join.as_ref(), &transport, &me).await?;
         me.node = record.node;
         take_place(&ground, &transport, &record, (me.versions, ground.data.home()?));
@@ -230,7 +230,7 @@ fn member(
     data: &DataDir,
     transport: &Transport,
     (kafka, api): (SocketAddr, SocketAddr),
-    hypervisor: &Result<vmm::Hypervisor, String>,
+    hypervisor: Option<&vmm::Hypervisor>,
 ) -> Result<Member, NodeError> {
     find_journals(data, config)?.create()?;
     Ok(Member {

@@ -17,6 +17,7 @@ use rustix::fs::{Mode, OFlags};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::detect::DetectError;
 use crate::disks::Disk;
 use crate::event::Hypervisor;
 use crate::image::BootFiles;
@@ -85,7 +86,23 @@ pub(crate) enum ControlCommand {
 }
 
 /// The answer to a [`ControlCommand`]: the result of a query, otherwise empty.
-pub(crate) type ControlAnswer = Result<String, String>;
+pub(crate) type ControlAnswer = Result<String, ControlError>;
+
+/// Why a [`ControlCommand`] has no result.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum ControlError {
+    #[error("the control connection is closed")]
+    Closed,
+    #[error("the control connection was closed before the answer")]
+    Unanswered,
+    #[error("it did not answer within {ANSWER_WITHIN:?}")]
+    Timeout,
+    #[error("too many commands without an answer")]
+    TooManyPending,
+    /// The hypervisor's own description of the error.
+    #[error("{0}")]
+    Refused(String),
+}
 
 /// A connection to a hypervisor's control interface, served by a task of its own, so that nothing else can block it.
 pub(crate) struct Control {
@@ -98,11 +115,11 @@ impl Control {
     pub(crate) async fn call(&self, command: ControlCommand) -> ControlAnswer {
         let (answer, answers) = oneshot::channel();
         if self.commands.send((command, answer)).await.is_err() {
-            return Err("the control connection is closed".to_owned());
+            return Err(ControlError::Closed);
         }
         let answer = tokio::time::timeout(ANSWER_WITHIN, answers).await;
-        let answer = answer.map_err(|_| format!("it did not answer within {ANSWER_WITHIN:?}"))?;
-        answer.unwrap_or_else(|_| Err("the control connection was closed before the answer".to_owned()))
+        let answer = answer.map_err(|_| ControlError::Timeout)?;
+        answer.unwrap_or(Err(ControlError::Unanswered))
     }
 
     /// Stands in for a connection that is still to be made. Commands wait for it.
@@ -151,7 +168,7 @@ pub(crate) trait Backend: Send + Sync {
     ///
     /// # Errors
     /// What is missing and how to install it.
-    fn detect(&self, path: Option<&Path>) -> Result<Hypervisor, String>;
+    fn detect(&self, path: Option<&Path>) -> Result<Hypervisor, DetectError>;
     /// The command that runs `guest`, paused until [`ControlCommand::Resume`].
     fn command(&self, hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command;
     /// Opens the control interface of the hypervisor that runs in `directory`.

@@ -17,6 +17,7 @@ use wire::agent::AGENT_PORT_NAME;
 
 use super::qemu_disks::{self, Machine};
 use super::{AGENT_SOCKET, Backend, CONSOLE_SOCKET, CONTROL_SOCKET, Connecting, Guest, PID_FILE, connect_socket, qmp};
+use crate::detect::DetectError;
 use crate::event::{Accelerator, Hypervisor};
 use crate::kvm;
 use crate::shim::{CONSOLE_FD, NETWORK_FD};
@@ -44,30 +45,23 @@ impl Backend for Qemu {
         path.map(Path::to_owned).or_else(|| find_program(PROGRAM))
     }
 
-    fn detect(&self, path: Option<&Path>) -> Result<Hypervisor, String> {
+    fn detect(&self, path: Option<&Path>) -> Result<Hypervisor, DetectError> {
         if !cfg!(target_arch = "x86_64") {
-            return Err(format!("VMs need an x86-64 host, this one is {}", std::env::consts::ARCH));
+            return Err(DetectError::Architecture);
         }
-        let path = self.program(path).ok_or("QEMU is not installed: install qemu-system-x86")?;
-        let version = parse_version(&ask(&path, &["--version"])?)
-            .ok_or_else(|| format!("{} is not QEMU: install qemu-system-x86", path.display()))?;
+        let path = self.program(path).ok_or(DetectError::NotInstalled)?;
+        let Some(version) = parse_version(&ask(&path, &["--version"])?) else {
+            return Err(DetectError::NotQemu { path });
+        };
         if release(&version) < VERSION_MIN {
-            let (major, minor) = VERSION_MIN;
-            return Err(format!(
-                "{} is QEMU {version}, VMs need {major}.{minor} or newer: upgrade qemu-system-x86",
-                path.display()
-            ));
+            return Err(DetectError::TooOld { path, version, min: VERSION_MIN });
         }
         if !ask(&path, &["-M", "help"])?.lines().any(|line| line.split_whitespace().next() == Some(MACHINE)) {
-            return Err(format!(
-                "{} does not have the machine type `{MACHINE}`: install a QEMU built with it, such as Debian's \
-                 qemu-system-x86",
-                path.display()
-            ));
+            return Err(DetectError::NoMachineType { path, machine: MACHINE });
         }
         let (accelerator, accelerator_reason) = match kvm::self_test() {
             Ok(took) => (Accelerator::Kvm, format!("the KVM self-test took {took:.1?}")),
-            Err(reason) => (Accelerator::Tcg, reason),
+            Err(reason) => (Accelerator::Tcg, reason.to_string()),
         };
         let has_sandbox = ask(&path, &["-sandbox", "on", "--version"]).is_ok();
         Ok(Hypervisor { kind: KIND, path, version, accelerator, accelerator_reason, has_sandbox })
@@ -182,15 +176,15 @@ fn release(version: &str) -> (u32, u32) {
 }
 
 /// What QEMU prints when called with `arguments`.
-fn ask(path: &Path, arguments: &[&str]) -> Result<String, String> {
+fn ask(path: &Path, arguments: &[&str]) -> Result<String, DetectError> {
     let output = Command::new(path).args(arguments).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("cannot run {}: {error}", path.display()))?;
+    let output = output.map_err(|error| DetectError::CannotRun { path: path.to_owned(), cause: error.to_string() })?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let said: String = said.trim().replace('\n', "; ").chars().take(SAID_CHARS_MAX).collect();
-    Err(format!("`{} {}` failed ({}): {said}", path.display(), arguments.join(" "), output.status))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let stderr = stderr.trim().replace('\n', "; ").chars().take(SAID_CHARS_MAX).collect();
+    Err(DetectError::Failed { path: path.to_owned(), arguments: arguments.join(" "), status: output.status, stderr })
 }
 
 fn find_program(name: &str) -> Option<PathBuf> {
@@ -256,7 +250,7 @@ mod tests {
         let debian = "QEMU emulator version 7.2.22 (Debian 1:7.2+dfsg-7+deb12u18+b3)\nCopyright";
         assert_eq!(parse_version(debian).as_deref(), Some("7.2.22"));
         assert_eq!(parse_version("sleep (GNU coreutils) 9.1"), None);
-        let refusal = |path: &str| Qemu.detect(Some(Path::new(path))).unwrap_err();
+        let refusal = |path: &str| Qemu.detect(Some(Path::new(path))).unwrap_err().to_string();
         assert_eq!(refusal("/bin/true"), "/bin/true is not QEMU: install qemu-system-x86");
         assert!(refusal("/no/such/qemu").starts_with("cannot run /no/such/qemu: "));
     }
@@ -279,13 +273,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let detect = |version, machine| Qemu.detect(Some(&pretender(directory.path(), version, machine)));
         for old in ["2.11.1", "6.2.0", "7.0.0"] {
-            let reason = detect(old, MACHINE).unwrap_err();
+            let reason = detect(old, MACHINE).unwrap_err().to_string();
             assert!(reason.ends_with("VMs need 7.1 or newer: upgrade qemu-system-x86"), "{reason}");
         }
         for good in ["7.1.0", "8.2.2", "10.0.50"] {
             assert_eq!(detect(good, MACHINE).unwrap().version, good);
         }
-        let reason = detect("8.2.2", "q35").unwrap_err();
+        let reason = detect("8.2.2", "q35").unwrap_err().to_string();
         assert!(reason.contains("does not have the machine type `microvm`"), "{reason}");
     }
 }

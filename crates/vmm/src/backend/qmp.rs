@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{CONTROL_QUEUE, Control, ControlAnswer, ControlCommand, ControlEvent};
+use super::{CONTROL_QUEUE, Control, ControlAnswer, ControlCommand, ControlError, ControlEvent};
 
 /// One line from QEMU; its longest answers to what we ask have about 2 KiB for each disk.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -32,7 +32,7 @@ pub(crate) enum Message {
 }
 
 /// Understands one line.
-pub(crate) fn parse(line: &[u8]) -> Result<Message, String> {
+pub(crate) fn parse(line: &[u8]) -> serde_json::Result<Message> {
     #[derive(Deserialize)]
     struct Line {
         #[serde(rename = "QMP")]
@@ -50,7 +50,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<Message, String> {
         #[serde(default)]
         desc: String,
     }
-    let line: Line = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    let line: Line = serde_json::from_slice(line)?;
     if line.greeting.is_some() {
         Ok(Message::Greeting)
     } else if let Some(name) = line.event {
@@ -60,7 +60,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<Message, String> {
     } else if let Some(value) = line.value {
         Ok(Message::Return { id: line.id, value })
     } else {
-        Err("neither greeting, event, return nor error".to_owned())
+        Err(serde::de::Error::custom("neither greeting, event, return nor error"))
     }
 }
 
@@ -173,14 +173,16 @@ where
                     }
                 }
                 Some(Message::Return { id, value }) => answer(&mut pending, id, Ok(result(&value))),
-                Some(Message::Error { id, description }) => answer(&mut pending, id, Err(description)),
+                Some(Message::Error { id, description }) => {
+                    answer(&mut pending, id, Err(ControlError::Refused(description)));
+                }
                 Some(Message::Greeting) => {}
             },
             command = commands.recv() => {
                 let Some((command, reply)) = command else { return Ok(()) };
                 pending.retain(|_, reply| !reply.is_closed());
                 if pending.len() >= PENDING_MAX {
-                    let _ = reply.send(Err("too many commands without an answer".to_owned()));
+                    let _ = reply.send(Err(ControlError::TooManyPending));
                     continue;
                 }
                 last_id += 1;
@@ -225,11 +227,11 @@ mod tests {
 
     #[test]
     fn lines_are_what_the_specification_says() {
-        assert_eq!(parse(br#"{"QMP":{"version":{}}}"#), Ok(Message::Greeting));
-        assert_eq!(parse(br#"{"return":{},"id":3}"#), Ok(Message::Return { id: Some(3), value: json!({}) }));
+        assert_eq!(parse(br#"{"QMP":{"version":{}}}"#).unwrap(), Message::Greeting);
+        assert_eq!(parse(br#"{"return":{},"id":3}"#).unwrap(), Message::Return { id: Some(3), value: json!({}) });
         assert_eq!(
-            parse(br#"{"error":{"class":"GenericError","desc":"no"},"id":3}"#),
-            Ok(Message::Error { id: Some(3), description: "no".into() })
+            parse(br#"{"error":{"class":"GenericError","desc":"no"},"id":3}"#).unwrap(),
+            Message::Error { id: Some(3), description: "no".into() }
         );
         let line = br#"{"timestamp":{"seconds":1},"event":"SHUTDOWN","data":{"guest":true,"reason":"guest-reset"}}"#;
         let Ok(Message::Event { name, data }) = parse(line) else { panic!("not an event") };

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use compute::HostLimits;
 
-use super::{Restriction, systemd};
+use super::Restriction;
+use super::systemd::{self, ScopeError};
 use crate::event::StartVm;
 use crate::process::ProcessIdentity;
 
@@ -25,6 +26,31 @@ const OVERHEAD_MIB: u64 = 192;
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const MOVED_POLL: Duration = Duration::from_millis(5);
 
+/// Why a VM has no cgroup, or why one of its limits is not in force.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CgroupError {
+    #[error("this host has no cgroup v2")]
+    NotMounted,
+    #[error("this host's cgroup v2 has no cpu, memory or io controller")]
+    NoControllers,
+    #[error(transparent)]
+    Scope(#[from] ScopeError),
+    #[error("cannot create a cgroup in {parent}: {error}")]
+    Create { parent: PathBuf, error: io::Error },
+    #[error("the {controller} controller is not enabled in {parent}/cgroup.subtree_control")]
+    ControllerDisabled { controller: &'static str, parent: PathBuf },
+    #[error("cannot read {file}: {error}")]
+    Read { file: PathBuf, error: io::Error },
+    #[error("cannot write `{value}` to {file}: {error}")]
+    Write { file: PathBuf, value: String, error: io::Error },
+    #[error("the file system of {file} is not on a single block device")]
+    NoBlockDevice { file: PathBuf },
+    #[error("the VM has no cgroup")]
+    NoCgroup,
+    #[error("no limit is set")]
+    NoLimit,
+}
+
 pub(crate) struct Cgroup {
     path: PathBuf,
     /// systemd made it, and removes it.
@@ -33,9 +59,9 @@ pub(crate) struct Cgroup {
 
 impl Cgroup {
     /// Moves a shim that has no child yet into a new cgroup.
-    pub(crate) async fn create(token: &str, shim: &ProcessIdentity) -> Result<Cgroup, String> {
+    pub(crate) async fn create(token: &str, shim: &ProcessIdentity) -> Result<Cgroup, CgroupError> {
         let mount = MOUNTS.into_iter().map(Path::new).find(|mount| mount.join("cgroup.controllers").exists());
-        let mount = mount.ok_or("this host has no cgroup v2")?;
+        let mount = mount.ok_or(CgroupError::NotMounted)?;
         let inherited = cgroup_of(shim.pid).unwrap_or_default();
         // Several clusters may share a host, and each has a VM 1.
         let name = format!("{token}-{}-{}", shim.pid, shim.start_ticks);
@@ -43,22 +69,22 @@ impl Cgroup {
         if systemd::is_init() {
             match scope(&name, shim.pid, &inherited).await {
                 Ok(path) => return Cgroup { path: mount.join(path), is_scope: true }.enter(shim.pid),
-                Err(reason) => refusal = Some(reason),
+                Err(reason) => refusal = Some(reason.into()),
             }
         }
         if inherited.is_empty() && !CONTROLLERS.iter().any(|name| lists(&mount.join("cgroup.controllers"), name)) {
-            return Err("this host's cgroup v2 has no cpu, memory or io controller".to_owned());
+            return Err(CgroupError::NoControllers);
         }
         let path = mount.join(name);
         std::fs::create_dir(&path)
-            .map_err(|error| refusal.unwrap_or(format!("cannot create a cgroup in {}: {error}", mount.display())))?;
+            .map_err(|error| refusal.unwrap_or(CgroupError::Create { parent: mount.to_owned(), error }))?;
         Cgroup { path, is_scope: false }.enter(shim.pid)
     }
 
-    fn enter(self, shim: u32) -> Result<Cgroup, String> {
+    fn enter(self, shim: u32) -> Result<Cgroup, CgroupError> {
         let created = [SHIM, GUEST].into_iter().try_for_each(|child| std::fs::create_dir(self.path.join(child)));
         created
-            .map_err(|error| format!("cannot create a cgroup in {}: {error}", self.path.display()))
+            .map_err(|error| CgroupError::Create { parent: self.path.clone(), error })
             .and_then(|()| write(&self.path.join(SHIM).join("cgroup.procs"), &shim.to_string()))
             .inspect_err(|_| remove(self.to_remove().as_deref()))?;
         Ok(self)
@@ -69,27 +95,27 @@ impl Cgroup {
         (!self.is_scope).then(|| self.path.clone())
     }
 
-    fn set(&self, controller: &str, value: &str) -> Result<(), String> {
+    fn set(&self, controller: &'static str, value: &str) -> Result<(), CgroupError> {
         if !lists(&self.path.join("cgroup.controllers"), controller) {
-            let parent = self.path.parent().unwrap_or(&self.path).display();
-            return Err(format!("the {controller} controller is not enabled in {parent}/cgroup.subtree_control"));
+            let parent = self.path.parent().unwrap_or(&self.path).to_owned();
+            return Err(CgroupError::ControllerDisabled { controller, parent });
         }
         write(&self.path.join("cgroup.subtree_control"), &format!("+{controller}"))?;
         write(&self.path.join(GUEST).join(format!("{controller}.max")), value)
     }
 
-    fn limit_cpu(&self, percent: u32) -> Result<String, String> {
+    fn limit_cpu(&self, percent: u32) -> Result<String, CgroupError> {
         self.set("cpu", &format!("{} {CPU_PERIOD_US}", u64::from(percent) * CPU_PERIOD_US / 100))?;
         Ok(format!("{percent} % of a core"))
     }
 
-    fn limit_memory(&self, guest_mib: u64) -> Result<String, String> {
+    fn limit_memory(&self, guest_mib: u64) -> Result<String, CgroupError> {
         let mib = guest_mib + guest_mib / 32 + OVERHEAD_MIB;
         self.set("memory", &format!("{mib}M"))?;
         Ok(format!("{mib} MiB, including the hypervisor"))
     }
 
-    fn limit_io(&self, limits: &HostLimits, files: &[&Path]) -> Result<(), String> {
+    fn limit_io(&self, limits: &HostLimits, files: &[&Path]) -> Result<(), CgroupError> {
         let [bytes, operations] = [limits.io_bytes_per_second, limits.io_operations_per_second]
             .map(|rate| rate.map_or("max".to_owned(), |rate| rate.to_string()));
         let rates = format!("rbps={bytes} wbps={bytes} riops={operations} wiops={operations}");
@@ -98,11 +124,11 @@ impl Cgroup {
 }
 
 /// The hypervisor throttles its disks itself, so this limit holds without a cgroup too.
-fn limit_io(cgroup: Result<&Cgroup, String>, limits: &HostLimits, files: &[&Path]) -> Result<String, String> {
+fn limit_io(cgroup: Result<&Cgroup, CgroupError>, limits: &HostLimits, files: &[&Path]) -> Result<String, CgroupError> {
     let rates = [(limits.io_bytes_per_second, "bytes"), (limits.io_operations_per_second, "operations")];
     let rates: Vec<_> = rates.iter().filter_map(|(rate, unit)| rate.map(|rate| format!("{rate} {unit}"))).collect();
     if rates.is_empty() {
-        return Err("no limit is set".to_owned());
+        return Err(CgroupError::NoLimit);
     }
     let rates = rates.join(" and ");
     Ok(match cgroup.and_then(|cgroup| cgroup.limit_io(limits, files)) {
@@ -112,16 +138,19 @@ fn limit_io(cgroup: Result<&Cgroup, String>, limits: &HostLimits, files: &[&Path
 }
 
 /// Limits a hypervisor whose guest has not begun. I/O is limited on the disks that hold `files`.
-pub(crate) fn limit(cgroup: &Result<Cgroup, String>, pid: u32, spec: &StartVm, files: &[&Path]) -> Vec<Restriction> {
+pub(crate) fn limit(
+    cgroup: Result<Cgroup, CgroupError>,
+    pid: u32,
+    spec: &StartVm,
+    files: &[&Path],
+) -> Vec<Restriction> {
     let limits = spec.options.as_ref().map(|options| options.limits.clone()).unwrap_or_default();
     let entered = cgroup
-        .as_ref()
-        .map_err(String::clone)
         .and_then(|cgroup| write(&cgroup.path.join(GUEST).join("cgroup.procs"), &pid.to_string()).map(|()| cgroup));
-    let cgroup = || entered.clone().map_err(|_| "the VM has no cgroup".to_owned());
+    let cgroup = || entered.as_ref().map_err(|_| CgroupError::NoCgroup);
     let percent = limits.cpu_percent.unwrap_or(100 * spec.cpus);
     vec![
-        Restriction::new("cgroup", entered.clone().map(|cgroup| cgroup.path.display().to_string())),
+        Restriction::new("cgroup", entered.as_ref().map(|cgroup| cgroup.path.display().to_string())),
         Restriction::new("cpu", cgroup().and_then(|cgroup| cgroup.limit_cpu(percent))),
         Restriction::new("memory", cgroup().and_then(|cgroup| cgroup.limit_memory(spec.memory_mib))),
         Restriction::new("io", limit_io(cgroup(), &limits, files)),
@@ -140,7 +169,7 @@ pub(crate) fn remove(cgroup: Option<&Path>) {
 }
 
 /// Has systemd move `pid` from the cgroup `inherited` into a scope, and returns the scope's cgroup.
-async fn scope(name: &str, pid: u32, inherited: &str) -> Result<String, String> {
+async fn scope(name: &str, pid: u32, inherited: &str) -> Result<String, ScopeError> {
     let name = format!("{name}.scope");
     let service = inherited.rsplit('/').next().filter(|unit| unit.ends_with(".service"));
     systemd::start_scope(&name, pid, service).await?;
@@ -152,9 +181,7 @@ async fn scope(name: &str, pid: u32, inherited: &str) -> Result<String, String> 
             }
         }
     };
-    tokio::time::timeout(MOVED_WITHIN, moved)
-        .await
-        .map_err(|_| format!("systemd did not start {name}: see its journal"))
+    tokio::time::timeout(MOVED_WITHIN, moved).await.map_err(|_| ScopeError::NotStarted { name })
 }
 
 /// Relative to the mount point.
@@ -164,20 +191,24 @@ fn cgroup_of(pid: u32) -> Option<String> {
 }
 
 /// `MAJOR:MINOR` of the disk that holds `file`. `io.max` refuses partitions.
-fn disk_of(file: &Path) -> Result<String, String> {
-    let device = std::fs::metadata(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?.dev();
+fn disk_of(file: &Path) -> Result<String, CgroupError> {
+    let device = std::fs::metadata(file).map_err(|error| CgroupError::Read { file: file.to_owned(), error })?.dev();
     let entry = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)));
     let number = entry.join(if entry.join("partition").exists() { "../dev" } else { "dev" });
     let number = std::fs::read_to_string(number).map(|number| number.trim().to_owned());
-    number.map_err(|_| format!("the file system of {} is not on a single block device", file.display()))
+    number.map_err(|_| CgroupError::NoBlockDevice { file: file.to_owned() })
 }
 
 fn lists(file: &Path, word: &str) -> bool {
     std::fs::read_to_string(file).is_ok_and(|text| text.split_whitespace().any(|listed| listed == word))
 }
 
-fn write(file: &Path, value: &str) -> Result<(), String> {
-    std::fs::write(file, value).map_err(|error| format!("cannot write `{value}` to {}: {error}", file.display()))
+fn write(file: &Path, value: &str) -> Result<(), CgroupError> {
+    std::fs::write(file, value).map_err(|error| CgroupError::Write {
+        file: file.to_owned(),
+        value: value.to_owned(),
+        error,
+    })
 }
 
 #[cfg(test)]
@@ -191,8 +222,8 @@ mod tests {
         std::fs::write(folder.path().join("cgroup.controllers"), "cpu io pids\n").unwrap();
         assert_eq!(cgroup.limit_cpu(150).unwrap(), "150 % of a core");
         assert_eq!(std::fs::read_to_string(folder.path().join("guest/cpu.max")).unwrap(), "150000 100000");
-        assert!(cgroup.limit_memory(128).unwrap_err().starts_with("the memory controller is not enabled"));
+        assert!(matches!(cgroup.limit_memory(128), Err(CgroupError::ControllerDisabled { controller: "memory", .. })));
         let limits = HostLimits { io_bytes_per_second: Some(1 << 20), ..HostLimits::default() };
-        assert!(cgroup.limit_io(&limits, &[Path::new("/proc")]).unwrap_err().ends_with("single block device"));
+        assert!(matches!(cgroup.limit_io(&limits, &[Path::new("/proc")]), Err(CgroupError::NoBlockDevice { .. })));
     }
 }

@@ -29,9 +29,9 @@ pub struct Restriction {
 }
 
 impl Restriction {
-    pub(crate) fn new(name: &str, outcome: Result<String, String>) -> Restriction {
+    pub(crate) fn new(name: &str, outcome: Result<String, impl ToString>) -> Restriction {
         let in_force = outcome.is_ok();
-        let (Ok(detail) | Err(detail)) = outcome;
+        let detail = outcome.unwrap_or_else(|reason| reason.to_string());
         Restriction { name: name.to_owned(), in_force, detail }
     }
 }
@@ -44,7 +44,7 @@ pub(crate) fn sandbox(hypervisor: &Hypervisor) -> Restriction {
 /// What holds for a VM without a shim.
 pub(crate) fn none() -> Vec<Restriction> {
     let reason = "the VM has the settings of release 0.1.0; update it or create it again";
-    ["cgroup", "cpu", "memory", "io", "user", "sandbox"].map(|name| Restriction::new(name, Err(reason.into()))).into()
+    ["cgroup", "cpu", "memory", "io", "user", "sandbox"].map(|name| Restriction::new(name, Err(reason))).into()
 }
 
 /// Has the kernel kill this hypervisor rather than the node if the host runs out of memory.

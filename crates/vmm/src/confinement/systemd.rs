@@ -10,6 +10,19 @@ use tokio::process::Command;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
+/// Why systemd gave a VM no scope.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScopeError {
+    #[error("{directory}/bus is missing: run `loginctl enable-linger` for the node's user")]
+    NoUserBus { directory: String },
+    #[error("cannot ask systemd with busctl: {0}")]
+    Busctl(std::io::Error),
+    #[error("systemd refused a scope: {stderr}")]
+    Refused { stderr: String },
+    #[error("systemd did not start {name}: see its journal")]
+    NotStarted { name: String },
+}
+
 /// Whether systemd manages this process. In another PID namespace it would take our process ids for those of others.
 pub(super) fn is_init() -> bool {
     std::path::Path::new("/run/systemd/system").exists()
@@ -18,12 +31,12 @@ pub(super) fn is_init() -> bool {
 
 /// Has `pid` moved into the new scope `name`, which happens a moment later. When the host shuts down, the scope is
 /// stopped after `service`, so that the node can power the guest off.
-pub(super) async fn start_scope(name: &str, pid: u32, service: Option<&str>) -> Result<(), String> {
+pub(super) async fn start_scope(name: &str, pid: u32, service: Option<&str>) -> Result<(), ScopeError> {
     let mut command = Command::new("busctl");
     if !geteuid().is_root() {
         let directory = format!("/run/user/{}", geteuid().as_raw());
         if !std::path::Path::new(&directory).join("bus").exists() {
-            return Err(format!("{directory}/bus is missing: run `loginctl enable-linger` for the node's user"));
+            return Err(ScopeError::NoUserBus { directory });
         }
         command.arg("--user").env("XDG_RUNTIME_DIR", directory).env_remove("DBUS_SESSION_BUS_ADDRESS");
     }
@@ -37,11 +50,11 @@ pub(super) async fn start_scope(name: &str, pid: u32, service: Option<&str>) -> 
     command.args(["call", "org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"]);
     command.args(["StartTransientUnit", "ssa(sv)a(sa(sv))", name, "fail"]);
     command.arg(properties.len().to_string()).args(properties.concat()).arg("0");
-    let output = run(&mut command).await.map_err(|error| format!("cannot ask systemd with busctl: {error}"))?;
+    let output = run(&mut command).await.map_err(ScopeError::Busctl)?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("systemd refused a scope: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    Err(ScopeError::Refused { stderr: String::from_utf8_lossy(&output.stderr).trim().to_owned() })
 }
 
 /// Whether the host is powering off or rebooting.

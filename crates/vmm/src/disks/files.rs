@@ -10,12 +10,12 @@ use std::process::Stdio;
 /// No disk is created, attached or copied with less free space than this: the node's log needs it.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// `error` for a user.
-pub(super) fn explain(what: &str, error: &io::Error) -> String {
+/// The text of `error` for a user.
+pub(super) fn explain(error: &io::Error) -> String {
     if is_full(error) {
-        return format!("{what}: the host's disk is full; free some space there and try again");
+        return "the host's disk is full; free some space there and try again".to_owned();
     }
-    format!("{what}: {error}")
+    error.to_string()
 }
 
 pub(super) fn is_full(error: &io::Error) -> bool {

@@ -13,6 +13,7 @@ mod seed;
 mod store;
 mod tasks;
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use compute::ImageKind;
@@ -26,6 +27,17 @@ pub use self::tasks::VolumeWork;
 use crate::event::StartVm;
 use crate::launch::Host;
 pub(crate) use files::find_tool;
+
+/// Which disk of a guest could not be made ready.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DiskError {
+    #[error("cannot prepare the root disk: {}", files::explain(.0))]
+    Root(io::Error),
+    #[error("cannot write the data for cloud-init: {}", files::explain(.0))]
+    Seed(io::Error),
+    #[error("cannot attach volume {name}: {}", files::explain(.error))]
+    Volume { name: String, error: io::Error },
+}
 
 /// How a file holds a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,18 +74,18 @@ impl Disk {
 }
 
 /// Creates what a start of the VM needs, and lists its disks. `image` is the file of its image.
-pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -> Result<Vec<Disk>, String> {
+pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -> Result<Vec<Disk>, DiskError> {
     let Some(options) = &spec.options else { return Ok(Vec::new()) };
     let mut disks = Vec::new();
     if let Some((image, file)) = options.image.as_ref().zip(image) {
         let directory = host.directory(spec.id);
         let root = root::prepare(&directory, &options.disks, image, file).await;
-        disks.push(root.map_err(|error| files::explain("cannot prepare the root disk", &error))?);
+        disks.push(root.map_err(DiskError::Root)?);
         disks.push(match image.kind {
             ImageKind::Container => Disk::read_only(file, "image"),
-            ImageKind::System => seed::prepare(&directory, spec, options.cloud_init.as_deref())
-                .await
-                .map_err(|error| files::explain("cannot write the data for cloud-init", &error))?,
+            ImageKind::System => {
+                seed::prepare(&directory, spec, options.cloud_init.as_deref()).await.map_err(DiskError::Seed)?
+            }
         });
     }
     // By id, so that two VMs that read the same volumes cannot wait for each other.
@@ -81,7 +93,7 @@ pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -
     mounts.sort_by_key(|(_, mount)| mount.id);
     for (index, mount) in mounts {
         let attached = host.volumes.attach(mount, &format!("vol{index}")).await;
-        disks.push(attached.map_err(|error| files::explain(&format!("cannot attach volume {}", mount.name), &error))?);
+        disks.push(attached.map_err(|error| DiskError::Volume { name: mount.name.clone(), error })?);
     }
     Ok(disks)
 }

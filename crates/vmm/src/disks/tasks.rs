@@ -39,7 +39,7 @@ impl Vmm {
             tracing::warn!(volume = work.volume.name, %error, "cannot remove an incomplete copy");
         }
         let code = if files::is_full(&error) { ErrorCode::DiskFull } else { ErrorCode::FailedPrecondition };
-        Err((code, files::explain(&format!("{} failed", work.task.change.state()), &error)))
+        Err((code, format!("{} failed: {}", work.task.change.state(), files::explain(&error))))
     }
 
     /// The file of a volume or snapshot, and how many bytes it takes if it exists.

@@ -5,6 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use guest_protocol::{Secret, Setup};
 
+use crate::launch::LaunchError;
+
 /// Finds the value of a secret.
 pub type SecretSource =
     Box<dyn Fn(Secret) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>> + Send + Sync>;
@@ -14,10 +16,10 @@ pub(crate) struct Secrets(pub(crate) Arc<OnceLock<SecretSource>>);
 
 impl Secrets {
     /// The set-up with the values.
-    pub(crate) async fn fill(&self, mut setup: Setup) -> Result<Setup, String> {
+    pub(crate) async fn fill(&self, mut setup: Setup) -> Result<Setup, LaunchError> {
         for secret in setup.secrets.iter_mut().flatten() {
-            let source = self.0.get().ok_or("this host has no secrets")?;
-            secret.value = source(secret.clone()).await?;
+            let source = self.0.get().ok_or(LaunchError::NoSecretSource)?;
+            secret.value = source(secret.clone()).await.map_err(LaunchError::Secret)?;
         }
         Ok(setup)
     }

@@ -10,21 +10,26 @@ use compute::{ImageConfig, ImageKind, Program, VmOptions};
 use guest_protocol::{Exit, File, HealthCheck, Process, Root, Secret, Setup, Volume, signal_number};
 
 use crate::event::StartVm;
+use crate::launch::LaunchError;
 
 const SETUP_FILE: &str = "setup.cbor";
 const EXIT_FILE: &str = "exit.cbor";
 const STOP_GRACE_MS_DEFAULT: u64 = 10_000;
 
 /// Replaces what an earlier start has left. Fails if the guest could not get its secrets.
-pub(crate) async fn save(directory: &Path, spec: &StartVm, node: &str, secrets: &super::Secrets) -> Result<(), String> {
+pub(crate) async fn save(
+    directory: &Path,
+    spec: &StartVm,
+    node: &str,
+    secrets: &super::Secrets,
+) -> Result<(), LaunchError> {
     for name in [SETUP_FILE, EXIT_FILE] {
         let _ = fs::remove_file(directory.join(name));
     }
     let Some(options) = &spec.options else { return Ok(()) };
     let setup = plan(spec, options, node)?;
     secrets.fill(setup.clone()).await?;
-    write(&directory.join(SETUP_FILE), &wire::encode(&setup))
-        .map_err(|error| format!("cannot write the set-up of the VM: {error}"))
+    write(&directory.join(SETUP_FILE), &wire::encode(&setup)).map_err(LaunchError::io("write the set-up"))
 }
 
 pub(crate) fn load(directory: &Path) -> Option<Setup> {
@@ -46,7 +51,7 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(bytes)
 }
 
-fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, String> {
+fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, LaunchError> {
     let image = options.image.as_ref().map(|image| image.config.clone()).unwrap_or_default();
     let program = options.program.clone();
     let name = &spec.name;
@@ -54,7 +59,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, String
         vec![format!("MUSTER_VM={name}"), format!("MUSTER_NODE={node}"), format!("MUSTER_EPOCH={}", spec.epoch.0)];
     let signal = program.stop_signal.as_deref().unwrap_or(&image.stop_signal);
     let stop_signal = signal_number(if signal.is_empty() { "TERM" } else { signal })
-        .ok_or_else(|| format!("there is no signal {signal:?}: choose another with --stop-signal"))?;
+        .ok_or_else(|| LaunchError::UnknownSignal(signal.to_owned()))?;
     Ok(Setup {
         hostname: name.clone(),
         root: match options.image.as_ref().map(|image| image.kind) {

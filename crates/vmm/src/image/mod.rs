@@ -327,8 +327,8 @@ fn initrd(modules: &[Module], busybox: &[u8]) -> Vec<u8> {
 }
 
 /// Whether images can be built on this host.
-pub(crate) fn check_busybox() -> Result<(), ImageError> {
-    read_busybox().map(drop)
+pub(crate) fn has_busybox() -> bool {
+    read_busybox().is_ok()
 }
 
 fn read_busybox() -> Result<Vec<u8>, ImageError> {

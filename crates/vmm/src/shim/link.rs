@@ -20,6 +20,7 @@ use super::protocol::{Connection, Lease, Plan, Spawned, Status, VERSION};
 use super::{ARGUMENT, EXIT_BY_SIGNAL, SOCKET};
 use crate::backend::connect_socket;
 use crate::confinement::{Restriction, cgroup};
+use crate::launch::LaunchError;
 use crate::leases::LeaseSlot;
 use crate::process::{Process, ProcessIdentity};
 
@@ -72,16 +73,16 @@ impl Shim {
     }
 
     /// Has a new shim start the hypervisor, and returns that one's process id.
-    pub(crate) async fn run(&mut self, plan: &Plan) -> Result<u32, String> {
+    pub(crate) async fn run(&mut self, plan: &Plan) -> Result<u32, LaunchError> {
         let connection = self.first.as_mut().expect("only a shim that was just spawned gets a plan");
         let exchange = async {
             connection.send(plan).await?;
             connection.receive::<Spawned>().await
         };
         match tokio::time::timeout(SPAWNED_WITHIN, exchange).await {
-            Ok(Ok(spawned)) => spawned,
-            Ok(Err(error)) => Err(format!("the VM's shim ended while it started: {error}")),
-            Err(_) => Err(format!("the VM's shim did not start within {SPAWNED_WITHIN:?}")),
+            Ok(Ok(spawned)) => spawned.map_err(LaunchError::ShimFailed),
+            Ok(Err(error)) => Err(LaunchError::ShimEnded(error)),
+            Err(_) => Err(LaunchError::ShimTimeout(SPAWNED_WITHIN)),
         }
     }
 

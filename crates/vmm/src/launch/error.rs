@@ -1,0 +1,96 @@
+//! The ways in which the start of a guest can fail.
+
+use std::io;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use crate::backend::ControlError;
+use crate::detect::DetectError;
+use crate::disks::DiskError;
+use crate::event::Hypervisor;
+use crate::image::ImageError;
+
+/// Why a guest was not started. Show it with [`chain`](crate::error::chain): an [`ImageError`] may have a source.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LaunchError {
+    #[error(transparent)]
+    NoHypervisor(#[from] DetectError),
+    #[error("{hypervisor} runs at most {max} CPUs, not {requested}")]
+    TooManyCpus { hypervisor: Hypervisor, max: u32, requested: u32 },
+    #[error("cannot {action} of the VM: {error}")]
+    Io { action: &'static str, error: io::Error },
+    #[error("there is no signal {0:?}: choose another with --stop-signal")]
+    UnknownSignal(String),
+    #[error("this host has no secrets")]
+    NoSecretSource,
+    /// The answer of the node's [`SecretSource`](crate::SecretSource).
+    #[error("{0}")]
+    Secret(String),
+    #[error("this host has no imported images")]
+    NoImageSource,
+    /// The answer of the node's [`ImageSource`](crate::ImageSource).
+    #[error("{0}")]
+    ImportedImage(String),
+    #[error(transparent)]
+    BuiltInImage(#[from] ImageError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    #[error("cannot run {program}: {error}")]
+    Spawn { program: PathBuf, error: io::Error },
+    #[error("the VM's shim ended while it started: {0}")]
+    ShimEnded(io::Error),
+    #[error("the VM's shim did not start within {0:?}")]
+    ShimTimeout(Duration),
+    /// The shim's own report of why it could not start the hypervisor.
+    #[error("{0}")]
+    ShimFailed(String),
+    #[error("{hypervisor} {failure}{log_quote}")]
+    Hypervisor { hypervisor: String, failure: HypervisorFailure, log_quote: String },
+}
+
+impl LaunchError {
+    pub(crate) fn io(action: &'static str) -> impl Fn(io::Error) -> LaunchError {
+        move |error| LaunchError::Io { action, error }
+    }
+}
+
+/// How a hypervisor failed after it was spawned. The text follows the hypervisor's name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HypervisorFailure {
+    #[error("exited immediately{}", .0.map(|status| format!(" ({status})")).unwrap_or_default())]
+    Exited(Option<ExitStatus>),
+    #[error("did not open its control socket within {limit:?}: {error}")]
+    NoControlSocket { limit: Duration, error: io::Error },
+    #[error("did not start the machine: it exited")]
+    ExitedWhilePaused,
+    #[error("did not start the machine: {0}")]
+    NotResumed(ControlError),
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+    use crate::error::chain;
+
+    #[test]
+    fn each_cause_is_shown_once() {
+        let denied = || io::Error::other("denied");
+        let exited = |status| LaunchError::Hypervisor {
+            hypervisor: "qemu".into(),
+            failure: HypervisorFailure::Exited(status),
+            log_quote: "; it says: no".into(),
+        };
+        for (error, text) in [
+            (LaunchError::io("open the log")(denied()), "cannot open the log of the VM: denied"),
+            (ImageError::Io { path: "/k".into(), source: denied() }.into(), "cannot read or write /k: denied"),
+            (DiskError::Root(denied()).into(), "cannot prepare the root disk: denied"),
+            (exited(None), "qemu exited immediately; it says: no"),
+            (exited(Some(ExitStatus::from_raw(1 << 8))), "qemu exited immediately (exit status: 1); it says: no"),
+        ] {
+            assert_eq!(chain(&error), text);
+        }
+    }
+}
