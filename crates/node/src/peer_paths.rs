@@ -8,6 +8,6 @@ use crate::services::Services;
 pub(crate) fn serve(services: &Services, transport: Transport) {
     services.answer(move |GetPeerPaths| {
         let connected = transport.peers().into_iter().filter(|peer| peer.connected_since.is_some());
-        std::future::ready(Ok(connected.map(|peer| (peer.node, peer.without_tcp)).collect()))
+        std::future::ready(Ok(connected.map(|peer| (peer.node, peer.without_tcp.map(|why| why.to_string()))).collect()))
     });
 }

@@ -16,7 +16,7 @@ use wire::{Channel, Hello, HelloAck, NodeAddress, Refusal};
 use crate::limits::{HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use crate::peer::{Peer, rtt};
 use crate::processes::Process;
-use crate::tcp::{self, Offer};
+use crate::tcp::{self, NoTcp, Offer};
 use crate::transport::Shared;
 use crate::{ALPN, Incoming, close, frame, outgoing};
 
@@ -288,17 +288,17 @@ fn start_writers(shared: &Arc<Shared>, peer: &Arc<Peer>, Welcomed { conn, offer,
     let mut writers = JoinSet::new();
     writers.spawn(outgoing::write_lane(conn.clone(), peer.clone(), Channel::Control, 0));
     let offer = match shared.tls {
-        Some(_) => {
-            offer.ok_or("the peer offers no TCP: peer_tcp is off there, its port is taken, or its release is older")
-        }
-        None => Err("peer_tcp is off"),
+        Some(_) => offer.ok_or(NoTcp::NotOffered),
+        None => Err(NoTcp::Disabled),
     };
     for lane in 0..PEER_BULK_STREAMS {
         let (conn, peer) = (conn.clone(), peer.clone());
-        match offer {
-            Ok(offer) => writers.spawn_on(tcp::write_lane(shared.clone(), peer, conn, offer, lane), shared.bulk.next()),
+        match &offer {
+            Ok(offer) => {
+                writers.spawn_on(tcp::write_lane(shared.clone(), peer, conn, *offer, lane), shared.bulk.next())
+            }
             Err(reason) => {
-                peer.set_tcp(lane, Err(reason.to_owned()));
+                peer.set_tcp(lane, Err(reason.clone()));
                 writers.spawn_on(outgoing::write_lane(conn, peer, Channel::Bulk, lane), shared.bulk.next())
             }
         };

@@ -57,7 +57,7 @@ pub use metrics::register_metrics;
 pub use peer::PeerStatus;
 pub use roster::{Departed, Local, Members};
 pub use streams::PeerStream;
-pub use tcp::is_tcp_blocked;
+pub use tcp::NoTcp;
 pub use transport::{Inboxes, RefusalRecord, Transport, TransportConfig, check_relay};
 
 /// The application protocol in TLS's ALPN. Versions are told apart in the hello, where a refusal can carry a reason.

@@ -13,7 +13,7 @@ use crate::lane::Lanes;
 use crate::limits::PEER_BULK_STREAMS;
 use crate::metrics::PeerMetrics;
 use crate::processes::{Known, Process};
-use crate::tcp::Session;
+use crate::tcp::{NoTcp, Session};
 use runtime::{Clock, Registry};
 
 /// Without a connection for this long, messages are dropped at once instead of queued.
@@ -46,7 +46,7 @@ pub struct PeerStatus {
     /// Why it cannot be reached, or why it last could not.
     pub last_error: Option<String>,
     /// Why bulk data goes to it over QUIC, in whole or in part; None if all of it goes over TCP.
-    pub without_tcp: Option<String>,
+    pub without_tcp: Option<NoTcp>,
 }
 
 /// One other member.
@@ -72,7 +72,7 @@ struct Link {
     /// What joins TCP connections to `incoming`.
     session: Weak<Session>,
     /// Whether each bulk lane of `outgoing` has a TCP connection, or why not; None until that is known.
-    tcp: [Option<Result<(), String>>; PEER_BULK_STREAMS],
+    tcp: [Option<Result<(), NoTcp>>; PEER_BULK_STREAMS],
     connected_since: Option<Wall>,
     /// When the last connection was lost; at first when the peer was made.
     lost_at: Instant,
@@ -92,9 +92,9 @@ impl Link {
         [calling.map(|(_, caller)| *caller), called.and(self.process)]
     }
 
-    fn without_tcp(&self) -> Option<String> {
+    fn without_tcp(&self) -> Option<NoTcp> {
         let failure = self.tcp.iter().flatten().find_map(|lane| lane.clone().err());
-        failure.or_else(|| self.tcp.contains(&None).then(|| "not connected yet".to_owned()))
+        failure.or_else(|| self.tcp.contains(&None).then_some(NoTcp::Connecting))
     }
 
     fn forget_who_is_gone(&mut self) {
@@ -197,7 +197,7 @@ impl Peer {
     }
 
     /// A bulk lane has a TCP connection, or has none for that reason. Returns whether that is news.
-    pub fn set_tcp(&self, lane: usize, state: Result<(), String>) -> bool {
+    pub fn set_tcp(&self, lane: usize, state: Result<(), NoTcp>) -> bool {
         let mut link = self.link();
         let news = link.tcp[lane].as_ref().map(Result::is_ok) != Some(state.is_ok());
         link.tcp[lane] = Some(state);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use operations::{Finding, Link, is_loopback};
 use tokio::net::TcpStream;
-use transport::{PeerStatus, Transport, is_tcp_blocked};
+use transport::{PeerStatus, Transport};
 
 use crate::handle::NodeHandle;
 
@@ -25,7 +25,8 @@ pub(super) async fn check(handle: &NodeHandle, transport: &Transport) -> Vec<Lin
         let kafka = address.filter(|it| !is_loopback(&it.kafka) || it.direct.iter().any(|peer| is_loopback(peer)));
         let kafka = kafka.map(|address| address.kafka.clone());
         async move {
-            let tcp_error = peer.without_tcp.filter(|why| peer.connected_since.is_some() && is_tcp_blocked(why));
+            let blocked = peer.without_tcp.filter(|why| peer.connected_since.is_some() && why.is_blocked());
+            let tcp_error = blocked.map(|why| why.to_string());
             let round_trip_us = match peer.connected_since {
                 Some(_) => Ok(peer.rtt.unwrap_or_default().as_micros() as u64),
                 None => Err(peer.last_error.unwrap_or_else(|| "there is no connection yet".to_owned())),

@@ -10,7 +10,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use wire::HelloAck;
 
-use super::{Attach, Offer};
+use super::{Attach, NoTcp, Offer};
 use crate::frame;
 use crate::limits::HELLO_FRAME_BYTES_MAX;
 use crate::peer::Peer;
@@ -21,9 +21,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// So much is encrypted before it is written, with one system call.
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
-const REFUSED: &str = "cannot connect to TCP";
-const SILENT: &str = "no answer from TCP";
-
 pub type Connected = tokio_rustls::client::TlsStream<TcpStream>;
 
 /// Connects to the host at which `conn` reaches the peer; otherwise says why not.
@@ -33,21 +30,15 @@ pub async fn connect(
     conn: &Connection,
     (port, ticket): Offer,
     lane: usize,
-) -> Result<Connected, String> {
-    let mut address = direct_address(conn).ok_or("there is no direct path to the peer")?;
+) -> Result<Connected, NoTcp> {
+    let mut address = direct_address(conn).ok_or(NoTcp::NoDirectPath)?;
     address.set_port(port);
     let attach = (ticket, u8::try_from(lane).expect("there are few lanes"));
     match timeout(CONNECT_TIMEOUT, call(shared, peer, address, attach)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(format!("{REFUSED} {address}: {error}")),
-        Err(_) => Err(format!("{SILENT} {address} within {CONNECT_TIMEOUT:?}; check the firewall")),
+        Ok(Err(error)) => Err(NoTcp::Connect { address, cause: error.to_string() }),
+        Err(_) => Err(NoTcp::Timeout { address, limit: CONNECT_TIMEOUT }),
     }
-}
-
-/// Whether a reason for QUIC says that the peer's TCP port cannot be reached, although it is offered.
-#[must_use]
-pub fn is_tcp_blocked(reason: &str) -> bool {
-    reason.starts_with(REFUSED) || reason.starts_with(SILENT)
 }
 
 fn direct_address(conn: &Connection) -> Option<SocketAddr> {

@@ -27,9 +27,9 @@ mod send;
 mod tests;
 mod tls;
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-pub use connect::is_tcp_blocked;
 pub use listen::{Listener, accept_connections};
 pub use receive::Session;
 pub use send::write_lane;
@@ -39,6 +39,35 @@ pub use tls::Tls;
 pub type Offer = (u16, u64);
 /// Follows the hello on TCP: ticket and lane.
 type Attach = (u64, u8);
+
+/// Why bulk data goes to a peer over QUIC instead of TCP.
+///
+/// It is part of a peer's status, which is cloned and compared, so I/O errors are kept as text.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NoTcp {
+    #[error("peer_tcp is off")]
+    Disabled,
+    #[error("the peer offers no TCP: peer_tcp is off there, its port is taken, or its release is older")]
+    NotOffered,
+    #[error("not connected yet")]
+    Connecting,
+    #[error("there is no direct path to the peer")]
+    NoDirectPath,
+    #[error("cannot connect to TCP {address}: {cause}")]
+    Connect { address: SocketAddr, cause: String },
+    #[error("no answer from TCP {address} within {limit:?}; check the firewall")]
+    Timeout { address: SocketAddr, limit: Duration },
+    #[error("the TCP connection failed: {cause}")]
+    Lost { cause: String },
+}
+
+impl NoTcp {
+    /// Whether the peer's TCP port cannot be reached, although the peer offers it.
+    #[must_use]
+    pub fn is_blocked(&self) -> bool {
+        matches!(self, NoTcp::Connect { .. } | NoTcp::Timeout { .. })
+    }
+}
 
 /// A receiver that gets bytes, or waits for room in its inbox, says so this often.
 const RECEIPT_INTERVAL: Duration = Duration::from_millis(100);

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use wire::Channel;
 
 use super::connect::{Connected, connect};
-use super::{Offer, PROBE_INTERVAL, SILENCE_MAX, WINDOW_BYTES};
+use super::{NoTcp, Offer, PROBE_INTERVAL, SILENCE_MAX, WINDOW_BYTES};
 use crate::frame::{self, Body};
 use crate::outgoing::{self, NUMBERED_STREAM, Outgoing};
 use crate::peer::{Peer, rtt};
@@ -65,7 +65,7 @@ impl Route {
             self.peer.set_tcp(self.lane, Ok(()));
             let Err(error) = self.write_tcp(tcp, &window).await;
             self.peer.metrics.tcp_fallbacks.inc();
-            self.without_tcp(format!("the TCP connection failed: {error}"));
+            self.without_tcp(NoTcp::Lost { cause: error.to_string() });
             let Unconfirmed { first, frames, confirmed_bytes, .. } = window.into_inner();
             pause =
                 if began.elapsed() < RETRY_MAX && confirmed_bytes < WINDOW_BYTES { longer(paused) } else { RETRY_MIN };
@@ -93,11 +93,12 @@ impl Route {
         }
     }
 
-    fn without_tcp(&self, reason: String) {
+    fn without_tcp(&self, reason: NoTcp) {
         // Once, not with each attempt: a firewall may be meant to stay as it is.
         if self.peer.set_tcp(self.lane, Err(reason.clone()))
             && let Some(held_back) = self.shared.log.allow(&format!("tcp {}", self.peer.node))
         {
+            let reason = reason.to_string();
             tracing::info!(peer = %self.peer.node, reason, held_back, "sending bulk data over QUIC instead of TCP");
         }
     }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use wire::{Channel, ForwardReply, Hello, HelloAck, PeerMessage};
 
 use super::connect::Connected;
-use super::{Attach, Offer, SILENCE_MAX, Tls};
+use super::{Attach, NoTcp, Offer, SILENCE_MAX, Tls};
 use crate::limits::{HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use crate::{self as transport, Incoming, Members, PeerLink, frame};
 
@@ -186,7 +186,7 @@ async fn a_silent_connection_delays_by_less_than_a_second() {
         traffic.send(&first, 100);
         traffic.receive(&mut second, 0).await;
         delays.push(began.elapsed());
-        assert!(first.status(2).without_tcp.unwrap().contains("no answer"), "{:?}", first.status(2));
+        assert!(first.status(2).without_tcp.unwrap().to_string().contains("no answer"), "{:?}", first.status(2));
     }
     println!("delivered over QUIC after {delays:?}");
 }
@@ -217,9 +217,9 @@ async fn without_tcp_everything_goes_over_quic() {
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (taken_address, any) = (taken.local_addr().unwrap(), "127.0.0.1:0".parse().unwrap());
     let cases = [
-        ((false, true, any), "peer_tcp is off"),
-        ((true, false, any), "offers no TCP"),
-        ((true, true, taken_address), "offers no TCP"),
+        ((false, true, any), NoTcp::Disabled),
+        ((true, false, any), NoTcp::NotOffered),
+        ((true, true, taken_address), NoTcp::NotOffered),
     ];
     for ((sender_tcp, receiver_tcp, listen), reason) in cases {
         let mut first = Node::configured(1, any, |config| config.tcp = sender_tcp).await;
@@ -230,7 +230,7 @@ async fn without_tcp_everything_goes_over_quic() {
         let mut traffic = Traffic::default();
         traffic.send(&first, 100);
         traffic.receive(&mut second, 0).await;
-        first.until_status(2, |status| status.without_tcp.as_ref().is_some_and(|why| why.contains(reason))).await;
+        first.until_status(2, |status| status.without_tcp.as_ref() == Some(&reason)).await;
     }
 }
 
@@ -242,7 +242,7 @@ async fn nothing_waits_for_a_port_that_does_not_answer() {
     let mut traffic = Traffic::default();
     traffic.send(&first, 100);
     traffic.receive(&mut second, 0).await;
-    assert_eq!(first.status(2).without_tcp.unwrap(), "not connected yet", "the first attempt is still under way");
+    assert_eq!(first.status(2).without_tcp.unwrap(), NoTcp::Connecting, "the first attempt is still under way");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
