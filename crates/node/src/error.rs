@@ -32,6 +32,8 @@ pub enum NodeError {
     #[error("{0}")]
     Config(String),
     #[error(transparent)]
+    TlsFile(#[from] crate::tls::TlsFileError),
+    #[error(transparent)]
     Identity(#[from] transport::IdentityError),
     #[error(transparent)]
     Transport(#[from] transport::TransportError),

@@ -66,6 +66,6 @@ pub use handle::NodeHandle;
 pub use metrics::every_metric;
 pub use report::{RecentLog, describe_host};
 pub use start::{Node, enroll, run};
-pub use tls::read_pem;
+pub use tls::{TlsFileError, read_pem};
 pub use vmm::{fetch_kernel, shim};
 pub use vms::end_abandoned_vms;

@@ -110,7 +110,7 @@ fn of_other_commands() -> Vec<Reader<'static>> {
             Ok(node::Config::from_file(path)?.labels["zone"].clone().into())
         }),
         reader("MUSTER_CA", "one\ntwo\n", Some("one two"), |path| {
-            let pem = node::read_pem(path).map_err(anyhow::Error::msg)?;
+            let pem = node::read_pem(path)?;
             Ok(pem.lines().collect::<Vec<_>>().join(" ").into())
         }),
     ]

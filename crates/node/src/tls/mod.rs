@@ -22,7 +22,7 @@ use crate::handle::NodeHandle;
 use crate::services::Services;
 use crate::vault::Vault;
 
-pub use files::read_pem;
+pub use files::{TlsFileError, read_pem};
 
 /// How often files, addresses and the clock are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -48,8 +48,8 @@ struct Issued {
 impl Renewer {
     /// Fails if the configured files cannot be used.
     pub fn new(config: &Config, handle: NodeHandle) -> Result<Renewer, NodeError> {
-        let own = OwnFiles::load(config).map_err(NodeError::Config)?;
-        files::client_authorities(config).map_err(NodeError::Config)?;
+        let own = OwnFiles::load(config)?;
+        files::client_authorities(config)?;
         Ok(Renewer {
             handle,
             config: config.clone(),
