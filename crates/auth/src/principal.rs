@@ -135,20 +135,31 @@ impl Principal {
     }
 }
 
+/// Why a user or an API token cannot have a name.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NameError {
+    #[error("a name has 1 to {NAME_BYTES_MAX} characters")]
+    Length,
+    #[error("the name {0:?} must begin with a letter or digit, and may also contain . _ - @ + = ,")]
+    Characters(String),
+    #[error("the name {0} is reserved: choose another")]
+    Reserved(String),
+}
+
 /// Checks the name of a user or an API token. It has no colon, so no user can pose as `token:ci` or `sso:ann`.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), NameError> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
-        return Err(format!("a name has 1 to {NAME_BYTES_MAX} characters"));
+        return Err(NameError::Length);
     }
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-@+=,".contains(c);
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(allowed) {
-        return Err(format!("the name {name:?} must begin with a letter or digit, and may also contain . _ - @ + = ,"));
+        return Err(NameError::Characters(name.to_owned()));
     }
     if [Principal::LOCAL, Principal::ANONYMOUS].iter().any(|reserved| name.eq_ignore_ascii_case(reserved)) {
-        return Err(format!("the name {name} is reserved: choose another"));
+        return Err(NameError::Reserved(name.to_owned()));
     }
     Ok(())
 }

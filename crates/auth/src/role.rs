@@ -70,24 +70,34 @@ impl fmt::Display for Grant {
     }
 }
 
-impl FromStr for Grant {
-    type Err = String;
+/// Why a text is neither `ROLE` nor `ROLE:PREFIX`.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum GrantError {
+    #[error("{0:?} is not a role: use viewer, operator or admin, or ROLE:PREFIX")]
+    UnknownRole(String),
+    #[error("the prefix after `{role}:` is empty: write `{role}` to grant it for everything")]
+    EmptyPrefix { role: Role },
+    #[error("a prefix has at most {PREFIX_BYTES_MAX} bytes")]
+    LongPrefix,
+    #[error("{prefix:?} is not a prefix: give just the beginning of the names, as in `{role}:shop-`")]
+    InvalidPrefix { role: Role, prefix: String },
+}
 
-    fn from_str(text: &str) -> Result<Grant, String> {
+impl FromStr for Grant {
+    type Err = GrantError;
+
+    fn from_str(text: &str) -> Result<Grant, GrantError> {
         let (name, prefix) = text.split_once(':').map_or((text, None), |(name, prefix)| (name, Some(prefix)));
         let Some(role) = Role::ALL.into_iter().find(|role| role.as_str() == name) else {
-            let name: String = name.chars().take(40).collect();
-            return Err(format!("{name:?} is not a role: use viewer, operator or admin, or ROLE:PREFIX"));
+            return Err(GrantError::UnknownRole(name.chars().take(40).collect()));
         };
         match prefix {
             None => Ok(Grant::everywhere(role)),
             // An unset variable in `admin:$TEAM` must not grant everything.
-            Some("") => Err(format!("the prefix after `{role}:` is empty: write `{role}` to grant it for everything")),
-            Some(prefix) if prefix.len() > PREFIX_BYTES_MAX => {
-                Err(format!("a prefix has at most {PREFIX_BYTES_MAX} bytes"))
-            }
+            Some("") => Err(GrantError::EmptyPrefix { role }),
+            Some(prefix) if prefix.len() > PREFIX_BYTES_MAX => Err(GrantError::LongPrefix),
             Some(prefix) if prefix.contains(|c: char| c.is_control() || c.is_whitespace() || "*,".contains(c)) => {
-                Err(format!("{prefix:?} is not a prefix: give just the beginning of the names, as in `{role}:shop-`"))
+                Err(GrantError::InvalidPrefix { role, prefix: prefix.to_owned() })
             }
             Some(prefix) => Ok(Grant { role, prefix: prefix.to_owned() }),
         }

@@ -81,6 +81,17 @@ impl fmt::Debug for ScramCredential {
     }
 }
 
+/// Which value of a credential that a client has hashed is out of range.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum CredentialError {
+    #[error("iterations must be between {} and {}", ITERATIONS.start(), ITERATIONS.end())]
+    Iterations,
+    #[error("a salt has {} to {} bytes", SALT_BYTES.start(), SALT_BYTES.end())]
+    SaltLength,
+    #[error("a salted password of {} has {} bytes", .0.name(), .0.key_bytes())]
+    PasswordLength(ScramMechanism),
+}
+
 impl ScramCredential {
     fn derive(mechanism: ScramMechanism, password: &str, salt: &[u8], iterations: u32) -> ScramCredential {
         let mut salted = vec![0; mechanism.key_bytes()];
@@ -104,15 +115,15 @@ impl ScramCredential {
         salted: &[u8],
         salt: &[u8],
         iterations: u32,
-    ) -> Result<ScramCredential, String> {
+    ) -> Result<ScramCredential, CredentialError> {
         if !ITERATIONS.contains(&iterations) {
-            return Err(format!("iterations must be between {} and {}", ITERATIONS.start(), ITERATIONS.end()));
+            return Err(CredentialError::Iterations);
         }
         if !SALT_BYTES.contains(&salt.len()) {
-            return Err(format!("a salt has {} to {} bytes", SALT_BYTES.start(), SALT_BYTES.end()));
+            return Err(CredentialError::SaltLength);
         }
         if salted.len() != mechanism.key_bytes() {
-            return Err(format!("a salted password of {} has {} bytes", mechanism.name(), mechanism.key_bytes()));
+            return Err(CredentialError::PasswordLength(mechanism));
         }
         Ok(ScramCredential::with_keys(mechanism, salted, salt, iterations))
     }

@@ -54,7 +54,7 @@ impl Network {
     /// A port that cannot be bound, with what to do about it.
     pub fn bind(config: Config) -> io::Result<Network> {
         let rules = config.egress.as_ref().map(|rules| rules.iter().map(|rule| rule.parse()).collect());
-        let policy = Policy::new(rules.transpose().map_err(io::Error::other::<String>)?);
+        let policy = Policy::new(rules.transpose().map_err(io::Error::other::<compute::NetworkError>)?);
         let ports = compute::Network::parse_publish(&config.publish).map_err(io::Error::other)?;
         let published = ports.iter().map(Listener::bind).collect::<io::Result<_>>()?;
         let daemon = listen(&config.directory).map_err(|error| {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::access::{Login, PendingLogin, Sasl, is_enforced};
 use crate::client::ConnectionState;
-use crate::dispatch::{self, Outcome, Refused, Started};
+use crate::dispatch::{self, EncodeError, Outcome, Refused, Started};
 use crate::frame::{FrameError, FrameReader, Reserved};
 use crate::listener::Shared;
 use crate::memory::{Lease, Transfer};
@@ -47,7 +47,7 @@ pub(crate) enum Closed {
     #[error("cannot write to the client")]
     Write(#[source] std::io::Error),
     #[error("cannot encode a response: {0}")]
-    Encode(String),
+    Encode(EncodeError),
 }
 
 impl Closed {

@@ -41,8 +41,41 @@ pub(crate) enum Outcome {
     LoginFailed(Box<Outcome>),
 }
 
+/// An error of the crate `kafka-protocol`, which has no type of its own for them.
+type CodecError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a response cannot be encoded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EncodeError {
+    #[error("{0}")]
+    Codec(CodecError),
+    #[error("it exceeds 2 GiB")]
+    TooLarge,
+    #[error(transparent)]
+    RecordsTooLarge(#[from] std::num::TryFromIntError),
+    #[error("its partitions do not match its records")]
+    RecordsMismatch,
+}
+
+impl EncodeError {
+    pub(crate) fn codec(error: impl Into<CodecError>) -> EncodeError {
+        EncodeError::Codec(error.into())
+    }
+}
+
+/// Why a request of the right shape cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error("{0}")]
+    Codec(CodecError),
+    #[error("a topic's name is null or not UTF-8")]
+    TopicName,
+    #[error("{0:?} has no handler")]
+    NoHandler(ApiKey),
+}
+
 /// Appends a body to a frame.
-type Encode = Box<dyn FnOnce(&mut Parts) -> Result<(), String> + Send>;
+type Encode = Box<dyn FnOnce(&mut Parts) -> Result<(), EncodeError> + Send>;
 
 /// A response, which is encoded when it is written.
 pub(crate) struct Answer {
@@ -55,15 +88,15 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// Appends the frame; after an error `out` is as it was.
-    pub(crate) fn encode(self, out: &mut Parts) -> Result<(), String> {
+    pub(crate) fn encode(self, out: &mut Parts) -> Result<(), EncodeError> {
         let (start, before) = (out.own.len(), out.len());
         out.own.put_i32(0);
         let header = ResponseHeader::default().with_correlation_id(self.correlation_id);
         let encoded = header
             .encode(&mut out.own, self.header_version)
-            .map_err(|error| error.to_string())
+            .map_err(EncodeError::codec)
             .and_then(|()| (self.body)(out))
-            .and_then(|()| i32::try_from(out.len() - before - 4).map_err(|_| "it exceeds 2 GiB".to_owned()));
+            .and_then(|()| i32::try_from(out.len() - before - 4).map_err(|_| EncodeError::TooLarge));
         match encoded {
             Ok(length) => {
                 out.own[start..start + 4].copy_from_slice(&length.to_be_bytes());
@@ -94,7 +127,7 @@ impl Context {
     pub(crate) fn answer_in<R: Encodable + HeaderVersion + Send + 'static>(self, version: i16, body: R) -> Outcome {
         Outcome::Answer(self.answer_by::<R>(version, move |out| {
             out.own.reserve(body.compute_size(version).unwrap_or_default());
-            body.encode(&mut out.own, version).map_err(|error| error.to_string())
+            body.encode(&mut out.own, version).map_err(EncodeError::codec)
         }))
     }
 
@@ -102,7 +135,7 @@ impl Context {
     pub(crate) fn answer_by<R: HeaderVersion>(
         self,
         version: i16,
-        encode: impl FnOnce(&mut Parts) -> Result<(), String> + Send + 'static,
+        encode: impl FnOnce(&mut Parts) -> Result<(), EncodeError> + Send + 'static,
     ) -> Answer {
         let header_version = R::header_version(version);
         Answer { correlation_id: self.correlation_id, header_version, lease: None, body: Box::new(encode) }
@@ -123,7 +156,7 @@ pub(crate) enum Refused {
     #[error("malformed {api:?} request (version {version})")]
     Shape { api: ApiKey, version: i16, source: ShapeError },
     #[error("malformed {api:?} request (version {version}): {reason}")]
-    Decode { api: ApiKey, version: i16, reason: String },
+    Decode { api: ApiKey, version: i16, reason: DecodeError },
 }
 
 /// Decodes a request and starts it. What must keep the order of arrival is done when this returns.
@@ -153,9 +186,8 @@ pub(crate) async fn start(
     };
     let left = shape::check(api, version, &frame).map_err(|source| Refused::Shape { api, version, source })?;
     let mut frame = frame;
-    let decoded = |error: String| Refused::Decode { api, version, reason: error };
-    let header =
-        RequestHeader::decode(&mut frame, api.request_header_version(version)).map_err(|e| decoded(e.to_string()))?;
+    let decoded = |reason| Refused::Decode { api, version, reason };
+    let header: RequestHeader = decode(&mut frame, api.request_header_version(version)).map_err(decoded)?;
     if let Some(outcome) = route_login(shared, sasl, api, context, &mut frame).await.map_err(decoded)? {
         return Ok(now(api, outcome));
     }
@@ -184,7 +216,7 @@ async fn route_login(
     api: ApiKey,
     context: Context,
     body: &mut Bytes,
-) -> Result<Option<Outcome>, String> {
+) -> Result<Option<Outcome>, DecodeError> {
     let version = context.version;
     Ok(Some(match api {
         ApiKey::ApiVersions => {
@@ -203,7 +235,7 @@ async fn route(
     context: Context,
     client: Client,
     body: &mut Bytes,
-) -> Result<Started, String> {
+) -> Result<Started, DecodeError> {
     let version = context.version;
     Ok(match api {
         ApiKey::Metadata => small(api, api::metadata::answer(call, context, decode(body, version)?)),
@@ -218,7 +250,7 @@ async fn route(
             small(api, api::alter_configs::answer_incremental(call, context, decode(body, version)?))
         }
         ApiKey::ListOffsets if version == 0 => {
-            let request = api::list_offsets_v0::decode(body).ok_or("a topic's name is null or not UTF-8")?;
+            let request = api::list_offsets_v0::decode(body).ok_or(DecodeError::TopicName)?;
             small(api, api::list_offsets_v0::answer(call, context, request))
         }
         ApiKey::ListOffsets => small(api, api::list_offsets::answer(call, context, decode(body, version)?)),
@@ -263,7 +295,7 @@ fn route_coordinated(
     context: Context,
     client: &Client,
     body: &mut Bytes,
-) -> Result<Started, String> {
+) -> Result<Started, DecodeError> {
     let version = context.version;
     Ok(match api {
         ApiKey::ListTransactions => small(api, transactions::list::answer(call, context, decode(body, version)?)),
@@ -305,7 +337,7 @@ fn route_coordinated(
 }
 
 /// Requests of the tools that operate a cluster.
-fn route_admin(call: Arc<Call>, api: ApiKey, context: Context, body: &mut Bytes) -> Result<Started, String> {
+fn route_admin(call: Arc<Call>, api: ApiKey, context: Context, body: &mut Bytes) -> Result<Started, DecodeError> {
     let version = context.version;
     Ok(match api {
         ApiKey::DescribeAcls => small(api, admin::acls::describe(call, context, decode(body, version)?)),
@@ -331,12 +363,12 @@ fn route_admin(call: Arc<Call>, api: ApiKey, context: Context, body: &mut Bytes)
         ApiKey::ListConfigResources => {
             now(api, admin::config_resources::answer(&call, context, decode(body, version)?))
         }
-        other => return Err(format!("{other:?} has no handler")),
+        other => return Err(DecodeError::NoHandler(other)),
     })
 }
 
-fn decode<R: Decodable>(body: &mut Bytes, version: i16) -> Result<R, String> {
-    R::decode(body, version).map_err(|error| error.to_string())
+fn decode<R: Decodable>(body: &mut Bytes, version: i16) -> Result<R, DecodeError> {
+    R::decode(body, version).map_err(|error| DecodeError::Codec(error.into()))
 }
 
 fn now(api: ApiKey, outcome: Outcome) -> Started {

@@ -80,23 +80,42 @@ impl PartitionRecord {
     }
 }
 
+/// Why a partition cannot be assigned to some nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum AssignmentError {
+    #[error("a partition needs at least one replica")]
+    Empty,
+    #[error("node {0} is not a member")]
+    NotMember(NodeId),
+    #[error("node {0} is named more than once")]
+    Repeated(NodeId),
+    #[error("node {node} is {}: it gets no replicas", .lifecycle.as_str())]
+    TakesNoReplicas { node: NodeId, lifecycle: crate::NodeLifecycle },
+    #[error("a partition is assigned {count} replica(s), but the first one has {factor}")]
+    Uneven { count: usize, factor: usize },
+}
+
 impl Metadata {
     /// Whether a partition, or a new one, can be assigned to these nodes.
     ///
     /// # Errors
-    /// With a sentence that says why not.
-    pub fn check_assignment(&self, partition: Option<&PartitionRecord>, nodes: &[NodeId]) -> Result<(), String> {
+    /// The first problem that was found.
+    pub fn check_assignment(
+        &self,
+        partition: Option<&PartitionRecord>,
+        nodes: &[NodeId],
+    ) -> Result<(), AssignmentError> {
         if nodes.is_empty() {
-            return Err("a partition needs at least one replica".to_owned());
+            return Err(AssignmentError::Empty);
         }
         for (at, node) in nodes.iter().enumerate() {
-            let lifecycle = self.nodes.get(node).ok_or_else(|| format!("node {node} is not a member"))?.lifecycle;
+            let lifecycle = self.nodes.get(node).ok_or(AssignmentError::NotMember(*node))?.lifecycle;
             if nodes[..at].contains(node) {
-                return Err(format!("node {node} is named more than once"));
+                return Err(AssignmentError::Repeated(*node));
             }
             let keeps = lifecycle.stays() && partition.is_some_and(|it| it.replica_on(*node).is_some());
             if !keeps && !self.takes_replicas(*node) {
-                return Err(format!("node {node} is {}: it gets no replicas", lifecycle.as_str()));
+                return Err(AssignmentError::TakesNoReplicas { node: *node, lifecycle });
             }
         }
         Ok(())
@@ -105,11 +124,11 @@ impl Metadata {
     /// Whether new partitions, each with `factor` replicas, can be assigned to these nodes.
     ///
     /// # Errors
-    /// With a sentence that says why not.
-    pub fn check_assignments(&self, assignments: &[Vec<NodeId>], factor: usize) -> Result<(), String> {
+    /// The first problem that was found.
+    pub fn check_assignments(&self, assignments: &[Vec<NodeId>], factor: usize) -> Result<(), AssignmentError> {
         assignments.iter().try_for_each(|nodes| match nodes.len() {
             count if count == factor => self.check_assignment(None, nodes),
-            count => Err(format!("a partition is assigned {count} replica(s), but the first one has {factor}")),
+            count => Err(AssignmentError::Uneven { count, factor }),
         })
     }
 
@@ -157,7 +176,7 @@ impl Metadata {
         partition.assignment = match (wanted, &partition.assignment) {
             (Reassignment::To(nodes), _) => match self.check_assignment(Some(&partition), nodes) {
                 Ok(()) => Some(partition.assigned_to(nodes.clone())),
-                Err(reason) => return refuse(ErrorCode::InvalidArgument, reason),
+                Err(error) => return refuse(ErrorCode::InvalidArgument, error.to_string()),
             },
             (Reassignment::Cancel, Some(Assignment { previous: Some(nodes), was_automatic, .. })) => {
                 Some(Assignment { nodes: nodes.clone(), previous: None, was_automatic: *was_automatic })
@@ -221,8 +240,11 @@ impl Metadata {
         config: &[(String, String)],
     ) -> CommandResult {
         let factor = assignments.first().map_or(0, Vec::len);
-        if let Err(reason) = self.check_new_name(name).and_then(|()| self.check_assignments(assignments, factor)) {
+        if let Err(reason) = self.check_new_name(name) {
             return refuse(ErrorCode::InvalidArgument, reason);
+        }
+        if let Err(error) = self.check_assignments(assignments, factor) {
+            return refuse(ErrorCode::InvalidArgument, error.to_string());
         }
         let partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);
         let result = self.create_topic(context, name, topic_id, partitions, u16::try_from(factor).ok(), config);
@@ -245,8 +267,8 @@ impl Metadata {
         if topic.partitions.len() + assignments.len() != partitions as usize {
             return refuse(ErrorCode::InvalidArgument, format!("the partition count of {name} has changed"));
         }
-        if let Err(reason) = assignments.iter().try_for_each(|nodes| self.check_assignment(None, nodes)) {
-            return refuse(ErrorCode::InvalidArgument, reason);
+        if let Err(error) = assignments.iter().try_for_each(|nodes| self.check_assignment(None, nodes)) {
+            return refuse(ErrorCode::InvalidArgument, error.to_string());
         }
         let result = self.grow_topic(context, name, partitions, topic.replication_factor);
         if result == CommandResult::Done {

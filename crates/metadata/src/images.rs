@@ -73,22 +73,31 @@ pub struct ImageChores {
     pub removals: Vec<String>,
 }
 
+/// Why an image cannot have a name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ImageNameError {
+    #[error("`{IMAGE_BUILT_IN}` is the built-in image")]
+    BuiltIn,
+    #[error(
+        "an image's name has up to {NAME_BYTES_MAX} letters, digits and `._-/:@`, and begins with a letter or digit"
+    )]
+    Malformed,
+}
+
 /// Whether an image can have that name. References to registries can.
 ///
 /// # Errors
-/// With a sentence that says what is wrong.
-pub fn valid_image_name(name: &str) -> Result<(), String> {
+/// The name is malformed, or is that of the built-in image.
+pub fn valid_image_name(name: &str) -> Result<(), ImageNameError> {
     if name == IMAGE_BUILT_IN {
-        return Err(format!("`{IMAGE_BUILT_IN}` is the built-in image"));
+        return Err(ImageNameError::BuiltIn);
     }
     let inside = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
     if name.len() > NAME_BYTES_MAX
         || !name.starts_with(|c: char| c.is_ascii_alphanumeric())
         || !name.chars().all(inside)
     {
-        return Err(format!(
-            "an image's name has up to {NAME_BYTES_MAX} letters, digits and `._-/:@`, and begins with a letter or digit"
-        ));
+        return Err(ImageNameError::Malformed);
     }
     Ok(())
 }
@@ -100,8 +109,8 @@ impl Metadata {
                 return refuse(ErrorCode::NotFound, format!("node {node} is not a member"));
             }
             ImageChange::Put { name, record, node } => {
-                if let Err(reason) = valid_image_name(name) {
-                    return refuse(ErrorCode::InvalidArgument, reason);
+                if let Err(error) = valid_image_name(name) {
+                    return refuse(ErrorCode::InvalidArgument, error.to_string());
                 }
                 if self.images.len() >= IMAGES_MAX && !self.images.contains_key(name) {
                     let message = format!("the cluster has {IMAGES_MAX} images, its maximum; delete some");

@@ -59,8 +59,8 @@ impl Metadata {
     }
 
     pub(crate) fn create_acls(&mut self, new: &[Acl]) -> CommandResult {
-        if let Err(reason) = new.iter().try_for_each(Acl::check) {
-            return refuse(ErrorCode::InvalidArgument, reason);
+        if let Err(error) = new.iter().try_for_each(Acl::check) {
+            return refuse(ErrorCode::InvalidArgument, error.to_string());
         }
         let mut acls = self.acls.clone();
         new.iter().for_each(|acl| acls.insert(acl));

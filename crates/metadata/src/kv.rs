@@ -106,16 +106,25 @@ pub struct KvStore {
     history_bytes: u64,
 }
 
+/// Why a text cannot be a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum KeyError {
+    #[error("a key has 1 to {KV_KEY_BYTES_MAX} bytes, not {0}")]
+    Length(usize),
+    #[error("a key holds no control characters ({0:?})")]
+    ControlCharacter(char),
+}
+
 /// Whether a text can be a key.
 ///
 /// # Errors
-/// With a sentence that says what it must be.
-pub fn valid_key(key: &str) -> Result<(), String> {
+/// It is empty, too long, or has a control character.
+pub fn valid_key(key: &str) -> Result<(), KeyError> {
     if key.is_empty() || key.len() > KV_KEY_BYTES_MAX {
-        return Err(format!("a key has 1 to {KV_KEY_BYTES_MAX} bytes, not {}", key.len()));
+        return Err(KeyError::Length(key.len()));
     }
     if let Some(bad) = key.chars().find(|c| c.is_control()) {
-        return Err(format!("a key holds no control characters ({bad:?})"));
+        return Err(KeyError::ControlCharacter(bad));
     }
     Ok(())
 }
@@ -316,7 +325,7 @@ impl Metadata {
     }
 
     fn may_put(&self, key: &str, value: &Bytes, expect: Option<&KeyExpect>) -> Result<(), CommandResult> {
-        valid_key(key).map_err(|reason| refuse(ErrorCode::InvalidArgument, reason))?;
+        valid_key(key).map_err(|error| refuse(ErrorCode::InvalidArgument, error.to_string()))?;
         if value.len() > KV_VALUE_BYTES_MAX {
             let message = format!("a value has at most {KV_VALUE_BYTES_MAX} bytes, not {}", value.len());
             return Err(refuse(ErrorCode::TooLarge, message));

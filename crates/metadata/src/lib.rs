@@ -55,7 +55,7 @@ mod webhooks;
 
 pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, topic_right};
 pub use alerts::{Alert, AlertChange, AlertKey, AlertRecord, AlertSeverity};
-pub use assignment::{Assignment, Reassignment};
+pub use assignment::{Assignment, AssignmentError, Reassignment};
 pub use audit::AUDIT_TOPIC;
 pub use authorities::{AuthorityChange, AuthorityRecord};
 pub use backups::{
@@ -68,9 +68,11 @@ pub use command::*;
 pub use coordinators::CoordinatorKind;
 pub use domains::{Domain, ZONE_LABEL, crowding, spread};
 pub use events::{EVENTS, FIELDS};
-pub use images::{IMAGE_BUILT_IN, IMAGE_COPIES, IMAGES_MAX, ImageChange, ImageChores, ImageRecord, valid_image_name};
+pub use images::{
+    IMAGE_BUILT_IN, IMAGE_COPIES, IMAGES_MAX, ImageChange, ImageChores, ImageNameError, ImageRecord, valid_image_name,
+};
 pub use kafka_access::KafkaRights;
-pub use kv::{KeyChange, KeyChanged, KeyRecord, KvStore, LeaseRecord, no_lease, valid_key};
+pub use kv::{KeyChange, KeyChanged, KeyError, KeyRecord, KvStore, LeaseRecord, no_lease, valid_key};
 pub use offsets_topic::OFFSETS_TOPIC;
 pub use once::{OnceKey, OnceRecord, OnceTable};
 pub use partitions::ReplicaPlan;
@@ -83,7 +85,7 @@ pub use state::*;
 pub use tokens::token_hash;
 pub use topics::{OwnTopic, check_topic_changes, console_topic, free_topic_name};
 pub use version::CommandError;
-pub use vms::valid_vm_name;
+pub use vms::{InvalidVm, valid_vm_name};
 pub use webhooks::{WEBHOOK_URL_PURPOSE, WebhookChange, WebhookFormat, WebhookRecord, WebhookTarget, is_event_of};
 
 /// The topic that every transition is published to.

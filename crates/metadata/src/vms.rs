@@ -11,32 +11,45 @@ use serde_json::json;
 use crate::apply::{Context, refuse};
 use crate::{CommandResult, Metadata, NodeLifecycle, console_topic};
 
+/// Why a VM cannot have a name or a spec.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum InvalidVm {
+    #[error("a VM name has 1 to {VM_NAME_BYTES_MAX} characters, \"{name}\" has {}", .name.len())]
+    NameLength { name: String },
+    #[error("\"{name}\" is not a VM name: lower-case letters, digits and \"-\" inside, such as \"web-1\"")]
+    NameCharacters { name: String },
+    #[error("a VM has 1 to {VM_CPUS_MAX} CPUs, not {0}")]
+    Cpus(u32),
+    #[error("a VM needs at least {VM_MEMORY_MIB_MIN} MiB of memory, not {mib}")]
+    Memory { mib: u64 },
+    #[error("a VM needs an image; `minimal` is built in")]
+    NoImage,
+}
+
 /// Whether the name can be a VM's: a DNS label (RFC 1123), for it is part of a host name and of a topic name.
 ///
 /// # Errors
-/// With a sentence that says what is wrong.
-pub fn valid_vm_name(name: &str) -> Result<(), String> {
+/// The name is empty, too long, or has other characters.
+pub fn valid_vm_name(name: &str) -> Result<(), InvalidVm> {
     if name.is_empty() || name.len() > VM_NAME_BYTES_MAX {
-        return Err(format!("a VM name has 1 to {VM_NAME_BYTES_MAX} characters, \"{name}\" has {}", name.len()));
+        return Err(InvalidVm::NameLength { name: name.to_owned() });
     }
     let inside = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if !name.chars().all(inside) || name.starts_with('-') || name.ends_with('-') {
-        return Err(format!(
-            "\"{name}\" is not a VM name: lower-case letters, digits and \"-\" inside, such as \"web-1\""
-        ));
+        return Err(InvalidVm::NameCharacters { name: name.to_owned() });
     }
     Ok(())
 }
 
-fn valid_spec(spec: &VmSpec) -> Result<(), String> {
+fn valid_spec(spec: &VmSpec) -> Result<(), InvalidVm> {
     if spec.cpus == 0 || spec.cpus > VM_CPUS_MAX {
-        return Err(format!("a VM has 1 to {VM_CPUS_MAX} CPUs, not {}", spec.cpus));
+        return Err(InvalidVm::Cpus(spec.cpus));
     }
     if spec.memory_mib < VM_MEMORY_MIB_MIN {
-        return Err(format!("a VM needs at least {VM_MEMORY_MIB_MIN} MiB of memory, not {}", spec.memory_mib));
+        return Err(InvalidVm::Memory { mib: spec.memory_mib });
     }
     if spec.image.is_empty() {
-        return Err("a VM needs an image; `minimal` is built in".into());
+        return Err(InvalidVm::NoImage);
     }
     Ok(())
 }
@@ -49,8 +62,8 @@ impl Metadata {
     }
 
     pub(crate) fn create_vm(&mut self, context: Context, name: &str, spec: &VmSpec) -> CommandResult {
-        if let Err(reason) = valid_vm_name(name).and_then(|()| valid_spec(spec)) {
-            return refuse(ErrorCode::InvalidArgument, reason);
+        if let Err(error) = valid_vm_name(name).and_then(|()| valid_spec(spec)) {
+            return refuse(ErrorCode::InvalidArgument, error.to_string());
         }
         if self.vm_names.contains_key(name) {
             return refuse(ErrorCode::AlreadyExists, format!("VM {name} exists already"));
@@ -164,8 +177,8 @@ impl Metadata {
         spec: &VmSpec,
         stay_on: Option<NodeId>,
     ) -> CommandResult {
-        if let Err(reason) = valid_spec(spec) {
-            return refuse(ErrorCode::InvalidArgument, reason);
+        if let Err(error) = valid_spec(spec) {
+            return refuse(ErrorCode::InvalidArgument, error.to_string());
         }
         if let Some(Err(refused)) = self.vms.get(&id).map(|vm| self.check_references(&vm.name, spec)) {
             return refused;

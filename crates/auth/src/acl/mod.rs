@@ -25,6 +25,19 @@ pub const WILDCARD: &str = "*";
 /// The name of the only resource of the type `cluster`.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
+/// Why values do not make an ACL.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum AclError {
+    #[error("code {code} is none of {}", .known.join(", "))]
+    UnknownCode { code: i8, known: &'static [&'static str] },
+    #[error("a {of} name has 1 to {ACL_NAME_BYTES_MAX} bytes, and no control characters")]
+    Name { of: &'static str },
+    #[error("the name of the cluster resource must be {CLUSTER_NAME}")]
+    ClusterName,
+    #[error("the host of an ACL is one IP address or *, not a name or a network")]
+    Host,
+}
+
 macro_rules! coded_enum {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $code:tt $text:tt,)* }) => {
         $(#[$doc])*
@@ -33,12 +46,12 @@ macro_rules! coded_enum {
         pub enum $name { $(#[n($code)] #[serde(rename = $text)] $variant = $code,)* }
 
         impl TryFrom<i8> for $name {
-            type Error = String;
+            type Error = AclError;
 
-            fn try_from(code: i8) -> Result<$name, String> {
+            fn try_from(code: i8) -> Result<$name, AclError> {
                 match code {
                     $($code => Ok($name::$variant),)*
-                    _ => Err(format!("code {code} is none of {}", [$($text),*].join(", "))),
+                    _ => Err(AclError::UnknownCode { code, known: &[$($text),*] }),
                 }
             }
         }
@@ -126,14 +139,14 @@ impl Acl {
     ///
     /// # Errors
     /// Why not.
-    pub fn check(&self) -> Result<(), String> {
-        for (what, name) in [("user", &self.user), ("resource", &self.name)] {
+    pub fn check(&self) -> Result<(), AclError> {
+        for (of, name) in [("user", &self.user), ("resource", &self.name)] {
             if name.is_empty() || name.len() > ACL_NAME_BYTES_MAX || name.contains(char::is_control) {
-                return Err(format!("a {what} name has 1 to {ACL_NAME_BYTES_MAX} bytes, and no control characters"));
+                return Err(AclError::Name { of });
             }
         }
         if self.resource_type == ResourceType::Cluster && self.name != CLUSTER_NAME {
-            return Err(format!("the name of the cluster resource must be {CLUSTER_NAME}"));
+            return Err(AclError::ClusterName);
         }
         Ok(())
     }
@@ -159,10 +172,10 @@ impl fmt::Display for Acl {
 ///
 /// # Errors
 /// If it is neither an address nor `*`. Such an ACL would silently never match.
-pub fn parse_host(text: &str) -> Result<Option<IpAddr>, String> {
+pub fn parse_host(text: &str) -> Result<Option<IpAddr>, AclError> {
     match text.parse::<IpAddr>() {
         Ok(address) => Ok(Some(address.to_canonical())),
         Err(_) if text == WILDCARD => Ok(None),
-        Err(_) => Err("the host of an ACL is one IP address or *, not a name or a network".to_owned()),
+        Err(_) => Err(AclError::Host),
     }
 }

@@ -84,20 +84,40 @@ pub enum EgressHosts {
     Suffix(String),
 }
 
+/// Why the values of `--publish` or `--egress` are refused.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NetworkError {
+    #[error("cannot publish `{text:.80}`: {why}; write [ADDRESS:]HOST_PORT:GUEST_PORT[/udp], such as 8080:80")]
+    Port { text: String, why: &'static str },
+    #[error("a VM can publish at most {PUBLISHED_PORTS_MAX} ports, not {0}")]
+    TooManyPorts(usize),
+    #[error("cannot publish both {0} and {1}: they use the same port of the host")]
+    PortConflict(PublishedPort, PublishedPort),
+    #[error(
+        "`{text:.80}` is not an egress rule: {why}; write HOST[:PORT[-PORT]][/tcp|/udp], \
+         such as example.org:443, 10.1.0.0/16 or db.muster"
+    )]
+    Rule { text: String, why: &'static str },
+    #[error("a VM can have at most {EGRESS_RULES_MAX} egress rules, not {0}")]
+    TooManyRules(usize),
+    #[error("egress `{0}` cannot be combined with other rules")]
+    RuleNotAlone(String),
+}
+
 impl Network {
     /// Reads the values of `--publish`.
     ///
     /// # Errors
-    /// A message for the user.
-    pub fn parse_publish(values: &[String]) -> Result<Vec<PublishedPort>, String> {
+    /// A value is malformed, there are too many, or two use the same port of the host.
+    pub fn parse_publish(values: &[String]) -> Result<Vec<PublishedPort>, NetworkError> {
         if values.len() > PUBLISHED_PORTS_MAX {
-            return Err(format!("a VM can publish at most {PUBLISHED_PORTS_MAX} ports, not {}", values.len()));
+            return Err(NetworkError::TooManyPorts(values.len()));
         }
         let mut ports: Vec<PublishedPort> = Vec::new();
         for value in values {
             let port: PublishedPort = value.parse()?;
             if let Some(other) = ports.iter().find(|other| other.conflicts_with(&port)) {
-                return Err(format!("cannot publish both {other} and {port}: they use the same port of the host"));
+                return Err(NetworkError::PortConflict(other.clone(), port));
             }
             ports.push(port);
         }
@@ -107,8 +127,8 @@ impl Network {
     /// Reads the values of `--egress`: `all` (the default), `none`, or rules, which commas may separate.
     ///
     /// # Errors
-    /// A message for the user.
-    pub fn parse_egress(values: &[String]) -> Result<Option<Vec<String>>, String> {
+    /// A rule is malformed, there are too many, or `all` or `none` does not stand alone.
+    pub fn parse_egress(values: &[String]) -> Result<Option<Vec<String>>, NetworkError> {
         let rules: Vec<&str> = values.iter().flat_map(|value| value.split(',')).map(str::trim).collect();
         match rules[..] {
             [] | ["all"] => return Ok(None),
@@ -116,11 +136,11 @@ impl Network {
             _ => {}
         }
         if rules.len() > EGRESS_RULES_MAX {
-            return Err(format!("a VM can have at most {EGRESS_RULES_MAX} egress rules, not {}", rules.len()));
+            return Err(NetworkError::TooManyRules(rules.len()));
         }
         for rule in &rules {
             if matches!(*rule, "all" | "none") {
-                return Err(format!("egress `{rule}` cannot be combined with other rules"));
+                return Err(NetworkError::RuleNotAlone((*rule).to_owned()));
             }
             rule.parse::<EgressRule>()?;
         }
@@ -139,9 +159,9 @@ impl PublishedPort {
 }
 
 impl FromStr for PublishedPort {
-    type Err = String;
+    type Err = NetworkError;
 
-    fn from_str(text: &str) -> Result<PublishedPort, String> {
+    fn from_str(text: &str) -> Result<PublishedPort, NetworkError> {
         let parse = || {
             let (rest, protocol) = split_protocol(text);
             let (rest, guest) = rest.rsplit_once(':').ok_or("a port is missing")?;
@@ -153,9 +173,7 @@ impl FromStr for PublishedPort {
             let host = SocketAddr::new(address.map_err(|_| "ADDRESS must be an IP address")?, parse_port(host)?);
             Ok(PublishedPort { host, guest: parse_port(guest)?, protocol: protocol.unwrap_or_default() })
         };
-        parse().map_err(|why: &str| {
-            format!("cannot publish `{text:.80}`: {why}; write [ADDRESS:]HOST_PORT:GUEST_PORT[/udp], such as 8080:80")
-        })
+        parse().map_err(|why| NetworkError::Port { text: text.to_owned(), why })
     }
 }
 
@@ -166,9 +184,9 @@ impl fmt::Display for PublishedPort {
 }
 
 impl FromStr for EgressRule {
-    type Err = String;
+    type Err = NetworkError;
 
-    fn from_str(text: &str) -> Result<EgressRule, String> {
+    fn from_str(text: &str) -> Result<EgressRule, NetworkError> {
         let parse = || {
             if text.len() > HOST_NAME_BYTES_MAX + ":65535-65535/tcp".len() {
                 return Err("it is too long");
@@ -184,12 +202,7 @@ impl FromStr for EgressRule {
             };
             Ok(EgressRule { hosts: parse_hosts(hosts)?, ports, protocol })
         };
-        parse().map_err(|why| {
-            format!(
-                "`{text:.80}` is not an egress rule: {why}; write HOST[:PORT[-PORT]][/tcp|/udp], \
-                 such as example.org:443, 10.1.0.0/16 or db.muster"
-            )
-        })
+        parse().map_err(|why| NetworkError::Rule { text: text.to_owned(), why })
     }
 }
 

@@ -25,24 +25,37 @@ impl Mechanism {
     }
 }
 
+/// Why a message of PLAIN or OAUTHBEARER yields no credentials.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum MessageError {
+    #[error("the user name or the password is empty")]
+    EmptyField,
+    #[error("acting as another user is not supported")]
+    ActsAsOther,
+    #[error("malformed PLAIN message")]
+    MalformedPlain,
+    #[error("malformed OAUTHBEARER message")]
+    MalformedBearer,
+}
+
 /// The user and the password in a message of PLAIN (RFC 4616).
-pub(super) fn parse_plain(message: &[u8]) -> Result<(&str, &str), &'static str> {
+pub(super) fn parse_plain(message: &[u8]) -> Result<(&str, &str), MessageError> {
     let parts: Vec<&str> = str::from_utf8(message).unwrap_or_default().splitn(4, '\0').collect();
     match parts[..] {
-        [_, "", _] | [_, _, ""] => Err("the user name or the password is empty"),
+        [_, "", _] | [_, _, ""] => Err(MessageError::EmptyField),
         [acting_as, user, password] if acting_as.is_empty() || acting_as == user => Ok((user, password)),
-        [_, _, _] => Err("acting as another user is not supported"),
-        _ => Err("malformed PLAIN message"),
+        [_, _, _] => Err(MessageError::ActsAsOther),
+        _ => Err(MessageError::MalformedPlain),
     }
 }
 
 /// The token in a message of OAUTHBEARER (RFC 7628). It alone says who the client is; the other fields are ignored.
-pub(super) fn parse_bearer(message: &[u8]) -> Result<&str, &'static str> {
+pub(super) fn parse_bearer(message: &[u8]) -> Result<&str, MessageError> {
     let fields = str::from_utf8(message).ok().and_then(|text| text.strip_prefix("n,")?.strip_suffix("\x01\x01"));
     let auth = fields.and_then(|fields| fields.split('\x01').skip(1).find_map(|field| field.strip_prefix("auth=")));
     match auth.and_then(|auth| auth.split_once(' ')) {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Ok(token.trim()),
-        _ => Err("malformed OAUTHBEARER message"),
+        _ => Err(MessageError::MalformedBearer),
     }
 }
 

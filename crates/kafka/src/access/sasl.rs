@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use auth::Identity;
-use auth::scram::{Challenge, ClientFirst, ScramCredential, ScramMechanism};
+use auth::scram::{Challenge, ClientFirst, ScramCredential, ScramError, ScramMechanism};
 use base::{Millis, Mono};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
@@ -17,12 +17,40 @@ use kafka_protocol::messages::{
 };
 use runtime::Clock;
 
-use super::mechanisms::{Mechanism, parse_bearer, parse_plain};
+use super::mechanisms::{Mechanism, MessageError, parse_bearer, parse_plain};
 use super::report::shown;
 use super::{Login, NotAdmitted};
 use crate::dispatch::{Context, Outcome};
 use crate::limits::{KAFKA_LOGIN_BYTES_MAX, KAFKA_LOGIN_FAILURE_DELAY};
 use crate::listener::Shared;
+
+/// Why a login failed. The client and the audit trail get its text.
+#[derive(Debug, thiserror::Error)]
+enum LoginError {
+    #[error("a SASL message has at most {KAFKA_LOGIN_BYTES_MAX} bytes")]
+    MessageTooLong,
+    #[error("SaslHandshake has to come first")]
+    NoHandshake,
+    #[error("logins are off")]
+    LoginsOff,
+    #[error(transparent)]
+    Message(#[from] MessageError),
+    #[error(transparent)]
+    Scram(#[from] ScramError),
+    #[error(transparent)]
+    NotAdmitted(#[from] NotAdmitted),
+    /// The node's answer to a password or a token: see [`Security`](super::Security).
+    #[error("{0}")]
+    Rejected(String),
+    #[error("too many wrong passwords from this address: try again in {} s", .left.0.div_ceil(1_000))]
+    Throttled { left: Millis },
+    #[error("the password was changed during the login")]
+    PasswordChanged,
+    #[error("re-authentication cannot change the user")]
+    UserChanged,
+    #[error("the node has no random bytes: {0}")]
+    NoRandomness(getrandom::Error),
+}
 
 enum Stage {
     Idle,
@@ -109,7 +137,7 @@ impl<'a> Sasl<'a> {
                 context.answer(response.with_auth_bytes(reply.into()).with_session_lifetime_ms(lifetime_ms))
             }
             Err(reason) => {
-                self.fail(ApiKey::SaslAuthenticate, &reason).await;
+                self.fail(ApiKey::SaslAuthenticate, &reason.to_string()).await;
                 let response = response.with_error_message(Some(format!("Authentication failed: {reason}").into()));
                 Outcome::LoginFailed(Box::new(context.answer(response.with_error_code(error.code()))))
             }
@@ -120,7 +148,7 @@ impl<'a> Sasl<'a> {
         match self.step(message).await {
             Ok(reply) => Outcome::Bare(reply),
             Err(reason) => {
-                self.fail(ApiKey::SaslAuthenticate, &reason).await;
+                self.fail(ApiKey::SaslAuthenticate, &reason.to_string()).await;
                 Outcome::LoginFailed(Box::new(Outcome::Silence))
             }
         }
@@ -136,14 +164,14 @@ impl<'a> Sasl<'a> {
     }
 
     /// Takes one message of the client, and returns the server's.
-    async fn step(&mut self, message: &[u8]) -> Result<String, String> {
+    async fn step(&mut self, message: &[u8]) -> Result<String, LoginError> {
         if message.len() > KAFKA_LOGIN_BYTES_MAX {
-            return Err(format!("a SASL message has at most {KAFKA_LOGIN_BYTES_MAX} bytes"));
+            return Err(LoginError::MessageTooLong);
         }
         let Shared { broker, security, .. } = self.shared;
-        self.login.check_encrypted(&broker.metadata()).map_err(|reason| reason.to_string())?;
+        self.login.check_encrypted(&broker.metadata())?;
         let (mechanism, identity, reply) = match std::mem::replace(&mut self.stage, Stage::Idle) {
-            Stage::Idle => return Err("SaslHandshake has to come first".to_owned()),
+            Stage::Idle => return Err(LoginError::NoHandshake),
             Stage::Chosen(Mechanism::Scram(scram)) => return self.challenge(scram, message),
             Stage::Challenged(challenge) => {
                 let (identity, signature) = self.verify(&challenge, message).await?;
@@ -152,23 +180,25 @@ impl<'a> Sasl<'a> {
             Stage::Chosen(plain @ Mechanism::Plain) => {
                 let (user, password) = parse_plain(message)?;
                 self.claimed = Some(shown(user));
-                (plain, security.check_password(self.login.host, user, password).await?, String::new())
+                let checked = security.check_password(self.login.host, user, password).await;
+                (plain, checked.map_err(LoginError::Rejected)?, String::new())
             }
             Stage::Chosen(bearer @ Mechanism::OAuthBearer) => {
-                (bearer, security.check_token(parse_bearer(message)?).await?, String::new())
+                let checked = security.check_token(parse_bearer(message)?).await;
+                (bearer, checked.map_err(LoginError::Rejected)?, String::new())
             }
         };
         self.open_session(mechanism, identity).map(|()| reply)
     }
 
-    fn challenge(&mut self, mechanism: ScramMechanism, message: &[u8]) -> Result<String, String> {
-        let first = ClientFirst::parse(message).map_err(|error| error.to_string())?;
+    fn challenge(&mut self, mechanism: ScramMechanism, message: &[u8]) -> Result<String, LoginError> {
+        let first = ClientFirst::parse(message)?;
         self.claimed = Some(shown(&first.user));
         let access = &self.shared.broker.metadata().access;
-        let decoy = ScramCredential::decoy(mechanism, &access.decoy_seed.ok_or("logins are off")?.0, &first.user);
+        let decoy = ScramCredential::decoy(mechanism, &access.decoy_seed.ok_or(LoginError::LoginsOff)?.0, &first.user);
         let known = access.users.get(&first.user).and_then(|user| user.password.get(mechanism));
         let mut nonce = [0; 16];
-        getrandom::fill(&mut nonce).map_err(|error| format!("the node has no random bytes: {error}"))?;
+        getrandom::fill(&mut nonce).map_err(LoginError::NoRandomness)?;
         let challenge =
             first.challenge(known.cloned().unwrap_or(decoy), &format!("{:032x}", u128::from_be_bytes(nonce)));
         let reply = challenge.message.clone();
@@ -176,25 +206,19 @@ impl<'a> Sasl<'a> {
         Ok(reply)
     }
 
-    async fn verify(&self, challenge: &Challenge, message: &[u8]) -> Result<(Identity, String), String> {
+    async fn verify(&self, challenge: &Challenge, message: &[u8]) -> Result<(Identity, String), LoginError> {
         let (throttle, host, name) = (self.shared.security.throttle(), self.login.host, &challenge.first.user);
         pause(throttle.delay(host, Clock.now().mono)).await;
         if let Some(left) = throttle.blocked(host, name, Clock.now().mono) {
-            return Err(format!(
-                "too many wrong passwords from this address: try again in {} s",
-                left.0.div_ceil(1_000)
-            ));
+            return Err(LoginError::Throttled { left });
         }
-        let signature = challenge.verify(message).map_err(|error| {
-            throttle.failed(host, name, Clock.now().mono);
-            error.to_string()
-        })?;
+        let signature = challenge.verify(message).inspect_err(|_| throttle.failed(host, name, Clock.now().mono))?;
         let (metadata, proved) = (self.shared.broker.metadata(), &challenge.credential);
         let user = metadata.access.users.get(name).filter(|user| user.password.get(proved.mechanism) == Some(proved));
-        Ok((user.ok_or("the password was changed during the login")?.identity(), signature))
+        Ok((user.ok_or(LoginError::PasswordChanged)?.identity(), signature))
     }
 
-    fn open_session(&mut self, mechanism: Mechanism, identity: Identity) -> Result<(), String> {
+    fn open_session(&mut self, mechanism: Mechanism, identity: Identity) -> Result<(), LoginError> {
         let (metadata, now) = (self.shared.broker.metadata(), Clock.now());
         let token_expires = match &identity {
             Identity::External { name, expires, .. } => {
@@ -204,9 +228,9 @@ impl<'a> Sasl<'a> {
             Identity::Token(hash) => metadata.access.tokens.get(hash).map(|token| token.expires),
             _ => None,
         };
-        let user = self.login.subject(&metadata, &identity).map_err(|reason| reason.to_string())?.user;
+        let user = self.login.subject(&metadata, &identity)?.user;
         if self.session.as_ref().is_some_and(|session| session.user != user) {
-            return Err("re-authentication cannot change the user".to_owned());
+            return Err(LoginError::UserChanged);
         }
         // Clients put the lifetime into timers of 32 bits.
         let left = token_expires.map(|expires| expires.0.saturating_sub(now.wall.0).clamp(1, i32::MAX.into()));

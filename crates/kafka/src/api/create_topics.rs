@@ -170,7 +170,9 @@ fn assignments(topic: &CreatableTopic, view: &View) -> Result<Vec<Vec<NodeId>>, 
 
 /// Creates one topic.
 pub(crate) async fn create(call: &Arc<Call>, topic: NewTopic, deadline: Millis) -> Result<TopicId, Failure> {
-    let topic_id = new_topic_id().map_err(|error| (ResponseError::UnknownServerError, error))?;
+    let topic_id = new_topic_id().map_err(|error| {
+        (ResponseError::UnknownServerError, format!("the operating system returned no random bytes: {error}"))
+    })?;
     let NewTopic { name, partitions, replication_factor, assignments, config } = topic;
     let command = match assignments.is_empty() {
         true => Command::CreateTopic { name, topic_id, partitions, replication_factor, config },
@@ -220,9 +222,9 @@ pub(crate) fn deadline(timeout_ms: i32) -> Millis {
 }
 
 /// A random id (UUID version 4), as Kafka's are.
-fn new_topic_id() -> Result<TopicId, String> {
+fn new_topic_id() -> Result<TopicId, getrandom::Error> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| format!("the operating system returned no random bytes: {error}"))?;
+    getrandom::fill(&mut bytes)?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     Ok(TopicId(bytes))

@@ -109,7 +109,7 @@ impl Access {
     }
 
     fn check_api_token(&self, name: &str, grants: &[Grant]) -> Result<(), Refusal> {
-        auth::check_name(name).map_err(|reason| (ErrorCode::InvalidArgument, reason))?;
+        auth::check_name(name).map_err(|error| (ErrorCode::InvalidArgument, error.to_string()))?;
         if self.api_token(name).is_some() {
             let message = format!("the API token {name} already exists: revoke it, or choose another name");
             return Err((ErrorCode::AlreadyExists, message));

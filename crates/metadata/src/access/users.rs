@@ -74,7 +74,7 @@ impl Access {
         grants: &[Grant],
         password: &ScramRecord,
     ) -> Result<(), Refusal> {
-        auth::check_name(name).map_err(|reason| (ErrorCode::InvalidArgument, reason))?;
+        auth::check_name(name).map_err(|error| (ErrorCode::InvalidArgument, error.to_string()))?;
         if self.users.contains_key(name) {
             return Err((ErrorCode::AlreadyExists, format!("the user {name} already exists")));
         }

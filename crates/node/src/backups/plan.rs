@@ -73,7 +73,7 @@ impl<'a> Planner<'a> {
             }
             Restored::Vm(name) => {
                 let vm = self.saved.vm(name).ok_or_else(|| missing("VM", name, self.saved.vm_names.keys()))?;
-                metadata::valid_vm_name(&named(name)).map_err(invalid)?;
+                metadata::valid_vm_name(&named(name)).map_err(|error| invalid(error.to_string()))?;
                 if let Some(secret) = vm.spec.secrets().find(|secret| !self.here.secrets.contains_key(*secret)) {
                     return Err(refused(format!("VM {name} needs a secret: {}", metadata::no_secret(secret))));
                 }

@@ -53,8 +53,8 @@ const RULE_FIELDS: &[&str] =
 
 impl Rules {
     fn acls(&self) -> Result<Vec<Acl>, OpError> {
-        let host =
-            parse_host(self.host.as_deref().unwrap_or(WILDCARD)).map_err(|reason| OpError::field("host", reason))?;
+        let host = parse_host(self.host.as_deref().unwrap_or(WILDCARD))
+            .map_err(|error| OpError::field("host", error.to_string()))?;
         let permission = if self.deny { AclPermission::Deny } else { AclPermission::Allow };
         let named = [
             (ResourceType::Topic, self.topic.as_deref()),
@@ -70,7 +70,7 @@ impl Rules {
             for &operation in &operations {
                 let user = user_name(&self.user).to_owned();
                 let acl = Acl { user, resource_type, name: name.to_owned(), pattern_type, operation, permission, host };
-                acl.check().map_err(invalid)?;
+                acl.check().map_err(|error| invalid(error.to_string()))?;
                 acls.push(acl);
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use auth::acl::{Acl, AclFilter, PatternFilter, WILDCARD, parse_host};
+use auth::acl::{Acl, AclError, AclFilter, PatternFilter, WILDCARD, parse_host};
 use auth::limits::ACL_CHANGES_MAX;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use kafka_protocol::ResponseError;
@@ -72,7 +72,11 @@ pub(crate) async fn describe(call: Arc<Call>, context: Context, request: Describ
 pub(crate) async fn create(call: Arc<Call>, context: Context, request: CreateAclsRequest) -> Outcome {
     let (authorized, mut results) = (authorize(&call), Vec::new());
     for creations in request.creations.chunks(ACL_CHANGES_MAX) {
-        let check = |it| authorized.clone().and_then(|()| parse(it).map_err(|it| (ResponseError::InvalidRequest, it)));
+        let check = |it| {
+            authorized
+                .clone()
+                .and_then(|()| parse(it).map_err(|error| (ResponseError::InvalidRequest, error.to_string())))
+        };
         let checked: Vec<Result<Acl, Failure>> = creations.iter().map(check).collect();
         let acls: Vec<Acl> = checked.iter().flatten().cloned().collect();
         let created = match acls.is_empty() {
@@ -112,7 +116,16 @@ pub(crate) async fn delete(call: Arc<Call>, context: Context, request: DeleteAcl
     context.answer(DeleteAclsResponse::default().with_filter_results(results))
 }
 
-fn parse(creation: &AclCreation) -> Result<Acl, String> {
+/// Why an ACL or a filter in a request is invalid.
+#[derive(Debug, thiserror::Error)]
+enum InvalidAcl {
+    #[error("a principal is written {USER}NAME")]
+    Principal,
+    #[error(transparent)]
+    Value(#[from] AclError),
+}
+
+fn parse(creation: &AclCreation) -> Result<Acl, InvalidAcl> {
     let acl = Acl {
         user: user(&creation.principal)?,
         resource_type: creation.resource_type.try_into()?,
@@ -122,11 +135,12 @@ fn parse(creation: &AclCreation) -> Result<Acl, String> {
         permission: creation.permission_type.try_into()?,
         host: parse_host(&creation.host)?,
     };
-    acl.check().map(|()| acl)
+    acl.check()?;
+    Ok(acl)
 }
 
-fn user(principal: &str) -> Result<String, String> {
-    principal.strip_prefix(USER).map(str::to_owned).ok_or_else(|| format!("a principal is written {USER}NAME"))
+fn user(principal: &str) -> Result<String, InvalidAcl> {
+    principal.strip_prefix(USER).map(str::to_owned).ok_or(InvalidAcl::Principal)
 }
 
 /// A filter with a value that no ACL can have matches none.
@@ -135,7 +149,7 @@ fn matching(call: &Call, asked: &DeleteAclsFilter) -> Vec<Acl> {
     call.broker.metadata().acls.iter().filter(|acl| filter.matches(acl)).cloned().collect()
 }
 
-fn filter(asked: &DeleteAclsFilter) -> Result<AclFilter, String> {
+fn filter(asked: &DeleteAclsFilter) -> Result<AclFilter, InvalidAcl> {
     fn unless_any<T: TryFrom<i8>>(code: i8) -> Result<Option<T>, T::Error> {
         (code != ANY).then(|| code.try_into()).transpose()
     }

@@ -76,8 +76,8 @@ fn code_and_message(result: Result<(), Failure>) -> (i16, Option<StrBytes>) {
     result.map_or_else(|(error, message)| (error.code(), Some(message.into())), |()| (0, None))
 }
 
-pub(super) fn invalid_assignment(reason: impl Into<String>) -> Failure {
-    (ResponseError::InvalidReplicaAssignment, reason.into())
+pub(super) fn invalid_assignment(reason: impl ToString) -> Failure {
+    (ResponseError::InvalidReplicaAssignment, reason.to_string())
 }
 
 /// The nodes of an assignment.

@@ -86,7 +86,7 @@ async fn alter_user(call: &Arc<Call>, user: &str, alterations: Vec<Alteration<'_
     let for_admins = |denied| (ResponseError::from(denied), "log in as an admin to manage users".to_owned());
     call.caller.authorize_cluster().map_err(for_admins)?;
     let unacceptable = |reason| (ResponseError::UnacceptableCredential, reason);
-    auth::check_name(user).map_err(unacceptable)?;
+    auth::check_name(user).map_err(|error| unacceptable(error.to_string()))?;
     let (mut set, mut remove) = (Vec::<ScramCredential>::new(), Vec::new());
     for (code, upsertion) in alterations {
         let mechanism = ScramMechanism::ALL.into_iter().find(|it| code_of(*it) == code);
@@ -101,7 +101,7 @@ async fn alter_user(call: &Arc<Call>, user: &str, alterations: Vec<Alteration<'_
         };
         let credential =
             ScramCredential::from_salted_password(mechanism, salted_password, salt, iterations.cast_unsigned());
-        set.push(credential.map_err(unacceptable)?);
+        set.push(credential.map_err(|error| unacceptable(error.to_string()))?);
     }
     let command = Command::SetScramCredentials { user: user.to_owned(), set, remove };
     command_result(call, command, REQUEST_DEADLINE_DEFAULT).await.map(drop).map_err(|failure| match failure {

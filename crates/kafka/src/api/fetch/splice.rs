@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::protocol::Encodable;
 
+use crate::dispatch::EncodeError;
 use crate::parts::Parts;
 
 /// Since when lengths are varints, and structures end with their tagged fields.
@@ -19,23 +20,23 @@ pub(super) fn encode(
     batches: Vec<Vec<Bytes>>,
     version: i16,
     out: &mut Parts,
-) -> Result<(), String> {
+) -> Result<(), EncodeError> {
     let mut has_records = Vec::new();
     for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         has_records.push(partition.records.as_mut().is_some_and(|records| !std::mem::take(records).is_empty()));
     }
     if has_records.iter().filter(|has| **has).count() != batches.len() {
-        return Err("its partitions do not match its records".to_owned());
+        return Err(EncodeError::RecordsMismatch);
     }
     if batches.is_empty() {
-        return response.encode(&mut out.own, version).map_err(|error| error.to_string());
+        return response.encode(&mut out.own, version).map_err(EncodeError::codec);
     }
     let mut plain = BytesMut::with_capacity(size(&response, version)?);
-    response.encode(&mut plain, version).map_err(|error| error.to_string())?;
+    response.encode(&mut plain, version).map_err(EncodeError::codec)?;
     let ends = records_ends(response, version)?.into_iter().zip(has_records).filter(|(_, has)| *has);
     let (flexible, mut done) = (version >= FLEXIBLE_SINCE, 0);
     for ((end, _), batches) in ends.zip(batches) {
-        let length = i32::try_from(batches.iter().map(Bytes::len).sum::<usize>()).map_err(|error| error.to_string())?;
+        let length = i32::try_from(batches.iter().map(Bytes::len).sum::<usize>())?;
         if flexible {
             out.own.put_slice(&plain[done..end - 1]);
             put_varint(&mut out.own, length.unsigned_abs() + 1);
@@ -51,7 +52,7 @@ pub(super) fn encode(
 }
 
 /// Where the records of each partition end in the encoded response, if the partition has no tagged fields.
-fn records_ends(mut response: FetchResponse, version: i16) -> Result<Vec<usize>, String> {
+fn records_ends(mut response: FetchResponse, version: i16) -> Result<Vec<usize>, EncodeError> {
     let no_tags = usize::from(version >= FLEXIBLE_SINCE);
     // The response's only tagged field.
     response.node_endpoints.clear();
@@ -68,8 +69,8 @@ fn records_ends(mut response: FetchResponse, version: i16) -> Result<Vec<usize>,
     Ok(ends)
 }
 
-fn size(part: &impl Encodable, version: i16) -> Result<usize, String> {
-    part.compute_size(version).map_err(|error| error.to_string())
+fn size(part: &impl Encodable, version: i16) -> Result<usize, EncodeError> {
+    part.compute_size(version).map_err(EncodeError::codec)
 }
 
 fn put_varint(out: &mut BytesMut, mut value: u32) {
