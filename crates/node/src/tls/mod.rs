@@ -6,12 +6,13 @@
 mod files;
 mod names;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::{Millis, Wall};
 use metadata::AuthorityRecord;
 use operations::{CertificateReport, GetCertificate, ServedCertificate};
+use parking_lot::Mutex;
 use runtime::Clock;
 use tls::{Certificates, Identity};
 
@@ -19,8 +20,8 @@ use self::files::OwnFiles;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
-use crate::services::Services;
 use crate::vault::Vault;
+use workers::Services;
 
 pub use files::{TlsFileError, read_pem};
 
@@ -66,7 +67,7 @@ impl Renewer {
         let renewer = Arc::new(Mutex::new(self));
         let refresh = move || {
             let (renewer, vault) = (renewer.clone(), vault.clone());
-            tokio::task::spawn_blocking(move || renewer.lock().unwrap_or_else(PoisonError::into_inner).refresh(&vault))
+            tokio::task::spawn_blocking(move || renewer.lock().refresh(&vault))
         };
         let on_request = refresh.clone();
         services.answer(move |GetCertificate| {

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use iroh::endpoint::{Connection, SendStream, WriteError};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -96,7 +97,7 @@ impl Route {
     fn without_tcp(&self, reason: NoTcp) {
         // Once, not with each attempt: a firewall may be meant to stay as it is.
         if self.peer.set_tcp(self.lane, Err(reason.clone()))
-            && let Some(held_back) = self.shared.log.allow(&format!("tcp {}", self.peer.node))
+            && let Some(held_back) = self.shared.log.allow(format!("tcp {}", self.peer.node))
         {
             let reason = reason.to_string();
             tracing::info!(peer = %self.peer.node, reason, held_back, "sending bulk data over QUIC instead of TCP");
@@ -171,23 +172,19 @@ impl Window {
         Window { unconfirmed: Mutex::new(unconfirmed), opened: Notify::new(), confirmed: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Unconfirmed> {
-        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn into_inner(self) -> Unconfirmed {
-        self.unconfirmed.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.unconfirmed.into_inner()
     }
 
     async fn has_room(&self) {
-        while self.lock().bytes >= WINDOW_BYTES {
+        while self.unconfirmed.lock().bytes >= WINDOW_BYTES {
             self.confirmed.notified().await;
         }
     }
 
     /// Returns the frame's number.
     fn push(&self, body: Body) -> u64 {
-        let mut unconfirmed = self.lock();
+        let mut unconfirmed = self.unconfirmed.lock();
         if unconfirmed.frames.is_empty() {
             unconfirmed.since = Instant::now();
             self.opened.notify_one();
@@ -204,7 +201,7 @@ impl Window {
                 io::ErrorKind::UnexpectedEof => io::Error::other("the peer closed it"),
                 _ => error,
             })?;
-            let mut unconfirmed = self.lock();
+            let mut unconfirmed = self.unconfirmed.lock();
             unconfirmed.since = Instant::now();
             while unconfirmed.first < due {
                 let body = unconfirmed.frames.pop_front().ok_or_else(|| io::Error::other("a receipt is invalid"))?;
@@ -219,7 +216,7 @@ impl Window {
     /// Fails once a receipt is overdue. The kernel would try for a quarter of an hour.
     async fn watch(&self, silence_max: Duration) -> io::Result<Infallible> {
         loop {
-            let since = Some(self.lock()).filter(|it| !it.frames.is_empty()).map(|it| it.since);
+            let since = Some(self.unconfirmed.lock()).filter(|it| !it.frames.is_empty()).map(|it| it.since);
             match since {
                 None => self.opened.notified().await,
                 Some(since) if since.elapsed() < silence_max => sleep_until(since + silence_max).await,
