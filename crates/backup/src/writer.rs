@@ -1,8 +1,10 @@
 //! One backup in the making. It relies on a chunk of the store only if that has the size that it was written with.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::codec::blocking;
 use crate::lock::Lock;
@@ -36,7 +38,7 @@ impl Repository {
         work: impl FnOnce(Arc<Writer>) -> F,
     ) -> std::result::Result<T, E> {
         let work = async {
-            let listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
+            let listed = if full { BTreeMap::new() } else { self.store.chunks.lock().await? };
             let chunks = Mutex::new(Chunks { listed, ..Chunks::default() });
             work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: AtomicU64::new(0) })).await
         };
@@ -47,7 +49,7 @@ impl Repository {
 impl Writer {
     /// Allows the chunks of an earlier backup to be reused.
     pub fn build_on(&self, previous: &Backup) {
-        let Chunks { listed, sound, .. } = &mut *self.chunks();
+        let Chunks { listed, sound, .. } = &mut *self.chunks.lock();
         sound.extend(previous.sizes().filter(|(id, bytes)| listed.get(id) == Some(bytes)));
     }
 
@@ -64,7 +66,7 @@ impl Writer {
         let packed = blocking(move || codec.pack(&plain)).await;
         let bytes = packed.len() as u64;
         let listed = {
-            let mut chunks = self.chunks();
+            let mut chunks = self.chunks.lock();
             chunks.sound.insert(id, bytes);
             chunks.used.insert(id, bytes);
             chunks.listed.insert(id, bytes)
@@ -78,7 +80,7 @@ impl Writer {
 
     /// Takes over a chunk of an earlier backup; false if the store no longer has it whole.
     pub fn reuse(&self, id: ChunkId) -> bool {
-        let mut chunks = self.chunks();
+        let mut chunks = self.chunks.lock();
         let bytes = chunks.sound.get(&id).copied();
         chunks.used.extend(bytes.map(|bytes| (id, bytes)));
         bytes.is_some()
@@ -86,12 +88,12 @@ impl Writer {
 
     /// The chunks that the backup needs so far.
     pub fn used(&self) -> Vec<ChunkId> {
-        self.chunks().used.keys().copied().collect()
+        self.chunks.lock().used.keys().copied().collect()
     }
 
     /// Begins the backup again, as if the store did not have the `damaged` chunks.
     pub fn start_over(&self, damaged: impl Iterator<Item = ChunkId>) {
-        let mut chunks = self.chunks();
+        let mut chunks = self.chunks.lock();
         chunks.used.clear();
         for id in damaged {
             chunks.listed.remove(&id);
@@ -105,14 +107,10 @@ impl Writer {
     /// The store's.
     pub async fn finish(&self, summary: Summary, contents: Vec<u8>) -> Result<Summary> {
         let summary = Summary { added_bytes: self.added_bytes.load(Ordering::Relaxed), ..summary };
-        let (chunks, chunk_bytes) = std::mem::take(&mut self.chunks().used).into_iter().unzip();
+        let (chunks, chunk_bytes) = std::mem::take(&mut self.chunks.lock().used).into_iter().unzip();
         let backup = Backup { summary: summary.clone(), chunks, chunk_bytes, contents };
         let codec = self.repository.codec.clone();
         self.repository.store.put(&file::path(&summary.name), blocking(move || backup.encode(&codec)).await).await?;
         Ok(summary)
-    }
-
-    fn chunks(&self) -> MutexGuard<'_, Chunks> {
-        self.chunks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -110,7 +110,7 @@ impl ClusterRecord {
 }
 
 /// Updates the record while the node runs.
-pub(crate) struct Keeper {
+pub(crate) struct ClusterRecordWriter {
     data: Arc<DataDir>,
     /// Held while it is written, so that what is written last is the whole of it.
     record: Arc<Mutex<ClusterRecord>>,
@@ -121,10 +121,10 @@ pub(crate) struct Keeper {
     mode: AccessMode,
 }
 
-impl Keeper {
-    pub fn new(data: Arc<DataDir>, record: ClusterRecord) -> Keeper {
+impl ClusterRecordWriter {
+    pub fn new(data: Arc<DataDir>, record: ClusterRecord) -> ClusterRecordWriter {
         let (formed, version) = (record.formed, record.cluster_version);
-        Keeper {
+        ClusterRecordWriter {
             data,
             enforced_at: record.enforced_at,
             mode: AccessMode::Off,
@@ -178,7 +178,7 @@ impl Keeper {
             return;
         }
         self.version = active;
-        // It ends with the keeper: the directory is not held for it.
+        // It ends with the writer: the directory is not held for it.
         let (data, record) = (Arc::downgrade(&self.data), self.record.clone());
         let task = move |context: TaskContext| {
             let written = write_version(data.clone(), record.clone(), active);
@@ -326,7 +326,7 @@ impl DataDir {
         let boot = match std::fs::read("/proc/sys/kernel/random/boot_id") {
             Ok(boot) => boot,
             // Then each process has a name of its own: a restart waits until the connections of the one before have ended.
-            Err(_) => crate::formation::random::<16>()?.to_vec(),
+            Err(_) => crate::random::bytes::<16>()?.to_vec(),
         };
         let parts: Vec<u64> = [file.dev(), file.ino()].into_iter().chain(boot.into_iter().map(u64::from)).collect();
         Ok(base::hash64(&parts))
@@ -538,8 +538,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let data = Arc::new(DataDir::open(dir.path()).expect("opens"));
         let tree = Supervisor::new(tokio::runtime::Handle::current());
-        let mut keeper = Keeper::new(data.clone(), record());
-        keeper.at_version(ClusterVersion(3), &tree);
+        let mut writer = ClusterRecordWriter::new(data.clone(), record());
+        writer.at_version(ClusterVersion(3), &tree);
         tokio::time::timeout(PATIENCE, written(&tree)).await.expect("in time");
         let kept = data.load().expect("readable").expect("there");
         let can = |max: u16| VersionRange { min: ClusterVersion(1), max: ClusterVersion(max) };
@@ -563,8 +563,8 @@ mod tests {
         // In its place is something that is not replaced.
         std::fs::create_dir(&path).expect("made");
         let tree = Supervisor::new(tokio::runtime::Handle::current());
-        let mut keeper = Keeper::new(data.clone(), record());
-        keeper.at_version(ClusterVersion(3), &tree);
+        let mut writer = ClusterRecordWriter::new(data.clone(), record());
+        writer.at_version(ClusterVersion(3), &tree);
         let waited = tokio::time::timeout(RECORD_RETRY / 2, written(&tree)).await;
         assert!(waited.is_err(), "it cannot be written, and yet it ended");
         assert_eq!(tree.list()[0].name, "record/version/3");

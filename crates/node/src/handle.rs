@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, SessionId};
 use engine::{Engines, LeaderInfo, Reply, Request, RequestError, Target};
 use kafka::{PartitionReader, PendingReply};
 use metadata::{Command, CommandResult, Metadata};
+use parking_lot::RwLock;
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+use crate::shared::Shared;
 
 /// Requests handed over and not yet seen by the core; above it they are answered "busy".
 pub(crate) const REQUEST_QUEUE: usize = 8_192;
@@ -22,47 +25,23 @@ pub(crate) struct CoreRequest {
     pub reply: oneshot::Sender<Result<Reply, RequestError>>,
 }
 
-/// What the core's driver gives out for all to see.
+/// The parts of the core's state that its driver publishes.
+#[derive(Default)]
 pub(crate) struct Views {
     /// Who this node is, once that is known.
     pub place: OnceLock<(NodeId, ClusterId)>,
     /// Which process of this node this is, once that is known.
     pub process: OnceLock<Incarnation>,
-    pub logins: crate::access::Logins,
-    /// The certificates of all listeners.
-    pub acceptor: tls::Acceptor,
     /// Counts changes of metadata and leaders.
     pub changes: watch::Sender<u64>,
     /// How many wait for the next state of the cluster.
     looking: AtomicUsize,
     /// Wakes the core when the first one does.
     looks: Notify,
-    pub issuer: crate::sso::CurrentIssuer,
-    pub audit: crate::audit::Backlog,
     leaders: RwLock<BTreeMap<GroupId, LeaderInfo>>,
     unreachable: RwLock<BTreeSet<NodeId>>,
     lagging: RwLock<BTreeSet<(GroupId, NodeId)>>,
     readers: RwLock<BTreeMap<GroupId, Arc<PartitionReader>>>,
-}
-
-impl Default for Views {
-    fn default() -> Views {
-        Views {
-            place: OnceLock::new(),
-            process: OnceLock::new(),
-            logins: Default::default(),
-            acceptor: tls::Acceptor::with_clock(|| Clock.now().wall),
-            changes: watch::Sender::new(0),
-            looking: AtomicUsize::new(0),
-            looks: Notify::new(),
-            issuer: Default::default(),
-            audit: Default::default(),
-            leaders: RwLock::default(),
-            unreachable: RwLock::default(),
-            lagging: RwLock::default(),
-            readers: RwLock::default(),
-        }
-    }
 }
 
 impl Views {
@@ -91,55 +70,55 @@ impl Views {
     }
 
     pub fn set_leaders(&self, changed: Vec<LeaderInfo>) {
-        let mut leaders = self.leaders.write().unwrap_or_else(PoisonError::into_inner);
+        let mut leaders = self.leaders.write();
         leaders.extend(changed.into_iter().map(|info| (info.group, info)));
         drop(leaders);
         self.changed();
     }
 
     pub fn set_unreachable(&self, nodes: BTreeSet<NodeId>) {
-        *self.unreachable.write().unwrap_or_else(PoisonError::into_inner) = nodes;
+        *self.unreachable.write() = nodes;
         self.changed();
     }
 
     pub fn set_lagging(&self, replicas: BTreeSet<(GroupId, NodeId)>) {
-        *self.lagging.write().unwrap_or_else(PoisonError::into_inner) = replicas;
+        *self.lagging.write() = replicas;
     }
 
     pub fn lags(&self, group: GroupId, node: NodeId) -> bool {
-        self.lagging.read().unwrap_or_else(PoisonError::into_inner).contains(&(group, node))
+        self.lagging.read().contains(&(group, node))
     }
 
     /// Whether a node is heard of.
     pub fn is_up(&self, node: NodeId) -> bool {
-        !self.unreachable.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
+        !self.unreachable.read().contains(&node)
     }
 
     pub fn reader(&self, group: GroupId) -> Option<Arc<PartitionReader>> {
-        self.readers.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        self.readers.read().get(&group).cloned()
     }
 
     pub fn reader_or_new(&self, group: GroupId) -> Arc<PartitionReader> {
         if let Some(reader) = self.reader(group) {
             return reader;
         }
-        let mut readers = self.readers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.write();
         readers.entry(group).or_default().clone()
     }
 
     /// The partition is gone: those who wait on its reader are woken and find it so.
     pub fn remove(&self, group: GroupId) {
-        if let Some(reader) = self.readers.write().unwrap_or_else(PoisonError::into_inner).remove(&group) {
+        if let Some(reader) = self.readers.write().remove(&group) {
             reader.close();
         }
     }
 
     pub fn forget_leader(&self, group: GroupId) {
-        self.leaders.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.leaders.write().remove(&group);
     }
 
     fn leader(&self, group: GroupId) -> Option<LeaderInfo> {
-        self.leaders.read().unwrap_or_else(PoisonError::into_inner).get(&group).copied()
+        self.leaders.read().get(&group).copied()
     }
 }
 
@@ -159,6 +138,7 @@ pub struct NodeHandle {
     /// One for each engine.
     pub(crate) queues: Arc<[mpsc::Sender<CoreRequest>]>,
     pub(crate) views: Arc<Views>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) metadata: watch::Receiver<Arc<Metadata>>,
 }
 
@@ -201,6 +181,18 @@ impl NodeHandle {
     /// The same with a deadline from now.
     pub fn request_within(&self, within: Millis, target: Target, request: Request) -> PendingReply {
         self.request(target, Clock.now().mono.plus(within), request)
+    }
+
+    /// Returns when the core says that the node is ready.
+    pub(crate) async fn becomes_ready(self) {
+        loop {
+            if let Ok(Reply::Status(status)) = self.request_within(Millis(1_000), Target::Here, Request::Status).await
+                && status.ready
+            {
+                return;
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
     }
 
     /// Has a command applied to the cluster's state. A refusal is an error.

@@ -2,9 +2,9 @@
 //! ends unasked, the node ends with the reason.
 
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use runtime::{Supervisor, TaskFailure, TaskSpec};
 
 use crate::error::NodeError;
@@ -17,7 +17,7 @@ where
     let body = Mutex::new(Some(Box::pin(body)));
     let spec = TaskSpec::new(name).critical().intensity(0, Duration::from_secs(1));
     let task = move |context: runtime::TaskContext| {
-        let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let body = body.lock().take();
         async move {
             let Some(body) = body else { return Err(TaskFailure::new("it cannot be started a second time")) };
             tokio::select! {
@@ -29,4 +29,12 @@ where
     supervisor
         .start(spec, task)
         .map_err(|error| NodeError::Start { what: "a task", reason: format!("{name}: {error}") })
+}
+
+pub(crate) fn async_runtime() -> Result<tokio::runtime::Runtime, NodeError> {
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .thread_name("muster")
+        .build()
+        .map_err(|error| NodeError::Start { what: "the async runtime", reason: error.to_string() })
 }

@@ -1,5 +1,5 @@
 //! `muster recover`: the majority is gone for good, and this node's data directory is to be the whole cluster
-//! (docs/contribute/design/recovery.md). Works on a directory that no process runs on, and holds its lock meanwhile.
+//! (docs/contribute/design/membership.md). Works on a directory that no process runs on, and holds its lock meanwhile.
 //!
 //! The new journal is written beside the old one, which is only read. The record of the cluster names the one that counts:
 //! replacing that file is the moment at which the recovery happens, as a whole or not at all.
@@ -19,7 +19,6 @@ pub use report::{Comparison, LogReport, MemberReport, PartitionReport, Report, c
 
 use crate::data_dir::{ClusterRecord, DataDir, Recovery};
 use crate::error::NodeError;
-use crate::formation;
 use crate::journals::Journals;
 
 /// A data directory that was looked into, locked until this is dropped.
@@ -103,7 +102,7 @@ impl Inspection {
         let journals = Journals::find(&new, self.journals.engines)?;
         journals.create()?;
         let store = self.data.store_in(&new)?;
-        let recovery = RecoveryId(formation::random()?);
+        let recovery = RecoveryId(crate::random::bytes()?);
         let state = engine::offline::recover(
             &self.survivor,
             WAL_SEGMENT_BYTES,

@@ -1,15 +1,16 @@
 //! The threads that own the cores: their start, and what their end means.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use engine::{CoreConfig, EngineId, Event, NodeCore};
+use parking_lot::Mutex;
 use runtime::{CancellationToken, Clock, Registry, Supervisor, spawn_punctual_thread};
 use tokio::sync::{mpsc, oneshot};
 use transport::{Inboxes, Transport};
 
 use super::QUEUE;
 use crate::disk::Disk;
-use crate::driver::{Departed, Driver, End, NodeSinks, Post, Sinks, Sources};
+use crate::driver::{Departed, Driver, End, EngineMailboxes, NodeSinks, Sinks, Sources};
 use crate::error::NodeError;
 use crate::handle::{CoreRequest, NodeHandle};
 use crate::journals::Journals;
@@ -55,7 +56,7 @@ impl Wiring<'_> {
                 views: self.handle.views.clone(),
                 supervisor: self.supervisor.clone(),
                 turns: Turns::new(self.registry),
-                post: Post { from: engine, mailboxes: mailboxes.clone() },
+                mailboxes: EngineMailboxes { from: engine, senders: mailboxes.clone() },
                 node,
             };
             let vms = vms.unwrap_or_else(|| mpsc::channel(1).1);
@@ -81,7 +82,7 @@ pub(super) fn start_cores(
         let report = move |end| {
             supervisor.expect_failures();
             // The node may be stopping already.
-            let _ = ended.lock().unwrap_or_else(PoisonError::into_inner).take().map(|ended| ended.send(end));
+            let _ = ended.lock().take().map(|ended| ended.send(end));
             others.cancel();
         };
         start_core(engine, handle.clone(), stop.clone(), report).map_err(|error| {

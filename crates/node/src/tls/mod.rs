@@ -1,7 +1,7 @@
 //! Keeps the certificates of this node's listeners current.
 //!
 //! Every member can open the authority's key, so a node issues its own certificate, also without a quorum. That certificate's
-//! key exists only in memory. docs/contribute/design/tls.md has the reasons.
+//! key exists only in memory. docs/contribute/design/security.md has the reasons.
 
 mod files;
 mod names;
@@ -101,7 +101,7 @@ impl Renewer {
             authorities: metadata.authorities.iter().map(|authority| authority.certificate.clone()).collect(),
         };
         if certificates != self.installed {
-            match self.handle.views.acceptor.install(certificates.clone()) {
+            match self.handle.shared.acceptor.install(certificates.clone()) {
                 Ok(()) => self.installed = certificates,
                 Err(error) => problems.push(error.to_string()),
             }
