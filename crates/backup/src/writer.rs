@@ -38,7 +38,7 @@ impl Repository {
         work: impl FnOnce(Arc<Writer>) -> F,
     ) -> std::result::Result<T, E> {
         let work = async {
-            let listed = if full { BTreeMap::new() } else { self.store.chunks.lock().await? };
+            let listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
             let chunks = Mutex::new(Chunks { listed, ..Chunks::default() });
             work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: AtomicU64::new(0) })).await
         };
