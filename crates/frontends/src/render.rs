@@ -63,16 +63,10 @@ fn csv(spec: &Spec, value: &Value) -> String {
 /// An output, or one item of a stream, as text without a newline at its end; empty if there is nothing to print.
 #[must_use]
 pub fn output(spec: &Spec, value: &Value, format: Format) -> String {
-    match (format, spec.human) {
-        (Format::Human, Human::Fields) => rpc::human::fields(value),
-        (Format::Human, Human::Record(columns)) => rpc::human::record(columns, value),
-        (Format::Human, Human::Text(text) | Human::Bytes { text, .. }) => text(value),
-        (Format::Human, Human::Table { rows, columns, empty }) => match value.pointer(rows).and_then(Value::as_array) {
-            Some(rows) if !rows.is_empty() => rpc::human::json_table(columns, rows),
-            _ => empty.to_owned(),
-        },
+    match format {
+        Format::Human => spec.text(value),
         _ if spec.streams => Items::default().render(spec.output(), value, format),
-        (Format::Csv, _) => csv(spec, value),
+        Format::Csv => csv(spec, value),
         _ => document(value, format),
     }
 }

@@ -7,7 +7,7 @@ use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::Format;
 use operations::Ports;
-use rpc::{Human, OpError, Registry, Spec};
+use rpc::{OpError, Registry, Spec};
 use serde_json::Value;
 
 use crate::client::{Answer, Client};
@@ -102,11 +102,10 @@ pub(crate) fn show(client: &Client, spec: &Spec, input: &Value, format: Format) 
     match client.call(spec, input)? {
         Answer::Value(first) => {
             let value = frontends::pages::whole(spec, input, first, |input| client.value(spec, input))?;
-            match spec.human {
-                Human::Bytes { bytes, .. } if format == Format::Human && !terminal::is_read_by_a_person() => {
-                    terminal::write(&bytes(&value)).map_err(cannot_print)?;
-                }
-                _ => print(&value)?,
+            let wants_bytes = format == Format::Human && !terminal::is_read_by_a_person();
+            match spec.bytes(&value).filter(|_| wants_bytes) {
+                Some(bytes) => terminal::write(&bytes).map_err(cannot_print)?,
+                None => print(&value)?,
             }
             if let Some(rest) = frontends::pages::rest(spec, &value).filter(|_| format == Format::Human) {
                 terminal::complain(&rest);

@@ -10,10 +10,9 @@ use futures::future::{ready, try_join_all};
 use futures::stream::{iter, once, select_all, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use rpc::{Call, Example, Human, Local, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Local, Method, OpError, Operation, Permission, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{latest, moment};
@@ -67,7 +66,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .words(&["audit"])
         .local(&[("since", Local::Time), ("until", Local::Time)])
         .short(&[("follow", 'f'), ("tail", 'n')])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<AuditRecord>, OpError> {
@@ -176,15 +175,19 @@ fn decode(record: RecordView) -> Result<AuditRecord, OpError> {
     })
 }
 
-fn text(item: &Value) -> String {
-    let Ok(AuditRecord { time_ms, entry, count, .. }) = AuditRecord::deserialize(item) else {
-        return rpc::human::text(item);
-    };
+fn text(record: AuditRecord) -> String {
+    let AuditRecord { time_ms, entry, count, .. } = record;
     let time = Timestamp::from_second(time_ms / 1_000).unwrap_or_default();
-    let (outcome, who) = (rpc::human::text(&item["outcome"]), entry.who.as_deref().unwrap_or("-"));
+    let outcome = match entry.outcome {
+        AuditOutcome::Ok => "ok",
+        AuditOutcome::Refused => "refused",
+        AuditOutcome::Failed => "failed",
+        AuditOutcome::Unknown => "unknown",
+    };
+    let who = entry.who.as_deref().unwrap_or("-");
     let from = entry.from.as_deref().unwrap_or("-");
     let what = format!("{} {}", entry.action, entry.objects.join(", "));
     let reason = entry.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
     let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
-    rpc::human::one_line(&format!("{time}  {outcome:7}  {who:16}  {from:15}  {}{reason}{times}", what.trim_end()))
+    human::one_line(&format!("{time}  {outcome:7}  {who:16}  {from:15}  {}{reason}{times}", what.trim_end()))
 }

@@ -7,7 +7,7 @@ use engine::{NodeStatus, Reply, Request, RequestError, Target};
 use futures::FutureExt;
 use futures::future::{Either, join_all, select};
 use metadata::{Command, CommandResult, Metadata, NodeRecord, OnceKey};
-use rpc::{Call, OpError};
+use rpc::{Call, OpError, human};
 
 use crate::Ports;
 use crate::limits::API_LIST_BYTES_MAX;
@@ -242,9 +242,13 @@ pub(crate) fn moment(field: &str, text: &str, now: Wall) -> Result<i64, OpError>
 }
 
 /// Milliseconds since 1970 as a time in UTC.
-pub(crate) fn time_text(time_ms: &serde_json::Value) -> String {
-    let time = time_ms.as_i64().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    time.map_or_else(|| rpc::human::text(time_ms), |time| format!("{time:.3}"))
+pub(crate) fn time_text(time_ms: i64) -> String {
+    jiff::Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
+/// One line for each note, to be appended to a text.
+pub(crate) fn notes_text(notes: &[String]) -> String {
+    notes.iter().map(|note| format!("\nnote: {}", human::one_line(note))).collect()
 }
 
 pub(crate) fn unexpected() -> OpError {

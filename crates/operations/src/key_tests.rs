@@ -305,11 +305,10 @@ fn text_that_json_would_bloat_or_a_terminal_obey_comes_in_base64() {
         let got = world.value("kv.get", json!({ "key": "a" })).unwrap();
         assert_eq!(got["encoding"], encoding, "{got}");
         let registry = crate::registry().unwrap();
-        let rpc::Human::Bytes { text, bytes: exact } = registry.get("kv.get").unwrap().spec().human else {
-            panic!("it is not shown as bytes");
-        };
-        assert_eq!(exact(&got), bytes);
-        assert_eq!(text(&got).starts_with("(base64) "), encoding == "base64", "people cannot tell: {}", text(&got));
+        let spec = registry.get("kv.get").unwrap().spec();
+        assert_eq!(spec.bytes(&got).unwrap(), bytes);
+        let text = spec.text(&got);
+        assert_eq!(text.starts_with("(base64) "), encoding == "base64", "people cannot tell: {text}");
     }
 }
 

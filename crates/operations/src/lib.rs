@@ -31,6 +31,7 @@ mod lock;
 mod manifest;
 mod moves;
 mod node;
+pub mod outputs;
 mod ports;
 mod process;
 mod redact;

@@ -5,8 +5,7 @@ use futures::StreamExt;
 use metadata::Metadata;
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{NodeAnswer, ask_every_node};
@@ -14,7 +13,7 @@ use crate::common::{NodeAnswer, ask_every_node};
 const LOOK_PAUSE: Millis = Millis(1_000);
 
 /// How far a move is.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Progress {
     /// Time since the call began.
     elapsed_ms: u64,
@@ -73,6 +72,6 @@ pub(crate) fn backlog(asked: &[NodeAnswer], is_moving: impl Fn(GroupId) -> bool)
     }
 }
 
-pub(crate) fn text(progress: &Value) -> String {
-    format!("{:>6}  {}", human::duration(progress["elapsed_ms"].as_u64().unwrap_or(0)), human::text(&progress["state"]))
+pub(crate) fn text(progress: Progress) -> String {
+    format!("{:>6}  {}", human::duration(progress.elapsed_ms), human::one_line(&progress.state))
 }

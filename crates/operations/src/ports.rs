@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use metadata::Metadata;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// Everything that handlers work with.
 pub struct Ports {
@@ -50,7 +50,7 @@ pub enum ConsoleFrom {
 }
 
 /// One line of a console.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleLine {
     /// Offset of its record in the console's topic.
     pub offset: i64,
@@ -86,7 +86,7 @@ pub trait Random: Send + Sync {
 }
 
 /// One task of a node's supervision tree.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TaskView {
     /// Its place in the tree, such as `transport/peer/2`.
     pub path: String,

@@ -239,15 +239,7 @@ impl World {
     pub fn shown(self: &Arc<Self>, operation: &str, input: Value) -> String {
         let value = self.value(operation, input).unwrap();
         let registry = crate::registry().unwrap();
-        match registry.get(operation).unwrap().spec().human {
-            rpc::Human::Fields => rpc::human::fields(&value),
-            rpc::Human::Record(columns) => rpc::human::record(columns, &value),
-            rpc::Human::Text(text) | rpc::Human::Bytes { text, .. } => text(&value),
-            rpc::Human::Table { rows, columns, empty } => match value.pointer(rows).and_then(Value::as_array) {
-                Some(rows) if !rows.is_empty() => rpc::human::json_table(columns, rows),
-                _ => empty.into(),
-            },
-        }
+        registry.get(operation).unwrap().spec().text(&value)
     }
 }
 

@@ -208,7 +208,12 @@ fn the_version_has_a_command_of_its_own_that_asks_the_leader() {
 #[test]
 fn nodes_that_keep_the_version_from_rising_are_named() {
     let text = |held_at: Value, waits_for: Value| {
-        crate::cluster::version::text(&json!({ "active": 1, "held_at": held_at, "waits_for": waits_for }))
+        let registry = crate::registry().unwrap();
+        registry
+            .get("cluster.version")
+            .unwrap()
+            .spec()
+            .text(&json!({ "active": 1, "held_at": held_at, "waits_for": waits_for }))
     };
     let waits = "cluster version: 1 (rises once a, b support a newer one: upgrade muster there)";
     assert_eq!(text(Value::Null, json!(["a", "b"])), waits);
@@ -563,4 +568,14 @@ fn a_node_that_leaves_already_is_replaced_and_said_again_once_it_is_gone_that_is
 #[test]
 fn operations_agree_with_their_schemas() {
     crate::registry().unwrap().check_schemas().unwrap();
+}
+
+#[test]
+fn a_vm_of_an_older_node_is_shown_with_its_phase() {
+    let mut vm = World::new(1).value("vm.create", json!({ "name": "web" })).unwrap();
+    // Release 0.1.0 has neither field.
+    vm.as_object_mut().unwrap().retain(|field, _| field != "state" && field != "failover");
+    vm["phase"] = "Stopped".into();
+    let registry = crate::registry().unwrap();
+    assert_eq!(registry.get("vm.start").unwrap().spec().text(&vm), "vm web will start (now Stopped)");
 }

@@ -1,5 +1,8 @@
 //! Text for people: tables, durations, sizes. Whatever the values hold, a row stays one line that can be read.
 
+use std::collections::BTreeMap;
+
+use serde::Serialize;
 use serde_json::Value;
 use unicode_width::UnicodeWidthChar;
 
@@ -39,6 +42,19 @@ pub fn json_table(columns: &[Column], rows: &[Value]) -> String {
         .map(|row| columns.iter().map(|column| cell(row.pointer(column.pointer), column.cell)).collect())
         .collect();
     table(&header, &rows)
+}
+
+/// A table drawn from typed rows.
+#[must_use]
+pub fn table_of<T: Serialize>(columns: &[Column], rows: &[T]) -> String {
+    let rows: Vec<Value> = rows.iter().map(|row| serde_json::to_value(row).unwrap_or_default()).collect();
+    json_table(columns, &rows)
+}
+
+/// One line for each column that has a value in a typed output.
+#[must_use]
+pub fn record_of<T: Serialize>(columns: &[Column], output: &T) -> String {
+    record(columns, &serde_json::to_value(output).unwrap_or_default())
 }
 
 /// One line for each field of an object that has a value.
@@ -85,6 +101,25 @@ pub fn text(value: &Value) -> String {
             .join(" "),
         other => other.to_string(),
     }
+}
+
+/// A list in one line: `a,b`.
+#[must_use]
+pub fn list(items: &[String]) -> String {
+    one_line(&items.join(","))
+}
+
+/// A map in one line: `a=1 b=2`.
+#[must_use]
+pub fn pairs(map: &BTreeMap<String, String>) -> String {
+    let pairs: Vec<String> = map.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    one_line(&pairs.join(" "))
+}
+
+/// An optional value in one line, or `absent`.
+#[must_use]
+pub fn optional(value: Option<impl ToString>, absent: &str) -> String {
+    value.map_or_else(|| absent.to_owned(), |value| one_line(&value.to_string()))
 }
 
 /// The text in one line, with everything escaped that would move the cursor.

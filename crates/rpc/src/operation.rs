@@ -1,5 +1,6 @@
 //! An operation: its spec and its handler.
 
+use std::any::TypeId;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::render::Renderer;
 use crate::schema::Schemas;
 use crate::spec::{Example, FollowUp, Human, Idempotency, Limits, Method, Pages, Permission, Route, Scope, Spec};
 use crate::{Clock, Guard, Once, OpError, Principal, validate};
@@ -73,7 +75,7 @@ impl<C: Send + Sync + 'static> Operation<C> {
         F: Fn(Call<C>, I) -> Fut + Copy + Send + Sync + 'static,
         Fut: Future<Output = Result<O, OpError>> + Send + 'static,
     {
-        let spec = spec(name, summary, route, Schemas::new(I::json_schema, O::json_schema), false);
+        let spec = spec(name, summary, route, Schemas::new(I::json_schema, O::json_schema), TypeId::of::<O>(), false);
         let bind: Bind<C> = Box::new(move |value| {
             let input: I = serde_json::from_value(value)?;
             let prepared: Prepared<C> = Box::new(move |call| {
@@ -97,7 +99,7 @@ impl<C: Send + Sync + 'static> Operation<C> {
         F: Fn(Call<C>, I) -> Fut + Copy + Send + Sync + 'static,
         Fut: Future<Output = Result<Typed<T>, OpError>> + Send + 'static,
     {
-        let spec = spec(name, summary, route, Schemas::new(I::json_schema, T::json_schema), true);
+        let spec = spec(name, summary, route, Schemas::new(I::json_schema, T::json_schema), TypeId::of::<T>(), true);
         let bind: Bind<C> = Box::new(move |value| {
             let input: I = serde_json::from_value(value)?;
             let prepared: Prepared<C> = Box::new(move |call| {
@@ -274,6 +276,29 @@ impl<C: Send + Sync + 'static> Operation<C> {
         self.spec.human = human;
         self
     }
+
+    /// The operation's own text for its output, or for each item of its stream.
+    ///
+    /// The text ends without a newline, and is not printed if it is empty. `render` escapes control characters where needed.
+    #[must_use]
+    pub fn text<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> String) -> Self {
+        self.spec.text_renderer = Some(Renderer::new(render));
+        self
+    }
+
+    /// Like [`Operation::text`], but escapes all control characters in the text except newlines and tabs.
+    #[must_use]
+    pub fn escaped_text<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> String) -> Self {
+        self.spec.text_renderer = Some(Renderer::new(move |output: O| crate::human::many_lines(&render(output))));
+        self
+    }
+
+    /// The bytes that the output stands for. They replace the text where standard output is a file or a pipe.
+    #[must_use]
+    pub fn bytes<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> Vec<u8>) -> Self {
+        self.spec.bytes_renderer = Some(Renderer::new(render));
+        self
+    }
 }
 
 fn spec(
@@ -281,6 +306,7 @@ fn spec(
     summary: &'static str,
     (method, path): (Method, &'static str),
     schemas: Schemas,
+    output_type: TypeId,
     streams: bool,
 ) -> Spec {
     Spec {
@@ -313,6 +339,9 @@ fn spec(
         trailing: None,
         local: &[],
         human: Human::Fields,
+        output_type,
+        text_renderer: None,
+        bytes_renderer: None,
     }
 }
 

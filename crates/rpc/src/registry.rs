@@ -55,8 +55,8 @@ impl<C: Send + Sync + 'static> Registry<C> {
     /// Checks each operation against its schemas. This generates all of them, so a test calls it, and not every start.
     ///
     /// # Errors
-    /// If a schema is not a plain object, a path or a positional argument names a missing field, or a flag that stands for
-    /// an operation has no command to stand at.
+    /// If a schema is not a plain object, a path or a positional argument names a missing field, a flag that stands for
+    /// an operation has no command to stand at, or a renderer does not take the handler's output.
     pub fn check_schemas(&self) -> Result<(), RegistryError> {
         for spec in self.specs() {
             check_fields(spec)?;
@@ -105,6 +105,11 @@ fn check_fields(spec: &Spec) -> Result<(), RegistryError> {
         if schema.get("$defs").is_some() {
             return error("a schema refers to itself".into());
         }
+    }
+    let rendered_types =
+        [spec.text_renderer.as_ref().map(|it| it.output_type), spec.bytes_renderer.as_ref().map(|it| it.output_type)];
+    if rendered_types.into_iter().flatten().any(|rendered| rendered != spec.output_type) {
+        return error("it renders another type than its handler returns".into());
     }
     if spec.streams && spec.output().pointer("/properties/error").is_some() {
         return error("its items have a field `error`, which marks the failure of a stream".into());

@@ -1,9 +1,12 @@
 //! What an operation says of itself. Frontends and docs are drawn from this; the pipeline enforces it.
 
+use std::any::TypeId;
+
 use auth::Role;
 use base::{ErrorCode, Millis};
 use serde_json::Value;
 
+use crate::render::Renderer;
 use crate::schema::Schemas;
 
 /// What a caller must be allowed. Each includes those before it.
@@ -240,7 +243,7 @@ impl Column {
     }
 }
 
-/// How people see the output.
+/// How people see the output of an operation that has no [text of its own](crate::Operation::text).
 #[derive(Clone, Copy, Debug)]
 pub enum Human {
     /// One line per field, as it is.
@@ -249,10 +252,6 @@ pub enum Human {
     Record(&'static [Column]),
     /// One line per element of the array at `rows` (a JSON pointer).
     Table { rows: &'static str, columns: &'static [Column], empty: &'static str },
-    /// Bytes that the output stands for: exactly these where standard output is a file or a pipe, `text` on a terminal.
-    Bytes { text: fn(&Value) -> String, bytes: fn(&Value) -> Vec<u8> },
-    /// The operation's own text; of a stream, per item. Ends without a newline; an empty text is not printed.
-    Text(fn(&Value) -> String),
 }
 
 /// All that an operation says of itself.
@@ -306,6 +305,10 @@ pub struct Spec {
     pub trailing: Option<&'static str>,
     pub local: &'static [(&'static str, Local)],
     pub human: Human,
+    /// The type that the handler returns; of a stream, that of its items.
+    pub output_type: TypeId,
+    pub(crate) text_renderer: Option<Renderer<String>>,
+    pub(crate) bytes_renderer: Option<Renderer<Vec<u8>>>,
 }
 
 impl Spec {

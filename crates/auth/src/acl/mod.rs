@@ -100,7 +100,7 @@ impl ResourceType {
 }
 
 /// One rule.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
 pub struct Acl {
     /// The user, or `*` for everybody who has logged in.
     #[n(0)]

@@ -2,9 +2,9 @@
 
 use auth::AccessMode;
 use metadata::AccessChange;
-use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
-use super::report::{self, survey_all};
+use super::report::survey_all;
 use super::status::Output;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
@@ -20,7 +20,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(report::text))
+        .text(super::status::text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

@@ -3,10 +3,9 @@
 use auth::{AccessMode, Grant, Role, TokenHash};
 use base::ErrorCode;
 use metadata::AccessChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::report::{self, Survey, survey_all};
 use crate::Ports;
@@ -27,7 +26,7 @@ fn admin() -> String {
     "admin".into()
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     mode: AccessMode,
     /// The administrator who was created; null if there already was one.
@@ -56,7 +55,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -80,11 +79,12 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { mode, user, password, fingerprint, survey })
 }
 
-fn text(output: &Value) -> String {
-    let mut text = report::text(output);
-    if !output["password"].is_null() {
-        let [user, password, fingerprint] =
-            ["user", "password", "fingerprint"].map(|field| human::text(&output[field]));
+fn text(output: Output) -> String {
+    let mut text = report::text(output.mode, &output.survey);
+    if let Some(password) = &output.password {
+        let user = human::optional(output.user, "");
+        let password = human::one_line(password);
+        let fingerprint = human::one_line(&output.fingerprint);
         text += &format!("\n\nadministrator  {user}\npassword       {password}\nfingerprint    {fingerprint}\n\n");
         text += "Save the password: it is shown only once. To add people: `muster user invite NAME --role operator`";
     }

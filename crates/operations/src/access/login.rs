@@ -3,7 +3,7 @@
 use auth::Identity;
 use base::ErrorCode;
 use metadata::TokenHolder;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -35,7 +35,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
-    .human(Human::Text(super::token_text))
+    .text(super::token_text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {

@@ -8,7 +8,7 @@ mod logout;
 mod redeem;
 pub(crate) mod report;
 mod status;
-mod whoami;
+pub(crate) mod whoami;
 
 use std::sync::Arc;
 
@@ -17,8 +17,7 @@ use base::{ErrorCode, Wall};
 use metadata::{AccessChange, Command, Metadata, TokenHolder};
 use rpc::{Call, OpError, Operation, human, require};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{command, failure};
@@ -35,8 +34,8 @@ pub(crate) fn operations() -> Vec<Operation<Ports>> {
     ]
 }
 
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Login {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Login {
     /// Send it as `Authorization: Bearer TOKEN`. It is shown only once.
     pub token: String,
     /// Whom it stands for.
@@ -99,6 +98,6 @@ pub(crate) fn require_enabled(metadata: &Metadata) -> Result<(), OpError> {
 }
 
 /// Only the token, for `$(muster ...)`.
-pub(crate) fn token_text(output: &Value) -> String {
-    human::text(&output["token"])
+fn token_text(login: Login) -> String {
+    human::one_line(&login.token)
 }

@@ -2,7 +2,7 @@
 
 use auth::TokenHash;
 use metadata::AccessChange;
-use rpc::{Call, Example, Guard, Human, Idempotency, Limits, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Limits, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -33,7 +33,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
-    .human(Human::Text(super::token_text))
+    .text(super::token_text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {

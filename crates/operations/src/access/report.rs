@@ -7,8 +7,7 @@ use metadata::Metadata;
 use minicbor::{Decode, Encode};
 use rpc::{Call, Column, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::HostCall;
 use crate::Ports;
@@ -42,7 +41,7 @@ pub struct AccessReport {
 }
 
 /// The reports of several nodes.
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Survey {
     /// Listeners that anyone on the network can use without a login.
     pub open_listeners: Vec<String>,
@@ -52,7 +51,7 @@ pub(crate) struct Survey {
     pub unreachable: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct ClientView {
     node: String,
     /// `kafka`, `api` or `schema-registry`.
@@ -140,28 +139,29 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// Of an output with `mode` and a [`Survey`].
-pub(super) fn text(output: &Value) -> String {
-    let rows = |field: &str| output[field].as_array().map_or(&[][..], Vec::as_slice);
-    let (mode, clients) = match output["mode"].as_str() {
-        Some("enforced") => (
+pub(super) fn text(mode: AccessMode, survey: &Survey) -> String {
+    let (mode, clients) = match mode {
+        AccessMode::Enforced => (
             "Logins are required.",
             "These clients had no login, and are refused from now on (`--trial` admits them again):",
         ),
-        Some("trial") => (
+        AccessMode::Trial => (
             "Logins are on trial: they work, but are not required until `muster access enable`.",
             "These clients still have no login:",
         ),
-        _ => ("Logins are off. Switch them on with `muster access enable`.", "These clients will need a login:"),
+        AccessMode::Off => {
+            ("Logins are off. Switch them on with `muster access enable`.", "These clients will need a login:")
+        }
     };
     let mut text = mode.to_owned();
-    for listener in rows("open_listeners") {
-        text += &format!("\nOpen to anyone: {}", human::text(listener));
+    for listener in &survey.open_listeners {
+        text += &format!("\nOpen to anyone: {}", human::one_line(listener));
     }
-    for reason in rows("unreachable") {
-        text += &format!("\nNot confirmed: {}", human::text(reason));
+    for reason in &survey.unreachable {
+        text += &format!("\nNot confirmed: {}", human::one_line(reason));
     }
-    if let found @ [_, ..] = rows("clients_without_login") {
-        text += &format!("\n\n{clients}\n\n{}", human::json_table(COLUMNS, found));
+    if !survey.clients_without_login.is_empty() {
+        text += &format!("\n\n{clients}\n\n{}", human::table_of(COLUMNS, &survey.clients_without_login));
     }
     text
 }

@@ -1,15 +1,15 @@
 //! `access.status`: whether logins are required, and who has none yet.
 
 use auth::AccessMode;
-use rpc::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::report::{self, Survey, survey_all};
 use crate::Ports;
 use crate::common::READ_ERRORS;
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Output {
     pub mode: AccessMode,
     #[serde(flatten)]
@@ -27,10 +27,14 @@ pub(crate) fn operation() -> Operation<Ports> {
     .examples(&[Example { command: "muster access status", says: "see who still has to migrate" }])
     .scope(Scope::EveryNode)
     .errors(READ_ERRORS)
-    .human(Human::Text(report::text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     Ok(Output { mode: metadata.access.mode, survey: survey_all(&call, &metadata, 0).await })
+}
+
+pub(super) fn text(output: Output) -> String {
+    report::text(output.mode, &output.survey)
 }

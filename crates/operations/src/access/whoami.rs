@@ -1,21 +1,20 @@
 //! `access.whoami`: the caller, as the cluster sees them.
 
 use auth::{AccessMode, Identity, Principal};
-use rpc::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, human};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::READ_ERRORS;
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     name: String,
     /// `socket`, `password`, `token`, `certificate`, `sso` or `none`.
-    method: &'static str,
+    method: String,
     /// Each as `ROLE` or `ROLE:PREFIX`.
-    roles: Vec<String>,
+    pub roles: Vec<String>,
     /// When the token expires, in RFC 3339; null without one.
     expires: Option<String>,
     /// Whether the cluster requires logins.
@@ -29,7 +28,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Login)
         .words(&["whoami"])
         .errors(READ_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -40,10 +39,11 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         _ => None,
     };
     let (roles, expires) = (super::roles(&grants), expires.map(super::expiry::text));
-    Ok(Output { name, method: identity.method(), roles, expires, mode: access.mode })
+    Ok(Output { name, method: identity.method().into(), roles, expires, mode: access.mode })
 }
 
-fn text(output: &Value) -> String {
-    let until = output["expires"].as_str().map(|time| format!(", until {time}")).unwrap_or_default();
-    format!("{} (login: {}{until})", crate::user::roles_text(output), human::text(&output["method"]))
+fn text(output: Output) -> String {
+    let until = output.expires.map(|time| format!(", until {time}")).unwrap_or_default();
+    let roles = crate::user::roles_text(&output.name, &output.roles);
+    format!("{roles} (login: {}{until})", human::one_line(&output.method))
 }

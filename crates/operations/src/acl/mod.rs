@@ -112,7 +112,7 @@ fn invalid(reason: impl Into<String>) -> OpError {
     OpError::new(base::ErrorCode::InvalidArgument, reason)
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct AclList {
     acls: Vec<Acl>,
 }

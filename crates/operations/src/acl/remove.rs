@@ -2,8 +2,7 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{AclList, Rules};
 use crate::Ports;
@@ -23,7 +22,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["user"])
         .aliases(&["rm", "delete"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
@@ -36,6 +35,6 @@ async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
     Ok(AclList { acls })
 }
 
-fn text(output: &Value) -> String {
-    format!("removed {}", count(output["acls"].as_array().map_or(0, Vec::len), "ACL"))
+fn text(output: AclList) -> String {
+    format!("removed {}", count(output.acls.len(), "ACL"))
 }

@@ -21,8 +21,7 @@ use metadata::{Alert, Metadata};
 use minicbor::{Decode, Encode};
 use rpc::{Call, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 pub use self::watch::AlertWatch;
 use crate::common::{NodeAnswer, fan_out_deadline};
@@ -97,7 +96,7 @@ async fn ask(
 }
 
 /// Something that an operator has to look after.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct AlertView {
     /// Its kind, such as `node_unreachable`, `disk_filling` or `certificate_expiring`.
     alert: String,
@@ -150,7 +149,8 @@ fn is_visible(call: &Call<Ports>, key: &metadata::AlertKey) -> bool {
 }
 
 /// An [`AlertView`] as a line of `status`.
-pub(crate) fn text(alert: &Value) -> String {
-    let [severity, summary, remedy] = ["severity", "summary", "remedy"].map(|field| human::text(&alert[field]));
+pub(crate) fn text(alert: &AlertView) -> String {
+    let [severity, summary, remedy] =
+        [&alert.severity, &alert.summary, &alert.remedy].map(|text| human::one_line(text));
     format!("alert ({severity}): {summary}: {remedy}\n")
 }

@@ -2,6 +2,8 @@
 
 use base::{Millis, ReplicaId};
 use metadata::{AlertChange, AuthorityRecord, Command, CommandEnvelope, NodeLifecycle, NodeRecord};
+use rpc::human;
+use serde_json::Value;
 use wire::Member;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! `api-token.create`: creates a token for a program.
 
 use metadata::TokenHolder;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ fn lifetime() -> String {
     "90d".into()
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// It is shown only once: the cluster stores only its hash.
@@ -59,7 +59,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
-    .human(Human::Text(access::token_text))
+    .text(|output: Output| human::one_line(&output.token))
 }
 
 async fn run(call: Call<Ports>, Input { name, role, expires }: Input) -> Result<Output, OpError> {

@@ -2,10 +2,9 @@
 
 use base::ErrorCode;
 use metadata::AccessChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::access;
@@ -19,7 +18,7 @@ struct Input {
     name: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
 }
@@ -34,7 +33,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError> {
@@ -48,6 +47,6 @@ async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError
     Ok(Output { name })
 }
 
-fn text(output: &Value) -> String {
-    format!("API token {} is revoked", human::text(&output["name"]))
+fn text(output: Output) -> String {
+    format!("API token {} is revoked", human::one_line(&output.name))
 }

@@ -1,10 +1,10 @@
 //! `backup.create`: saves the cluster while it runs.
 
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
+use super::calls::BackupView;
 use super::calls::{BackupAction, BackupOptions, BackupStep, StoreAccess};
 use super::progress::{contents, size, text};
 use super::store::{Store, duration_ms, on_store};
@@ -46,7 +46,7 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .idempotency(Idempotency::Keyed)
         .audited(&["keep", "keep_for", "unencrypted_secrets"])
-        .human(Human::Text(|item| text(item, details)))
+        .text(|step| text(step, details))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpError> {
@@ -56,6 +56,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpErr
     Ok(Store::find(&call, store).await?.follow(&call, BackupAction::Create(options)))
 }
 
-fn details(backup: &Value) -> String {
-    format!(": {}; {}, {} added", contents(backup), size(&backup["size_bytes"]), size(&backup["added_bytes"]))
+fn details(backup: &BackupView) -> String {
+    format!(": {}; {}, {} added", contents(backup), size(backup.size_bytes), size(backup.added_bytes))
 }

@@ -1,6 +1,6 @@
 //! `backup.delete`: removes a backup from its store.
 
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -29,7 +29,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .audited(&["name"])
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(|item| text(item, |_| String::new())))
+        .text(|step| text(step, |_| String::new()))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpError> {

@@ -1,9 +1,8 @@
 //! `backup.list`: the backups in a store.
 
-use rpc::{Call, Example, Human, Method, OpError, Operation, human};
+use rpc::{Call, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::calls::{BackupAction, BackupView, StoreAccess};
 use super::progress::{contents, size};
@@ -13,7 +12,7 @@ use crate::Ports;
 /// Of a cluster's id, in the table.
 const CLUSTER_DIGITS: usize = 8;
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     store: String,
     /// The node that looked.
@@ -31,7 +30,7 @@ pub(super) fn operation() -> Operation<Ports> {
             says: "the backups in a directory of node2",
         }])
         .aliases(&["ls"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: StoreAccess) -> Result<Output, OpError> {
@@ -40,24 +39,25 @@ async fn run(call: Call<Ports>, input: StoreAccess) -> Result<Output, OpError> {
     Ok(Output { store: store.name, node: store.node_name, backups })
 }
 
-fn text(output: &Value) -> String {
-    let row = |backup: &Value| {
-        let name = human::text(&backup["name"]);
-        if let Some(problem) = backup["problem"].as_str() {
-            return [name, "-".into(), "-".into(), "-".into(), "-".into(), human::one_line(problem)].to_vec();
-        }
-        let cluster = human::text(&backup["cluster"]).chars().take(CLUSTER_DIGITS).collect();
-        let kind = if backup["scheduled"] == true { "scheduled" } else { "manual" }.to_owned();
-        let caveat = match backup["complete"].as_bool() {
-            Some(true) => "",
-            Some(false) => " (incomplete)",
-            None => " (may lack records: verify it)",
-        };
-        vec![name, cluster, kind, size(&backup["size_bytes"]), size(&backup["added_bytes"]), contents(backup) + caveat]
-    };
-    let rows: Vec<_> = output["backups"].as_array().into_iter().flatten().map(row).collect();
-    match rows.is_empty() {
-        true => "no backups; make one with `muster backup create`".to_owned(),
-        false => human::table(&["NAME", "CLUSTER", "KIND", "SIZE", "ADDED", "CONTENTS"], &rows),
+fn text(output: Output) -> String {
+    if output.backups.is_empty() {
+        return "no backups; make one with `muster backup create`".to_owned();
     }
+    let rows: Vec<_> = output.backups.iter().map(row).collect();
+    human::table(&["NAME", "CLUSTER", "KIND", "SIZE", "ADDED", "CONTENTS"], &rows)
+}
+
+fn row(backup: &BackupView) -> Vec<String> {
+    let name = backup.name.clone();
+    if let Some(problem) = &backup.problem {
+        return vec![name, "-".into(), "-".into(), "-".into(), "-".into(), problem.clone()];
+    }
+    let cluster = backup.cluster.chars().take(CLUSTER_DIGITS).collect();
+    let kind = if backup.scheduled { "scheduled" } else { "manual" };
+    let caveat = match backup.complete {
+        Some(true) => "",
+        Some(false) => " (incomplete)",
+        None => " (may lack records: verify it)",
+    };
+    vec![name, cluster, kind.into(), size(backup.size_bytes), size(backup.added_bytes), contents(backup) + caveat]
 }

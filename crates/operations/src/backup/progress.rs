@@ -1,35 +1,40 @@
 //! Backups and their progress as text.
 
 use rpc::human;
-use serde_json::Value;
 
+use super::calls::{BackupStep, BackupView};
 use crate::common::count;
+use crate::common::notes_text;
 
-pub(super) fn size(bytes: &Value) -> String {
-    match bytes.as_u64().unwrap_or(0) {
-        bytes @ ..1_048_576 => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        bytes => human::mebibytes(bytes.div_ceil(1 << 20)),
+pub(super) fn size(bytes: u64) -> String {
+    match bytes {
+        ..1_048_576 => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        _ => human::mebibytes(bytes.div_ceil(1 << 20)),
     }
 }
 
 /// Such as `2 topics, 1 VM`.
-pub(super) fn contents(backup: &Value) -> String {
-    let kinds = [("topics", "topic"), ("vms", "VM"), ("volumes", "volume"), ("images", "image")];
-    let counts = kinds.map(|(field, what)| (backup[field].as_u64().unwrap_or(0) as usize, what));
-    let parts = counts.into_iter().filter(|(number, _)| *number > 0).map(|(number, what)| count(number, what));
-    std::iter::once("state".to_owned()).chain(parts).collect::<Vec<_>>().join(", ")
+pub(super) fn contents(backup: &BackupView) -> String {
+    let counts = [(backup.topics, "topic"), (backup.vms, "VM"), (backup.volumes, "volume"), (backup.images, "image")];
+    let mut text = "state".to_owned();
+    for (number, what) in counts {
+        if number > 0 {
+            text += &format!(", {}", count(number as usize, what));
+        }
+    }
+    text
 }
 
 /// One item of a stream. `details` follow the last one, if it has a backup.
-pub(super) fn text(item: &Value, details: fn(&Value) -> String) -> String {
-    let step = human::text(&item["step"]);
-    if item["done"] != true {
-        return match (&item["done_bytes"], &item["total_bytes"]) {
-            (done, _) if done == 0 => step,
-            (done, Value::Null) => format!("{step}: {}", size(done)),
-            (done, total) => format!("{step}: {} of {}", size(done), size(total)),
+pub(super) fn text(item: BackupStep, details: fn(&BackupView) -> String) -> String {
+    let step = human::one_line(&item.step);
+    if !item.done {
+        return match (item.done_bytes, item.total_bytes) {
+            (0, _) => step,
+            (done, None) => format!("{step}: {}", size(done)),
+            (done, Some(total)) => format!("{step}: {} of {}", size(done), size(total)),
         };
     }
-    let notes = item["notes"].as_array().into_iter().flatten().map(|note| format!("\nnote: {}", human::text(note)));
-    format!("{step}{}{}", details(&item["backup"]), notes.collect::<String>())
+    let details = item.backup.as_ref().map(details).unwrap_or_default();
+    format!("{step}{details}{}", notes_text(&item.notes))
 }

@@ -1,6 +1,6 @@
 //! `backup.restore`: brings back a cluster, or one part of it.
 
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -55,7 +55,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .audited(&["name", "topic", "volume", "vm", "as"])
         .positional(&["name"])
-        .human(Human::Text(|item| text(item, |_| String::new())))
+        .text(|step| text(step, |_| String::new()))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpError> {

@@ -3,7 +3,7 @@
 use base::{Millis, Wall};
 use metadata::limits::BACKUP_EVERY_MIN;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupSchedule, Command};
-use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, human};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -56,7 +56,7 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .idempotency(Idempotency::Idempotent)
         .audited(&["every", "keep", "keep_for", "unencrypted_secrets"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Status, OpError> {

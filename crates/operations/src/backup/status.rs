@@ -1,10 +1,9 @@
 //! `backup.status`: the schedule, what runs, and how the last backup ended.
 
 use metadata::Metadata;
-use rpc::{Call, Example, Human, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Example, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, latest, node_name};
@@ -17,7 +16,7 @@ struct Input {
     with_access: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Status {
     schedule: Option<Schedule>,
     running: Option<Running>,
@@ -27,7 +26,7 @@ pub(super) struct Status {
     last_failure: Option<Failure>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Schedule {
     store: String,
     /// The node that makes the backups; null if any can.
@@ -45,7 +44,7 @@ struct Schedule {
 }
 
 /// How a store in S3 is reached, without the secrets.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Access {
     endpoint: Option<String>,
     region: Option<String>,
@@ -54,15 +53,15 @@ struct Access {
     has_session_token: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Running {
     /// `backup`, `scheduled backup`, `restore` or `deletion of a backup`.
-    kind: &'static str,
+    kind: String,
     node: String,
     age_ms: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Last {
     name: String,
     /// Records that it lacks, and earlier backups that it found damaged.
@@ -70,7 +69,7 @@ struct Last {
     age_ms: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Failure {
     reason: String,
     age_ms: u64,
@@ -82,7 +81,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster backup status", says: "whether backups are being made" }])
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Status, OpError> {
@@ -120,7 +119,7 @@ pub(super) fn view(call: &Call<Ports>, metadata: &Metadata) -> Status {
             next_in_ms: u64::try_from(schedule.due.0.saturating_sub(call.clock.now().wall.0)).unwrap_or(0),
         }),
         running: backups.job.as_ref().map(|job| Running {
-            kind: job.kind.as_str(),
+            kind: job.kind.as_str().into(),
             node: node_name(metadata, job.node),
             age_ms: age_ms(call, job.began),
         }),
@@ -133,35 +132,50 @@ pub(super) fn view(call: &Call<Ports>, metadata: &Metadata) -> Status {
     }
 }
 
-pub(super) fn text(status: &Value) -> String {
-    let span = |ms: &Value| human::duration(ms.as_u64().unwrap_or(0));
-    let part = |field: &str| Some(&status[field]).filter(|part| !part.is_null());
-    let mut lines = Vec::new();
-    if let Some(it) = part("schedule") {
-        let node = it["node"].as_str().map(|node| format!(" on {node}")).unwrap_or_default();
-        let encrypted = if it["encrypted"] == true { "encrypted" } else { "not encrypted" };
-        let young = it["keep_for_ms"].as_u64().map(|ms| format!(", and all of the last {}", human::duration(ms)));
-        let next = if it["next_in_ms"] == 0 { "now".to_owned() } else { format!("in {}", span(&it["next_in_ms"])) };
-        lines.push(("store", format!("{}{node}, {encrypted}", human::text(&it["store"]))));
-        for (title, field) in [("endpoint", "endpoint"), ("region", "region"), ("key id", "access_key_id")] {
-            if let Some(value) = it["access"][field].as_str() {
-                lines.push((title, human::one_line(value)));
+pub(super) fn text(status: Status) -> String {
+    let mut lines = match &status.schedule {
+        Some(schedule) => schedule_lines(schedule),
+        None => vec![("schedule", "none; set one with `muster backup schedule`".to_owned())],
+    };
+    if let Some(job) = &status.running {
+        lines.push(("running", format!("a {} on {}, for {}", job.kind, job.node, human::duration(job.age_ms))));
+    }
+    match status.last_backup {
+        Some(last) => {
+            lines.push(("last backup", format!("{} ago: {}", human::duration(last.age_ms), last.name)));
+            if let Some(flaws) = last.flaws {
+                lines.push(("but", flaws));
             }
         }
-        lines.push(("schedule", format!("every {}, next {next}", span(&it["every_ms"]))));
-        lines.push(("keeps", format!("the newest {}{}", it["keep"], young.unwrap_or_default())));
-    } else {
-        lines.push(("schedule", "none; set one with `muster backup schedule`".to_owned()));
+        None => lines.push(("last backup", "none".to_owned())),
     }
-    lines.extend(part("running").map(|it| {
-        (
-            "running",
-            format!("a {} on {}, for {}", human::text(&it["kind"]), human::text(&it["node"]), span(&it["age_ms"])),
-        )
-    }));
-    let ago = |it: &Value, field: &str| format!("{} ago: {}", span(&it["age_ms"]), human::text(&it[field]));
-    lines.push(("last backup", part("last_backup").map_or("none".to_owned(), |it| ago(it, "name"))));
-    lines.extend(status["last_backup"]["flaws"].as_str().map(|flaws| ("but", human::one_line(flaws))));
-    lines.extend(part("last_failure").map(|it| ("failed", ago(it, "reason"))));
-    lines.iter().map(|(title, text)| format!("{title:<13}{text}")).collect::<Vec<_>>().join("\n")
+    if let Some(failure) = &status.last_failure {
+        lines.push(("failed", format!("{} ago: {}", human::duration(failure.age_ms), failure.reason)));
+    }
+    let lines: Vec<_> = lines.iter().map(|(title, text)| format!("{title:<13}{}", human::one_line(text))).collect();
+    lines.join("\n")
+}
+
+/// The titles and texts of the lines that describe a schedule.
+fn schedule_lines(schedule: &Schedule) -> Vec<(&'static str, String)> {
+    let node = schedule.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+    let encrypted = if schedule.encrypted { "encrypted" } else { "not encrypted" };
+    let mut lines = vec![("store", format!("{}{node}, {encrypted}", schedule.store))];
+    if let Some(access) = &schedule.access {
+        for (title, value) in
+            [("endpoint", &access.endpoint), ("region", &access.region), ("key id", &access.access_key_id)]
+        {
+            if let Some(value) = value {
+                lines.push((title, value.clone()));
+            }
+        }
+    }
+    let next = match schedule.next_in_ms {
+        0 => "now".to_owned(),
+        ms => format!("in {}", human::duration(ms)),
+    };
+    lines.push(("schedule", format!("every {}, next {next}", human::duration(schedule.every_ms))));
+    let recent = schedule.keep_for_ms.map(|ms| format!(", and all of the last {}", human::duration(ms)));
+    lines.push(("keeps", format!("the newest {}{}", schedule.keep, recent.unwrap_or_default())));
+    lines
 }

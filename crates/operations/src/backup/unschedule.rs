@@ -1,7 +1,7 @@
 //! `backup.unschedule`: ends the schedule.
 
 use metadata::{BackupChange, Command};
-use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::status::{Status, text, view};
 use crate::Ports;
@@ -16,7 +16,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Status, OpError> {

@@ -1,6 +1,6 @@
 //! `backup.verify`: reads all of a backup.
 
-use rpc::{Call, Example, Human, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -24,7 +24,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Reads, decrypts and checks every byte that a restore would need. It changes nothing.")
         .examples(&[Example { command: "muster backup verify --store /var/backups/muster", says: "the newest backup" }])
         .positional(&["name"])
-        .human(Human::Text(|item| text(item, |it| format!(": {}; {}", contents(it), size(&it["size_bytes"])))))
+        .text(|step| text(step, |backup| format!(": {}; {}", contents(backup), size(backup.size_bytes))))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpError> {

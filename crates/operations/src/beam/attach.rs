@@ -4,7 +4,7 @@ use base::{ErrorCode, Millis};
 use beam::{Cookie, NodeName, Sample, Seed, Silent, Tls};
 use metadata::limits::{ATTACHMENT_PEM_BYTES_MAX, SAMPLE_INTERVAL_DEFAULT};
 use metadata::{BeamChange, BeamSettings, BeamTls, Command};
-use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +79,7 @@ pub(super) fn operation() -> Operation<Ports> {
             ("tls_cert", Local::Text),
             ("tls_key", Local::Text),
         ])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

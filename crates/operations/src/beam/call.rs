@@ -1,13 +1,12 @@
 //! `beam.call`: calls a function on a node.
 
 use beam::Returned;
-use rpc::{Call, Example, Human, Limits, Method, OpError, Operation};
+use rpc::{Call, Example, Limits, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::calls::BeamRequest;
 use super::holder::Attached;
-use super::text;
 use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
@@ -35,7 +34,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .limits(Limits::default())
         .audited(&["cluster", "node"])
         .positional(&["function", "arguments"])
-        .human(Human::Text(|output| text::typed(output, |returned: Returned| returned.result)))
+        .escaped_text(|returned: Returned| returned.result)
 }
 
 async fn run(call: Call<Ports>, Input { function, arguments, node, cluster }: Input) -> Result<Returned, OpError> {

@@ -2,11 +2,11 @@
 
 use base::ErrorCode;
 use metadata::{BeamChange, Command, samples_topic};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{holder, text};
+use super::holder;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command};
 
@@ -37,7 +37,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError> {

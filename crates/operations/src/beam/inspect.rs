@@ -1,7 +1,7 @@
 //! `beam.inspect` and `beam.state`: one process, without and with the application's data.
 
 use beam::{Inspection, ProcessState, Target};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub(super) fn operation() -> Operation<Ports> {
             Example { command: "muster beam inspect Shop.Cart", says: "by registered name" },
         ])
         .positional(&["process"])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 pub(super) fn with_state() -> Operation<Ports> {
@@ -39,7 +39,7 @@ pub(super) fn with_state() -> Operation<Ports> {
         .audited(ProcessInput::FIELDS)
         .words(&["beam", "inspect", "--state"])
         .positional(&["process"])
-        .human(Human::Text(|output| text::typed(output, render_with_state)))
+        .escaped_text(render_with_state)
 }
 
 async fn run(call: Call<Ports>, input: ProcessInput) -> Result<Inspection, OpError> {

@@ -1,7 +1,7 @@
 //! `beam.kill`: sends an exit signal.
 
 use beam::Affected;
-use rpc::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -23,7 +23,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster beam kill 0.123.0 --node shop@10.0.0.5", says: "exit(Pid, kill)" }])
         .audited(ProcessInput::FIELDS)
         .positional(&["process"])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, Input { process, reason }: Input) -> Result<Affected, OpError> {

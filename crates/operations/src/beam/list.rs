@@ -1,12 +1,11 @@
 //! `beam.list`: the attached Erlang clusters.
 
 use metadata::{Attachment, Metadata, samples_topic};
-use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::holder::HOW_TO_ATTACH;
-use super::text;
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, node_name, read};
 
@@ -68,7 +67,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .aliases(&["ls"])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

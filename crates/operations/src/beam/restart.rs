@@ -1,13 +1,13 @@
 //! `beam.restart`: has a supervisor restart a child.
 
 use beam::Restarted;
-use rpc::{Call, Example, Human, Limits, Method, OpError, Operation};
+use rpc::{Call, Example, Limits, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::ProcessInput;
 use super::calls::BeamRequest;
 use super::holder::Attached;
-use super::{ProcessInput, text};
 use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
@@ -30,7 +30,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .limits(Limits::default())
         .audited(&["cluster", "node", "process", "child"])
         .positional(&["process", "child"])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, Input { process, child }: Input) -> Result<Restarted, OpError> {

@@ -1,7 +1,7 @@
 //! `beam.send`: sends a message to a process.
 
 use beam::Affected;
-use rpc::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -24,7 +24,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster beam send Shop.Cache :flush", says: "send(Shop.Cache, :flush)" }])
         .audited(ProcessInput::FIELDS)
         .positional(&["process", "message"])
-        .human(Human::Text(|output| text::typed(output, |it| text::affected("sent to", &it))))
+        .escaped_text(|it: Affected| text::affected("sent to", &it))
 }
 
 async fn run(call: Call<Ports>, Input { process, message }: Input) -> Result<Affected, OpError> {

@@ -7,7 +7,7 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use metadata::limits::SAMPLE_INTERVAL_DEFAULT;
 use metadata::samples_topic;
-use rpc::{Call, Example, Human, Local, Method, OpError, Operation, human};
+use rpc::{Call, Example, Local, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,7 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .positional(&["cluster"])
         .local(&[("at", Local::Time)])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,6 +1,7 @@
 //! `beam.suspend` and its inverse, `beam.resume`.
 
-use rpc::{Call, Example, Human, Method, Operation};
+use beam::Affected;
+use rpc::{Call, Example, Method, Operation};
 
 use super::calls::BeamRequest;
 use super::{ProcessInput, act, text};
@@ -16,7 +17,7 @@ pub(super) fn suspend() -> Operation<Ports> {
         .examples(&[Example { command: "muster beam suspend Shop.Mailer", says: "stop it from handling messages" }])
         .audited(ProcessInput::FIELDS)
         .positional(&["process"])
-        .human(Human::Text(|output| text::typed(output, |it| text::affected("suspended", &it))))
+        .escaped_text(|it: Affected| text::affected("suspended", &it))
 }
 
 pub(super) fn resume() -> Operation<Ports> {
@@ -29,5 +30,5 @@ pub(super) fn resume() -> Operation<Ports> {
         .examples(&[Example { command: "muster beam resume Shop.Mailer", says: "let it handle messages again" }])
         .audited(ProcessInput::FIELDS)
         .positional(&["process"])
-        .human(Human::Text(|output| text::typed(output, |it| text::affected("resumed", &it))))
+        .escaped_text(|it: Affected| text::affected("resumed", &it))
 }

@@ -1,14 +1,6 @@
 //! What the outputs for people share.
 
 use beam::{Affected, Silent};
-use rpc::human;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-
-/// Renders an output from its type, without control characters. One of another release is shown as JSON.
-pub(crate) fn typed<T: DeserializeOwned>(output: &Value, render: impl FnOnce(T) -> String) -> String {
-    human::many_lines(&T::deserialize(output).map_or_else(|_| format!("{output:#}"), render))
-}
 
 /// Joins the parts that are not empty.
 pub(crate) fn paragraphs(parts: impl IntoIterator<Item = String>) -> String {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use beam::{Process, SortBy, Top, TopOptions};
-use rpc::{Call, Example, Human, Method, OpError, Operation, human};
+use rpc::{Call, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -43,7 +43,7 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .positional(&["cluster"])
         .short(&[("cluster", 'c'), ("limit", 'n')])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Top, OpError> {

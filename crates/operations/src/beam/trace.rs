@@ -7,13 +7,12 @@ use beam::{TraceEvent, TraceKind, TraceOptions};
 use futures::future::ready;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
-use rpc::{Call, Example, Human, Method, OpError, Operation, Typed};
+use rpc::{Call, Example, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::calls::TraceOnHolder;
 use super::holder::{self, Attached};
-use super::text;
 use crate::Ports;
 use crate::common::failure;
 
@@ -53,7 +52,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .audited(&["cluster", "node", "function", "process"])
         .positional(&["function"])
         .short(&[("cluster", 'c'), ("count", 'n')])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<TraceEvent>, OpError> {

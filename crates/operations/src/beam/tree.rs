@@ -1,7 +1,7 @@
 //! `beam.tree`: supervision trees.
 
 use beam::{Tree, TreeEntry, TreeOptions};
-use rpc::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -34,7 +34,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("A supervisor that does not answer is shown without its children, and with the reason.")
         .examples(&[Example { command: "muster beam tree --app shop", says: "one application on every node" }])
         .positional(&["cluster"])
-        .human(Human::Text(|output| text::typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, Input { cluster, node, app, root, depth }: Input) -> Result<Tree, OpError> {

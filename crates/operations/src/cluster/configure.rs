@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use metadata::{Command, Metadata, cluster_settings};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use stream::topic;
 
 use crate::Ports;
@@ -20,7 +19,7 @@ struct Input {
     config: BTreeMap<String, String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// All settings that are set now.
     config: BTreeMap<String, String>,
@@ -47,7 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -87,10 +86,11 @@ pub(super) fn data_loss(before: &Metadata, after: &Metadata) -> Option<(&'static
     Some((losses.next()?, 1 + losses.count()))
 }
 
-fn text(output: &Value) -> String {
-    let text = match human::text(&output["config"]).as_str() {
-        "" => "the cluster has the default settings".to_owned(),
-        settings => format!("the cluster is configured: {settings}"),
+fn text(output: Output) -> String {
+    let text = if output.config.is_empty() {
+        "the cluster has the default settings".to_owned()
+    } else {
+        format!("the cluster is configured: {}", human::pairs(&output.config))
     };
-    text + &crate::topic::notes_text(output)
+    text + &crate::common::notes_text(&output.notes)
 }

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use base::{Distribution, GroupId, Millis};
 use engine::{ConsensusStats, GroupConsensus, Reply, Request};
 use metadata::Metadata;
-use rpc::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{NodeAnswer, ask_every, count, node_name};
@@ -19,28 +18,8 @@ use crate::limits::{CONSENSUS_GROUPS_LISTED_MAX, HEARTBEAT_LATE_AFTER};
 const TERM_EXPECTED_MAX: u64 = 2;
 /// Groups that the human form shows.
 const GROUPS_SHOWN_MAX: usize = 8;
-/// Fields of [`Queues`] and their titles.
-const QUEUES: &[(&str, &str)] = &[
-    ("requests", "REQUESTS"),
-    ("requests_waiting", "WAITING"),
-    ("proposals", "PROPOSALS"),
-    ("rounds", "ROUNDS"),
-    ("unapplied", "UNAPPLIED"),
-    ("unapplied_max", "WORST"),
-    ("log_reads", "LOG READS"),
-    ("questions", "QUESTIONS"),
-    ("outbox", "OUTBOX"),
-];
-/// The same of [`Arrivals`].
-const ARRIVALS: &[(&str, &str)] = &[
-    ("requests", "NEW REQUESTS"),
-    ("control", "FROM PEERS"),
-    ("bulk", "IN BULK"),
-    ("disk", "FROM DISK"),
-    ("vms", "FROM VMS"),
-];
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// The node that answered.
     answered_by: String,
@@ -49,7 +28,7 @@ struct Output {
     groups: Vec<GroupEntry>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct NodeEntry {
     node: String,
     id: u64,
@@ -62,7 +41,7 @@ struct NodeEntry {
 }
 
 /// Totals since the node's process started, over all groups that have or had a replica on it.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Consensus {
     /// For how long it has been counting.
     counted_ms: u64,
@@ -84,7 +63,7 @@ struct Consensus {
     groups: GroupCounts,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Elections {
     /// How often a replica started a pre-vote.
     pre_votes: u64,
@@ -99,7 +78,7 @@ struct Elections {
     step_downs: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Ticks {
     passed: u64,
     /// Ticks that were missed.
@@ -109,7 +88,7 @@ struct Ticks {
 }
 
 /// Times in microseconds. Quantiles are rounded up by at most 10 %; null if there are no values.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Spread {
     count: u64,
     p50_us: Option<u64>,
@@ -118,7 +97,7 @@ struct Spread {
     max_us: Option<u64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Gaps {
     #[serde(flatten)]
     spread: Spread,
@@ -127,7 +106,7 @@ struct Gaps {
 }
 
 /// Queue lengths at this moment.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Queues {
     /// Requests that are not answered yet.
     requests: u64,
@@ -150,7 +129,7 @@ struct Queues {
 }
 
 /// Input that waited at the last tick.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Arrivals {
     /// Requests from clients of this node.
     requests: u64,
@@ -164,7 +143,7 @@ struct Arrivals {
     vms: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct GroupCounts {
     all: u64,
     led: u64,
@@ -175,7 +154,7 @@ struct GroupCounts {
     term_max: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct GroupEntry {
     group: u64,
     /// `__meta`, or `TOPIC/PARTITION`.
@@ -212,7 +191,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .scope(Scope::EveryNode)
     .words(&["status", "--consensus"])
     .errors(crate::common::READ_ERRORS)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -343,43 +322,49 @@ fn add(metadata: &Metadata, entry: &mut GroupEntry, node: &str, view: &GroupCons
     entry.unapplied = entry.unapplied.max(view.commit.saturating_sub(view.applied));
 }
 
-fn text(output: &Value) -> String {
-    let nodes = output["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let groups = output["groups"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let answered: Vec<&Value> = nodes.iter().filter(|node| node["reachable"] == true).collect();
-    let mut text = format!("consensus statistics of {} of {}\n", answered.len(), count(nodes.len(), "node"));
-    for node in nodes.iter().filter(|node| node["reachable"] != true) {
-        text.push_str(&format!("{}: unreachable: {}\n", cell(&node["node"]), cell(&node["reason"])));
+fn text(output: Output) -> String {
+    let answered: Vec<&NodeEntry> = output.nodes.iter().filter(|node| node.reachable).collect();
+    let mut text = format!("consensus statistics of {} of {}\n", answered.len(), count(output.nodes.len(), "node"));
+    for node in output.nodes.iter().filter(|node| !node.reachable) {
+        text += &format!("{}: unreachable: {}\n", human::one_line(&node.node), human::one_line(&node.reason));
     }
-    text.push_str(&elections_table(&answered));
-    text.push_str(&latency_table(&answered));
-    text.push_str(&depth_table(&answered, "queues", QUEUES));
-    text.push_str(&depth_table(&answered, "arrivals", ARRIVALS));
+    let statistics: Vec<_> =
+        answered.iter().filter_map(|node| Some((node.node.as_str(), node.consensus.as_ref()?))).collect();
+    text += &elections_table(&statistics);
+    text += &latency_table(&statistics);
+    text += &queues_table(&statistics);
+    text += &arrivals_table(&statistics);
     if !answered.is_empty() {
-        text.push_str(&group_table(groups));
+        text += &group_table(&output.groups);
     }
     text.trim_end().to_owned()
 }
 
-fn cell(value: &Value) -> String {
-    if value.is_null() { "-".to_owned() } else { rpc::human::text(value) }
-}
-
 fn section(header: &[&str], rows: &[Vec<String>]) -> String {
-    if rows.is_empty() { String::new() } else { format!("\n{}\n", rpc::human::table(header, rows)) }
+    if rows.is_empty() { String::new() } else { format!("\n{}\n", human::table(header, rows)) }
 }
 
-fn elections_table(nodes: &[&Value]) -> String {
-    let row = |node: &&Value| {
-        let says = &node["consensus"];
-        let since = rpc::human::duration(says["counted_ms"].as_u64().unwrap_or(0));
-        let mut row = vec![cell(&node["node"]), since];
-        row.extend(["all", "led", "without_leader", "term_max"].map(|name| cell(&says["groups"][name])));
-        let elections = ["started", "won", "pre_votes", "term_changes", "leader_changes", "step_downs"];
-        row.extend(elections.map(|name| cell(&says["elections"][name])));
-        row.extend(["skipped", "pauses"].map(|name| cell(&says["ticks"][name])));
-        row
-    };
+fn elections_table(nodes: &[(&str, &Consensus)]) -> String {
+    let mut rows = Vec::new();
+    for (node, Consensus { counted_ms, groups, elections, ticks, .. }) in nodes {
+        let counts = [
+            groups.all,
+            groups.led,
+            groups.without_leader,
+            groups.term_max,
+            elections.started,
+            elections.won,
+            elections.pre_votes,
+            elections.term_changes,
+            elections.leader_changes,
+            elections.step_downs,
+            ticks.skipped,
+            ticks.pauses,
+        ];
+        let mut row = vec![node.to_string(), human::duration(*counted_ms)];
+        row.extend(counts.map(|count| count.to_string()));
+        rows.push(row);
+    }
     let header = [
         "NODE",
         "SINCE",
@@ -396,23 +381,22 @@ fn elections_table(nodes: &[&Value]) -> String {
         "SKIPPED TICKS",
         "PAUSES",
     ];
-    section(&header, &nodes.iter().map(row).collect::<Vec<_>>())
+    section(&header, &rows)
 }
 
-fn latency_table(nodes: &[&Value]) -> String {
-    let measured = [
-        ("heartbeats_sent", "between heartbeats sent"),
-        ("heartbeats_received", "between heartbeats received"),
-        ("commits", "propose to commit"),
-        ("syncs", "write to synced"),
-    ];
+fn latency_table(nodes: &[(&str, &Consensus)]) -> String {
     let mut rows = Vec::new();
-    for node in nodes {
-        for (field, what) in measured {
-            let spread = &node["consensus"][field];
-            let mut row = vec![cell(&node["node"]), what.to_owned(), cell(&spread["count"])];
-            row.extend(["p50_us", "p99_us", "p999_us", "max_us"].map(|name| millis(&spread[name])));
-            row.push(spread.get("late").map(cell).unwrap_or_default());
+    for (node, Consensus { heartbeats_sent: sent, heartbeats_received: received, commits, syncs, .. }) in nodes {
+        let measured = [
+            ("between heartbeats sent", &sent.spread, Some(sent.late)),
+            ("between heartbeats received", &received.spread, Some(received.late)),
+            ("propose to commit", commits, None),
+            ("write to synced", syncs, None),
+        ];
+        for (what, spread, late) in measured {
+            let mut row = vec![node.to_string(), what.to_owned(), spread.count.to_string()];
+            row.extend([spread.p50_us, spread.p99_us, spread.p999_us, spread.max_us].map(millis));
+            row.push(human::optional(late, ""));
             rows.push(row);
         }
     }
@@ -420,29 +404,75 @@ fn latency_table(nodes: &[&Value]) -> String {
 }
 
 /// Microseconds as milliseconds.
-fn millis(us: &Value) -> String {
-    us.as_u64().map_or("-".to_owned(), |us| match us {
-        0..100_000 => format!("{}.{:02}ms", us / 1_000, us % 1_000 / 10),
-        _ => format!("{}ms", us / 1_000),
-    })
+fn millis(us: Option<u64>) -> String {
+    match us {
+        None => "-".to_owned(),
+        Some(us @ ..100_000) => format!("{}.{:02}ms", us / 1_000, us % 1_000 / 10),
+        Some(us) => format!("{}ms", us / 1_000),
+    }
 }
 
-fn depth_table(nodes: &[&Value], of: &str, fields: &[(&str, &str)]) -> String {
-    let row = |node: &&Value| {
-        let depths = fields.iter().map(|(name, _)| cell(&node["consensus"][of][*name]));
-        [cell(&node["node"])].into_iter().chain(depths).collect()
-    };
-    let header: Vec<&str> = ["NODE"].into_iter().chain(fields.iter().map(|(_, title)| *title)).collect();
-    section(&header, &nodes.iter().map(row).collect::<Vec<_>>())
+fn queues_table(nodes: &[(&str, &Consensus)]) -> String {
+    let mut rows = Vec::new();
+    for (node, Consensus { queues, .. }) in nodes {
+        let depths = [
+            queues.requests,
+            queues.requests_waiting,
+            queues.proposals,
+            queues.rounds,
+            queues.unapplied,
+            queues.unapplied_max,
+            queues.log_reads,
+            queues.questions,
+            queues.outbox,
+        ];
+        let mut row = vec![node.to_string()];
+        row.extend(depths.map(|depth| depth.to_string()));
+        rows.push(row);
+    }
+    let header = [
+        "NODE",
+        "REQUESTS",
+        "WAITING",
+        "PROPOSALS",
+        "ROUNDS",
+        "UNAPPLIED",
+        "WORST",
+        "LOG READS",
+        "QUESTIONS",
+        "OUTBOX",
+    ];
+    section(&header, &rows)
 }
 
-fn group_table(groups: &[Value]) -> String {
+fn arrivals_table(nodes: &[(&str, &Consensus)]) -> String {
+    let mut rows = Vec::new();
+    for (node, consensus) in nodes {
+        let depths = match &consensus.arrivals {
+            Some(it) => [it.requests, it.control, it.bulk, it.disk, it.vms].map(Some),
+            None => [None; 5],
+        };
+        let mut row = vec![node.to_string()];
+        row.extend(depths.map(|depth| human::optional(depth, "-")));
+        rows.push(row);
+    }
+    section(&["NODE", "NEW REQUESTS", "FROM PEERS", "IN BULK", "FROM DISK", "FROM VMS"], &rows)
+}
+
+fn group_table(groups: &[GroupEntry]) -> String {
     if groups.is_empty() {
         return "\nall groups have a leader and a term of at most 2\n".to_owned();
     }
-    let row = |group: &Value| {
-        let fields = ["name", "term", "leader", "without_leader_on", "elections", "leader_changes", "unapplied"];
-        fields.map(|name| cell(&group[name])).to_vec()
+    let row = |group: &GroupEntry| {
+        vec![
+            group.name.clone(),
+            group.term.to_string(),
+            human::optional(group.leader.as_ref(), "-"),
+            human::list(&group.without_leader_on),
+            group.elections.to_string(),
+            group.leader_changes.to_string(),
+            group.unapplied.to_string(),
+        ]
     };
     let rows: Vec<_> = groups.iter().take(GROUPS_SHOWN_MAX).map(row).collect();
     let header = ["GROUP", "TERM", "LEADER", "NO LEADER ON", "ELECTIONS", "LEADERS", "UNAPPLIED"];

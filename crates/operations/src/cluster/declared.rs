@@ -52,7 +52,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     crate::topic::declared::hold_defaults(planner, change, &before)?;
     change.step("cluster.configure", json!({ "config": config }));
     change.compare(&entry_of(&before), &entry_of(&planner.state));
-    change.data_loss = data_loss(&before, &planner.state).map(|(loss, _)| loss);
+    change.data_loss = data_loss(&before, &planner.state).map(|(loss, _)| loss.into());
     change.add_notes(caveats(&planner.state));
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! `cluster.hold`: keeps the cluster version from rising.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::{Held, held};
 use crate::Ports;
@@ -20,7 +19,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Held, OpError> {
@@ -28,6 +27,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Held, OpError> {
     held(&call, Command::HoldVersion { at: Some(active) }).await
 }
 
-fn text(output: &Value) -> String {
-    format!("the cluster version is held at {}; release it with `muster cluster release`", output["held_at"])
+fn text(held: Held) -> String {
+    let version = held.held_at.unwrap_or(held.active);
+    format!("the cluster version is held at {version}; release it with `muster cluster release`")
 }

@@ -3,7 +3,7 @@
 use metadata::Command;
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::command;
@@ -31,7 +31,7 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
 }
 
 /// The cluster version after the change.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Held {
     /// The active cluster version.
     pub active: u16,

@@ -1,8 +1,7 @@
 //! `cluster.release`: lets the cluster version rise again.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::{Held, held};
 use crate::Ports;
@@ -19,13 +18,13 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Held, OpError> {
     held(&call, Command::HoldVersion { at: None }).await
 }
 
-fn text(output: &Value) -> String {
-    format!("the cluster version is {}, and rises once all nodes support a newer one", output["active"])
+fn text(held: Held) -> String {
+    format!("the cluster version is {}, and rises once all nodes support a newer one", held.active)
 }

@@ -1,27 +1,26 @@
 //! `cluster.settings`: the settings of the whole cluster.
 
 use metadata::cluster_settings::{self, ClusterSetting};
-use rpc::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, latest};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     settings: Vec<ClusterSettingView>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct ClusterSettingView {
-    name: &'static str,
+    name: String,
     value: String,
     /// `cluster` if it was set, otherwise `default`. A node's flags or `MUSTER_LOG` can replace a default on that node.
-    source: &'static str,
+    source: String,
     /// What the setting does.
-    description: &'static str,
+    description: String,
 }
 
 const COLUMNS: &[Column] =
@@ -34,7 +33,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster cluster settings", says: "each value, and whether it was set" }])
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -44,11 +43,11 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
             Some(value) => (value, "cluster"),
             None => (setting.default, "default"),
         };
-        ClusterSettingView { name: setting.key, value, source, description: setting.says }
+        ClusterSettingView { name: setting.key.into(), value, source: source.into(), description: setting.says.into() }
     };
     Ok(Output { settings: cluster_settings::all().map(view).collect() })
 }
 
-fn text(output: &Value) -> String {
-    human::json_table(COLUMNS, output["settings"].as_array().map_or(&[], Vec::as_slice))
+fn text(output: Output) -> String {
+    human::table_of(COLUMNS, &output.settings)
 }

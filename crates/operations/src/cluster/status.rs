@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId};
-use engine::Request;
+use engine::{NodeStatus, Request};
 use futures::future::join;
-use metadata::Metadata;
-use rpc::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use metadata::{Metadata, PartitionRecord};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 use wire::RaftTiming;
 
 use super::tolerance::{self, Voters};
@@ -23,15 +22,17 @@ use crate::vm::VmView;
 
 /// Rows of one kind that the human form shows, so that everything fits one screen.
 const ROWS_SHOWN_MAX: usize = 8;
+/// How much of the cluster's id the human form shows.
+const CLUSTER_DIGITS: usize = 8;
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     /// The cluster's id, in hexadecimal.
-    cluster: String,
+    pub cluster: String,
     /// How often the cluster was recovered after losing its majority.
     incarnation: u64,
     /// The node that answered.
-    answered_by: String,
+    pub answered_by: String,
     /// How many nodes can fail, or what is missing already. Counts the voters that `answered_by` can reach.
     fault_tolerance: String,
     /// What an operator has to look after, the critical ones first; normally empty.
@@ -40,13 +41,13 @@ struct Output {
     warnings: Vec<String>,
     version: VersionView,
     meta: MetaView,
-    nodes: Vec<NodeView>,
+    pub nodes: Vec<NodeView>,
     vms: Vec<VmView>,
     topics: Vec<TopicStatus>,
 }
 
 /// The Raft group that holds the cluster's state.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct MetaView {
     /// The node that leads it; null if none of the nodes that answered does.
     leader: Option<String>,
@@ -58,7 +59,7 @@ struct MetaView {
     learners: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct TopicStatus {
     name: String,
     partitions: usize,
@@ -90,7 +91,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::EveryNode)
         .words(&["status"])
         .errors(crate::common::READ_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -103,46 +104,77 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let access_warnings = crate::access::report::warnings(&call, &metadata, &asked).await;
     let (tls_warnings, alerts) =
         join(crate::tls::warnings(&call, &metadata, &asked), crate::alert::views(&call, &metadata, &asked)).await;
-    let leaders = leaders(&asked);
-    let topics = metadata.topics.values().filter(|topic| rights::sees_topic(&call, &topic.name)).map(|topic| {
-        let led: Vec<_> = topic.partitions.iter().map(|group| leaders.get(group)).collect();
-        let view = crate::topic::view(&metadata, topic, 0);
-        TopicStatus {
-            name: view.name,
-            partitions: view.partitions,
-            replication_factor: view.replication_factor,
-            voters_min: view.voters_min,
-            leaders: led.iter().map(|leader| leader.map(|(node, _)| node_name(&metadata, *node))).collect(),
-            records: led.iter().map(|leader| leader.and_then(|(_, view)| view.high_watermark)).sum(),
-            records_kept: led
-                .iter()
-                .map(|it| it.and_then(|(_, it)| Some(it.high_watermark? - it.log_start_offset?)))
-                .sum(),
-            compacted: stream::topic::Compaction::of(&metadata.topic_config(topic)).is_some(),
-        }
-    });
-    let vms =
-        metadata.vm_names.values().filter_map(|id| metadata.vms.get(id)).filter(|vm| call.principal.sees(&vm.name));
-    let silent = crate::vm::SilentNodes::from_answers(&asked);
+
+    let mut warnings = Vec::from_iter(uneven_timing(&asked));
+    warnings.extend(access_warnings);
+    warnings.extend(tls_warnings);
+    warnings.extend(crate::turn::warning(&metadata, &asked));
+    warnings.extend(lost_records(&call, &metadata, &asked));
+
     Ok(Output {
         cluster: metadata.cluster.to_string(),
         incarnation: metadata.cluster_incarnation.0,
         answered_by: node_name(&metadata, core.me()),
         fault_tolerance: fault_tolerance(&call, &metadata, &asked),
         alerts,
-        warnings: uneven_timing(&asked)
-            .into_iter()
-            .chain(access_warnings)
-            .chain(tls_warnings)
-            .chain(crate::turn::warning(&metadata, &asked))
-            .chain(lost_records(&call, &metadata, &asked))
-            .collect(),
+        warnings,
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
         nodes: views(&metadata, &asked),
-        vms: vms.map(|vm| crate::vm::view(&call, &metadata, vm, &silent)).collect(),
-        topics: topics.collect(),
+        vms: vm_views(&call, &metadata, &asked),
+        topics: topic_statuses(&call, &metadata, &asked),
     })
+}
+
+/// The VMs that the caller may see, by name.
+fn vm_views(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<VmView> {
+    let silent = crate::vm::SilentNodes::from_answers(asked);
+    metadata
+        .vm_names
+        .values()
+        .filter_map(|id| metadata.vms.get(id))
+        .filter(|vm| call.principal.sees(&vm.name))
+        .map(|vm| crate::vm::view(call, metadata, vm, &silent))
+        .collect()
+}
+
+/// The topics that the caller may see, with what the leaders of their partitions report.
+fn topic_statuses(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<TopicStatus> {
+    let leaders = leaders(asked);
+    let leader_name = |group: &GroupId| {
+        let (node, _) = leaders.get(group)?;
+        Some(node_name(metadata, *node))
+    };
+    let records_written = |group: &GroupId| {
+        let (_, replica) = leaders.get(group)?;
+        replica.high_watermark
+    };
+    let records_kept = |group: &GroupId| {
+        let (_, replica) = leaders.get(group)?;
+        Some(replica.high_watermark? - replica.log_start_offset?)
+    };
+
+    let mut statuses = Vec::new();
+    for topic in metadata.topics.values().filter(|topic| rights::sees_topic(call, &topic.name)) {
+        let view = crate::topic::view(metadata, topic, 0);
+        statuses.push(TopicStatus {
+            name: view.name,
+            partitions: view.partitions,
+            replication_factor: view.replication_factor,
+            voters_min: view.voters_min,
+            leaders: topic.partitions.iter().map(leader_name).collect(),
+            // A sum is `None` if any partition's number is.
+            records: topic.partitions.iter().map(records_written).sum(),
+            records_kept: topic.partitions.iter().map(records_kept).sum(),
+            compacted: stream::topic::Compaction::of(&metadata.topic_config(topic)).is_some(),
+        });
+    }
+    statuses
+}
+
+/// The statuses of the nodes that answered.
+fn answers(asked: &[NodeAnswer]) -> impl Iterator<Item = &NodeStatus> {
+    asked.iter().filter_map(|node| node.answer.as_ref().ok())
 }
 
 /// The failure of a node that is not a member yet, with the reason.
@@ -158,88 +190,99 @@ pub(crate) async fn not_a_member_yet(call: &Call<Ports>) -> OpError {
 }
 
 fn meta_view(metadata: &Metadata, asked: &[NodeAnswer]) -> MetaView {
-    let leaders = leaders(asked);
-    let leader = leaders.get(&GroupId::META);
-    let best = best_informed(asked);
-    let views = asked.iter().filter_map(|one| one.answer.as_ref().ok()).flat_map(|status| &status.groups);
-    let meta = || views.clone().filter(|view| view.group == GroupId::META);
-    let names = |nodes: Option<&Vec<NodeId>>| {
-        nodes.into_iter().flatten().map(|node| node_name(metadata, *node)).collect::<Vec<_>>()
-    };
+    let replicas: Vec<_> =
+        answers(asked).flat_map(|status| &status.groups).filter(|replica| replica.group == GroupId::META).collect();
+    let names = |nodes: &[NodeId]| nodes.iter().map(|node| node_name(metadata, *node)).collect::<Vec<_>>();
+    let best_informed = best_informed(asked);
     MetaView {
-        leader: leader.map(|(node, _)| node_name(metadata, *node)),
-        term: meta().map(|view| view.term).max(),
-        commit: meta().map(|view| view.commit).max(),
-        voters: names(best.map(|status| &status.meta_voters)),
-        learners: names(best.map(|status| &status.meta_learners)),
+        leader: leaders(asked).get(&GroupId::META).map(|(node, _)| node_name(metadata, *node)),
+        term: replicas.iter().map(|replica| replica.term).max(),
+        commit: replicas.iter().map(|replica| replica.commit).max(),
+        voters: best_informed.map(|status| names(&status.meta_voters)).unwrap_or_default(),
+        learners: best_informed.map(|status| names(&status.meta_learners)).unwrap_or_default(),
     }
 }
 
+/// Says how many nodes can fail before a Raft group loses its majority, or what is missing already.
 fn fault_tolerance(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> String {
-    let answers = || asked.iter().filter_map(|one| one.answer.as_ref().ok());
-    // Not the nodes that are ready: without a majority none is, however many of them could vote.
-    let running: BTreeSet<(GroupId, NodeId)> = answers()
-        .flat_map(|status| status.groups.iter().map(|view| (status.node, view)))
-        .filter(|(_, view)| view.role != "recovering")
-        .map(|(node, view)| (view.group, node))
-        .collect();
+    // Count running replicas instead of ready nodes. Without a majority no node is ready, however many could vote.
+    let mut running: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
+    for status in answers(asked) {
+        for replica in status.groups.iter().filter(|replica| replica.role != "recovering") {
+            running.insert((replica.group, status.node));
+        }
+    }
     let voters = |name, group, nodes: Vec<NodeId>| {
         let reachable = nodes.iter().copied().filter(|node| running.contains(&(group, *node))).collect();
         Voters { name, nodes, reachable }
     };
-    let meta = best_informed(asked).map(|status| status.meta_voters.clone()).unwrap_or_default();
-    let name = |it: &metadata::PartitionRecord| match rights::sees_topic(call, &it.topic) {
-        true => format!("{}/{}", it.topic, it.partition),
-        false => "a partition".to_owned(),
-    };
-    let names: Vec<String> = metadata.partitions.values().map(name).collect();
-    let partitions = metadata.partitions.iter().zip(&names).map(|((group, partition), name)| {
+
+    let names: Vec<String> = metadata.partitions.values().map(|partition| partition_name(call, partition)).collect();
+    let meta_voters = best_informed(asked).map(|status| status.meta_voters.clone()).unwrap_or_default();
+    let mut groups = vec![voters("__meta", GroupId::META, meta_voters)];
+    for ((group, partition), name) in metadata.partitions.iter().zip(&names) {
         let nodes = partition.replicas.iter().filter(|replica| replica.voter).map(|replica| replica.node);
-        voters(name, *group, nodes.collect())
-    });
-    let groups: Vec<_> = [voters("__meta", GroupId::META, meta)].into_iter().chain(partitions).collect();
+        groups.push(voters(name, *group, nodes.collect()));
+    }
+
     let zones = metadata.nodes.values().filter_map(|record| Some((record.member.node, record.zone()?))).collect();
-    let has_leader = answers().any(|status| status.ready);
+    let has_leader = answers(asked).any(|status| status.ready);
     tolerance::describe(metadata.nodes.len(), has_leader, &zones, &groups)
+}
+
+/// `TOPIC/NUMBER`, unless the caller may not see the topic.
+fn partition_name(call: &Call<Ports>, partition: &PartitionRecord) -> String {
+    if rights::sees_topic(call, &partition.topic) {
+        format!("{}/{}", partition.topic, partition.partition)
+    } else {
+        "a partition".to_owned()
+    }
 }
 
 /// A warning if the nodes that answer do not all have the same heartbeat interval and election timeout.
 fn uneven_timing(asked: &[NodeAnswer]) -> Option<String> {
-    let mut names: BTreeMap<RaftTiming, Vec<&str>> = BTreeMap::new();
-    for one in asked {
-        if let Some(timing) = one.answer.as_ref().ok().and_then(|status| status.timing) {
-            names.entry(timing).or_default().push(&one.record.member.name);
+    let mut names_by_timing: BTreeMap<RaftTiming, Vec<&str>> = BTreeMap::new();
+    for node in asked {
+        if let Ok(status) = &node.answer
+            && let Some(timing) = status.timing
+        {
+            names_by_timing.entry(timing).or_default().push(&node.record.member.name);
         }
     }
-    let told: Vec<String> = names.iter().map(|(pace, names)| format!("{} with {pace}", names.join(", "))).collect();
-    (told.len() > 1).then(|| {
-        format!(
-            "nodes have different Raft timing: {}; start all of them with the same --heartbeat-interval-ms and \
-             --election-timeout-ms, or working leaders may be replaced",
-            told.join("; ")
-        )
-    })
+    if names_by_timing.len() <= 1 {
+        return None;
+    }
+    let timings: Vec<String> =
+        names_by_timing.iter().map(|(timing, names)| format!("{} with {timing}", names.join(", "))).collect();
+    Some(format!(
+        "nodes have different Raft timing: {}; start all of them with the same --heartbeat-interval-ms and \
+         --election-timeout-ms, or working leaders may be replaced",
+        timings.join("; ")
+    ))
 }
 
-/// A warning for each partition with records that are damaged and that nobody else has.
+/// A warning for each partition whose only replica has damaged records.
 fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<String> {
     let mut warnings = Vec::new();
-    for one in asked {
-        let groups = one.answer.as_ref().ok().into_iter().flat_map(|status| &status.groups);
-        for (view, lost) in groups.filter_map(|view| Some((view, view.lost.as_ref()?))) {
-            let Some(partition) = metadata.partitions.get(&view.group) else { continue };
+    for node in asked {
+        let Ok(status) = &node.answer else { continue };
+        for replica in &status.groups {
+            let Some(lost) = &replica.lost else { continue };
+            let Some(partition) = metadata.partitions.get(&replica.group) else { continue };
             if !rights::sees_topic(call, &partition.topic) {
                 continue;
             }
-            let ranges: Vec<_> = lost.iter().map(|lost| format!("{} to {}", lost.first, lost.next - 1)).collect();
-            let (on, end) = lost.last().map_or((0, 0), |lost| (lost.next, lost.segment_end));
+            let ranges: Vec<_> = lost.iter().map(|range| format!("{} to {}", range.first, range.next - 1)).collect();
+            let next_offset = lost.last().map_or(0, |range| range.next);
+            let segment_end = lost.last().map_or(0, |range| range.segment_end);
             warnings.push(format!(
                 "{}/{}: the records at offsets {} are damaged on {}, and there is no other replica. To \
-                 get more, it needs all records below {end} deleted. Until then, let consumers continue at {on}",
+                 get more, it needs all records below {segment_end} deleted. Until then, let consumers continue at \
+                 {next_offset}",
                 partition.topic,
                 partition.partition,
                 ranges.join(", "),
-                one.record.member.name,
+                node.record.member.name,
             ));
         }
     }
@@ -260,86 +303,84 @@ const NODE_COLUMNS: &[Column] = &[
     Column::plain("REASON", "/reason"),
 ];
 
-const TOPIC_COLUMNS: &[Column] = &[
-    Column::plain("TOPIC", "/name"),
-    Column::plain("PARTITIONS", "/partitions"),
-    Column::plain("MIN VOTERS", "/voters_min"),
-    Column::plain("WRITTEN", "/records"),
-    Column::plain("KEPT", "/records_kept"),
-    Column::plain("LEADERS", "/leaders"),
-];
+const TOPIC_HEADER: &[&str] = &["TOPIC", "PARTITIONS", "MIN VOTERS", "WRITTEN", "KEPT", "LEADERS"];
 
-fn text(output: &Value) -> String {
-    let rows = |name: &str| output[name].as_array().cloned().unwrap_or_default();
-    let (nodes, vms) = (rows("nodes"), rows("vms"));
-    let cluster: String = rpc::human::text(&output["cluster"]).chars().take(8).collect();
-    let meta = |name: &str| match &output["meta"][name] {
-        Value::Null => "unknown".into(),
-        value => rpc::human::text(value),
-    };
-    let recovered = match output["incarnation"].as_u64() {
-        None | Some(0) => String::new(),
-        Some(incarnation) => format!(", incarnation {incarnation}"),
-    };
+fn text(status: Output) -> String {
+    let Output {
+        cluster, incarnation, fault_tolerance, alerts, warnings, version, meta, mut nodes, vms, topics, ..
+    } = status;
+    let cluster: String = human::one_line(&cluster).chars().take(CLUSTER_DIGITS).collect();
+    let recovered = if incarnation == 0 { String::new() } else { format!(", incarnation {incarnation}") };
     let mut text = format!(
         "cluster {cluster}{recovered}: {}, {}\n{}\n__meta: leader {}, term {}, commit {}\n",
         count(nodes.len(), "node"),
-        rpc::human::text(&output["fault_tolerance"]),
-        version::text(&output["version"]),
-        meta("leader"),
-        meta("term"),
-        meta("commit"),
+        human::one_line(&fault_tolerance),
+        version::text(version),
+        human::optional(meta.leader, "unknown"),
+        human::optional(meta.term, "unknown"),
+        human::optional(meta.commit, "unknown"),
     );
-    let alerts = rows("alerts");
     text.extend(alerts.iter().take(ROWS_SHOWN_MAX).map(crate::alert::text));
-    if alerts.len() > ROWS_SHOWN_MAX {
-        text.push_str(&format!("... and {} more: `muster status --output yaml`\n", alerts.len() - ROWS_SHOWN_MAX));
+    text += &rows_left_out(alerts.len(), "muster status --output yaml");
+    for warning in &warnings {
+        text += &format!("warning: {}\n", human::one_line(warning));
     }
-    for warning in rows("warnings") {
-        text.push_str(&format!("warning: {}\n", rpc::human::text(&warning)));
+    if nodes.len() > ROWS_SHOWN_MAX {
+        // Nodes that are not ready come first, so that they are not among the rows left out.
+        nodes.sort_by_key(NodeView::is_ready);
     }
-    // Nodes that are not well come first, so that they are never among the rows left out.
-    let (well, unwell): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| node["state"] == "ready");
-    let nodes: Vec<Value> = if unwell.len() + well.len() > ROWS_SHOWN_MAX {
-        unwell.into_iter().chain(well).collect()
-    } else {
-        rows("nodes")
-    };
-    text.push_str(&section(NODE_COLUMNS, &nodes, "muster node list"));
-    text.push_str(&section(crate::vm::list::COLUMNS, &vms, "muster vm list"));
-    let topics: Vec<Value> = rows("topics").into_iter().map(summarize_leaders).map(mark_upper_bound).collect();
-    text.push_str(&section(TOPIC_COLUMNS, &topics, "muster topic list"));
+    text += &section(&nodes, |shown| human::table_of(NODE_COLUMNS, shown), "muster node list");
+    text += &section(&vms, |shown| human::table_of(crate::vm::list::COLUMNS, shown), "muster vm list");
+    text += &section(&topics, topic_table, "muster topic list");
     text.trim_end().to_owned()
 }
 
-/// `node1×3,node2` instead of a name per partition; partitions without a known leader are counted too.
-fn summarize_leaders(mut topic: Value) -> Value {
-    let mut counts: std::collections::BTreeMap<String, usize> = std::collections::BTreeMap::new();
-    for leader in topic["leaders"].as_array().into_iter().flatten() {
-        let name = leader.as_str().unwrap_or("none known").to_owned();
-        *counts.entry(name).or_default() += 1;
-    }
-    let shown = counts.iter().map(|(name, n)| if *n == 1 { name.clone() } else { format!("{name}×{n}") });
-    topic["leaders"] = shown.collect::<Vec<_>>().into();
-    topic
-}
-
-/// Offsets do not tell how many records compaction has removed.
-fn mark_upper_bound(mut topic: Value) -> Value {
-    if let Some(kept @ 1..) = topic["records_kept"].as_i64().filter(|_| topic["compacted"] == true) {
-        topic["records_kept"] = format!("<={kept}").into();
-    }
-    topic
-}
-
-fn section(columns: &[Column], rows: &[Value], all: &str) -> String {
+/// A table of the first rows, and the command that lists all of them. Empty without rows.
+fn section<T>(rows: &[T], table: fn(&[T]) -> String, list_command: &str) -> String {
     if rows.is_empty() {
         return String::new();
     }
     let shown = &rows[..rows.len().min(ROWS_SHOWN_MAX)];
-    let mut text = format!("\n{}\n", rpc::human::json_table(columns, shown));
-    if rows.len() > shown.len() {
-        text.push_str(&format!("... and {} more: `{all}`\n", rows.len() - shown.len()));
+    format!("\n{}\n{}", table(shown), rows_left_out(rows.len(), list_command))
+}
+
+/// A line that says how many of `total` rows are not shown. Empty if all are.
+fn rows_left_out(total: usize, list_command: &str) -> String {
+    if total <= ROWS_SHOWN_MAX {
+        return String::new();
     }
-    text
+    format!("... and {} more: `{list_command}`\n", total - ROWS_SHOWN_MAX)
+}
+
+fn topic_table(topics: &[TopicStatus]) -> String {
+    let mut rows = Vec::new();
+    for topic in topics {
+        let kept = match topic.records_kept {
+            // Offsets do not tell how many records compaction has removed, so this is an upper bound.
+            Some(kept @ 1..) if topic.compacted => format!("<={kept}"),
+            kept => human::optional(kept, ""),
+        };
+        rows.push(vec![
+            topic.name.clone(),
+            topic.partitions.to_string(),
+            topic.voters_min.to_string(),
+            human::optional(topic.records, ""),
+            kept,
+            summarize_leaders(&topic.leaders),
+        ]);
+    }
+    human::table(TOPIC_HEADER, &rows)
+}
+
+/// `node1×3,node2` instead of a name per partition; partitions without a known leader are counted too.
+fn summarize_leaders(leaders: &[Option<String>]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for leader in leaders {
+        *counts.entry(leader.as_deref().unwrap_or("none known")).or_default() += 1;
+    }
+    let shown: Vec<String> = counts
+        .into_iter()
+        .map(|(name, count)| if count == 1 { name.to_owned() } else { format!("{name}×{count}") })
+        .collect();
+    human::list(&shown)
 }

@@ -1,10 +1,9 @@
 //! `cluster.version`: shows the cluster version, and what keeps it from rising.
 
 use metadata::Metadata;
-use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, read};
@@ -18,7 +17,7 @@ struct Input {
 }
 
 /// The version of formats and features that all nodes use together.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct VersionView {
     /// The active cluster version. It never falls.
     active: u16,
@@ -49,7 +48,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .guard(Guard::Handler)
     .scope(Scope::Leader)
     .errors(READ_ERRORS)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VersionView, OpError> {
@@ -72,15 +71,13 @@ pub(super) fn view(metadata: &Metadata) -> VersionView {
 }
 
 /// `cluster version: 2`, and why it does not rise.
-pub(crate) fn text(version: &Value) -> String {
-    let (active, held_at) = (&version["active"], &version["held_at"]);
-    let waits: Vec<_> = version["waits_for"].as_array().into_iter().flatten().map(rpc::human::text).collect();
-    let waits = waits.join(", ");
-    let why = match (waits.is_empty(), held_at.is_null()) {
-        (false, true) => format!(" (rises once {waits} support a newer one: upgrade muster there)"),
-        (false, false) => format!(" (held at {held_at}; older than the others: {waits})"),
-        (true, false) => format!(" (held at {held_at})"),
-        (true, true) => String::new(),
+pub(super) fn text(version: VersionView) -> String {
+    let older = human::one_line(&version.waits_for.join(", "));
+    let why = match version.held_at {
+        None if older.is_empty() => String::new(),
+        None => format!(" (rises once {older} support a newer one: upgrade muster there)"),
+        Some(held_at) if older.is_empty() => format!(" (held at {held_at})"),
+        Some(held_at) => format!(" (held at {held_at}; older than the others: {older})"),
     };
-    format!("cluster version: {active}{why}")
+    format!("cluster version: {}{why}", version.active)
 }

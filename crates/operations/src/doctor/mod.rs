@@ -6,7 +6,7 @@ mod finding;
 use base::{Millis, Mono, NodeId, Wall};
 use engine::RequestError;
 use minicbor::{Decode, Encode};
-use rpc::{Call, Example, Human, Limits, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Limits, Method, NoInput, OpError, Operation, Permission, Scope};
 
 pub use self::between::is_loopback;
 pub use self::finding::{Diagnosis, Finding, Severity, clock_lead_ms};
@@ -80,7 +80,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .limits(Limits { concurrent: 4, per_second: 5, burst: 10, ..Limits::default() })
         .errors(&[base::ErrorCode::NoLeader])
         .words(&["doctor"])
-        .human(Human::Text(|output| crate::beam::text::typed(output, |it: Diagnosis| it.text(false))))
+        .escaped_text(|it: Diagnosis| it.text(false))
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Diagnosis, OpError> {

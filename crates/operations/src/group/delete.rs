@@ -1,10 +1,9 @@
 //! `group.delete`: deletes a consumer group.
 
 use coordinator::GroupsRequest;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::GROUP_ERRORS;
 use crate::Ports;
@@ -18,7 +17,7 @@ struct Input {
     name: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
 }
@@ -37,7 +36,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(GROUP_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -46,6 +45,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { name: input.name })
 }
 
-fn text(output: &Value) -> String {
-    format!("consumer group {} is deleted", rpc::human::text(&output["name"]))
+fn text(output: Output) -> String {
+    format!("consumer group {} is deleted", human::one_line(&output.name))
 }

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::{GroupsReply, GroupsRequest, TopicOffsets};
 use metadata::CoordinatorKind;
-use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::GROUP_ERRORS;
 use super::membership::{Member, Membership};
@@ -23,7 +22,7 @@ struct Input {
     name: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Assigning`, `Reconciling` or `Stable`.
@@ -44,7 +43,7 @@ struct Output {
     partitions: Vec<PartitionView>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct MemberView {
     member: String,
     /// Of static members.
@@ -55,7 +54,7 @@ struct MemberView {
     assigned: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct PartitionView {
     topic: String,
     partition: i32,
@@ -78,7 +77,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(GROUP_ERRORS)
         .positional(&["name"])
         .aliases(&["inspect", "show"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -146,34 +145,30 @@ fn partitions(
     all.into_iter().map(view).collect()
 }
 
-fn text(output: &Value) -> String {
-    let cell = |value: &Value| match value {
-        Value::Null => "-".to_owned(),
-        value => rpc::human::text(value),
-    };
-    let members = output["members"].as_array().map_or(0, Vec::len);
+fn text(output: Output) -> String {
     let mut text = format!(
-        "group        {}\nstate        {}\nprotocol     {}\nmembers      {members}\ncoordinator  {}\nlag          {}",
-        cell(&output["name"]),
-        cell(&output["state"]),
-        cell(&output["group_protocol"]),
-        cell(&output["coordinator"]),
-        cell(&output["lag"])
+        "group        {}\nstate        {}\nprotocol     {}\nmembers      {}\ncoordinator  {}\nlag          {}",
+        human::one_line(&output.name),
+        human::one_line(&output.state),
+        human::one_line(&output.group_protocol),
+        output.members.len(),
+        human::optional(output.coordinator, "-"),
+        output.lag
     );
-    let table = |rows: &Value, header: &[&str], fields: &[&str]| {
-        let row = |row: &Value| fields.iter().map(|field| cell(&row[*field])).collect::<Vec<_>>();
-        let rows: Vec<_> = rows.as_array().into_iter().flatten().map(row).collect();
-        if rows.is_empty() { String::new() } else { format!("\n\n{}", rpc::human::table(header, &rows)) }
-    };
-    text += &table(
-        &output["partitions"],
-        &["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER"],
-        &["topic", "partition", "offset", "end", "lag", "member"],
-    );
-    text += &table(
-        &output["members"],
-        &["MEMBER", "CLIENT", "HOST", "ASSIGNED"],
-        &["member", "client_id", "client_host", "assigned"],
-    );
+    if !output.partitions.is_empty() {
+        let row = |it: PartitionView| {
+            let [offset, end, lag] = [it.offset, it.end, it.lag].map(|number| human::optional(number, "-"));
+            vec![it.topic, it.partition.to_string(), offset, end, lag, human::optional(it.member, "-")]
+        };
+        let rows: Vec<_> = output.partitions.into_iter().map(row).collect();
+        text += "\n\n";
+        text += &human::table(&["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER"], &rows);
+    }
+    if !output.members.is_empty() {
+        let row = |it: MemberView| vec![it.member, it.client_id, it.client_host, human::list(&it.assigned)];
+        let rows: Vec<_> = output.members.into_iter().map(row).collect();
+        text += "\n\n";
+        text += &human::table(&["MEMBER", "CLIENT", "HOST", "ASSIGNED"], &rows);
+    }
     text
 }

@@ -2,10 +2,9 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use futures::future::join_all;
-use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::common::ask_every_node;
 use crate::{Ports, rights};
@@ -20,18 +19,18 @@ struct Input {
     topic: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     groups: Vec<GroupLag>,
     /// Why some groups may be missing; usually empty.
     unreachable: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct GroupLag {
     name: String,
     /// As in `group list`.
-    state: &'static str,
+    state: String,
     /// The topics in which it has committed offsets.
     topics: Vec<String>,
     /// Records after these offsets; null while the end of a partition is unknown.
@@ -55,7 +54,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .errors(crate::common::READ_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -91,7 +90,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             let lag = lags.sum();
             if input.topic.is_none() || !offsets.is_empty() {
                 let topics = offsets.into_keys().collect();
-                groups.push(GroupLag { name: one.group.clone(), state: one.state.as_str(), topics, lag });
+                groups.push(GroupLag { name: one.group.clone(), state: one.state.as_str().into(), topics, lag });
             }
         }
     }
@@ -100,9 +99,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { groups, unreachable })
 }
 
-fn text(output: &Value) -> String {
-    let groups = output["groups"].as_array().filter(|groups| !groups.is_empty());
-    let table = groups.map_or("no consumer groups".to_owned(), |groups| human::json_table(COLUMNS, groups));
-    let reasons = output["unreachable"].as_array().into_iter().flatten();
-    reasons.fold(table, |text, reason| text + "\nsome groups may be missing: " + &human::text(reason))
+fn text(output: Output) -> String {
+    let table = if output.groups.is_empty() {
+        "no consumer groups".to_owned()
+    } else {
+        human::table_of(COLUMNS, &output.groups)
+    };
+    table + &super::unreachable_text(&output.unreachable)
 }

@@ -2,16 +2,15 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use metadata::CoordinatorKind;
-use rpc::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::replicas::{NodeGroups, of_nodes};
 use crate::Ports;
 use crate::common::{ask_every_node, node_name};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     groups: Vec<GroupEntry>,
     /// Why some groups may be missing; usually empty.
@@ -20,7 +19,7 @@ struct Output {
     nodes: Vec<NodeGroups>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct GroupEntry {
     name: String,
     /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Assigning`, `Reconciling` or `Stable`.
@@ -40,7 +39,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .aliases(&["ls"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -71,20 +70,15 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     Ok(Output { groups, unreachable, nodes })
 }
 
-fn text(output: &Value) -> String {
-    let row = |group: &Value| {
-        ["name", "state", "protocol_type", "group_protocol", "coordinator"]
-            .map(|field| rpc::human::text(&group[field]))
-            .to_vec()
+fn text(output: Output) -> String {
+    let row = |it: GroupEntry| {
+        vec![it.name, it.state, it.protocol_type, it.group_protocol, it.coordinator.unwrap_or_default()]
     };
-    let rows: Vec<_> = output["groups"].as_array().into_iter().flatten().map(row).collect();
-    let mut text = match rows.is_empty() {
-        true => "there are no consumer groups (Raft groups are listed by `muster replica list`)".to_owned(),
-        false => rpc::human::table(&["NAME", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], &rows),
+    let rows: Vec<_> = output.groups.into_iter().map(row).collect();
+    let table = if rows.is_empty() {
+        "there are no consumer groups (Raft groups are listed by `muster replica list`)".to_owned()
+    } else {
+        human::table(&["NAME", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], &rows)
     };
-    for reason in output["unreachable"].as_array().into_iter().flatten() {
-        text.push_str("\nsome groups may be missing: ");
-        text.push_str(&rpc::human::text(reason));
-    }
-    text
+    table + &super::unreachable_text(&output.unreachable)
 }

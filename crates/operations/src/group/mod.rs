@@ -5,7 +5,7 @@ use coordinator::{GroupError, GroupsReply, GroupsRequest};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
 use metadata::{CoordinatorKind, Metadata};
-use rpc::{Call, OpError};
+use rpc::{Call, OpError, human};
 
 use crate::Ports;
 use crate::common::{failure, unexpected};
@@ -89,4 +89,9 @@ fn refusal(name: &str, refused: &GroupError) -> OpError {
         GroupError::Busy => OpError::new(ErrorCode::Busy, refused.to_string()),
         other => OpError::new(ErrorCode::FailedPrecondition, format!("consumer group {name:?}: {other}")),
     }
+}
+
+/// One line for each coordinator that did not answer, to be appended to a list of groups.
+fn unreachable_text(reasons: &[String]) -> String {
+    reasons.iter().map(|reason| format!("\nsome groups may be missing: {}", human::one_line(reason))).collect()
 }

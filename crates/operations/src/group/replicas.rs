@@ -2,20 +2,19 @@
 
 use base::GroupId;
 use metadata::Metadata;
-use rpc::{Call, Example, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{NodeAnswer, ask_every_node, node_name};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     nodes: Vec<NodeGroups>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct NodeGroups {
     node: String,
     id: u64,
@@ -27,7 +26,7 @@ pub(crate) struct NodeGroups {
 }
 
 /// One replica, as its node sees it.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct GroupEntry {
     group: u64,
     /// `__meta`, or `TOPIC/PARTITION`.
@@ -54,7 +53,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         }])
         .scope(Scope::EveryNode)
         .aliases(&["ls"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -101,22 +100,27 @@ pub fn group_name(metadata: &Metadata, group: GroupId) -> String {
     }
 }
 
-fn text(output: &Value) -> String {
+fn text(output: Output) -> String {
     let mut rows = Vec::new();
-    for node in output["nodes"].as_array().into_iter().flatten() {
-        let name = rpc::human::text(&node["node"]);
-        if node["reachable"] == false {
-            let reason = format!("unreachable: {}", rpc::human::text(&node["reason"]));
-            rows.push(vec!["-".into(), name.clone(), reason]);
+    for node in output.nodes {
+        if !node.reachable {
+            rows.push(vec!["-".into(), node.node.clone(), format!("unreachable: {}", node.reason)]);
         }
-        for group in node["groups"].as_array().into_iter().flatten() {
-            let cell = |field: &str| rpc::human::text(&group[field]);
-            let mut row = vec![cell("name"), name.clone()];
-            row.extend(["role", "term", "leader", "commit", "applied", "last_index", "high_watermark"].map(cell));
-            rows.push(row);
+        for group in node.groups {
+            rows.push(vec![
+                group.name,
+                node.node.clone(),
+                group.role,
+                group.term.to_string(),
+                group.leader.unwrap_or_default(),
+                group.commit.to_string(),
+                group.applied.to_string(),
+                group.last_index.to_string(),
+                human::optional(group.high_watermark, ""),
+            ]);
         }
     }
     rows.sort();
     let header = ["GROUP", "NODE", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "LAST", "HIGH WATERMARK"];
-    rpc::human::table(&header, &rows)
+    human::table(&header, &rows)
 }

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::GROUP_ERRORS;
 use super::offsets::Progress;
@@ -33,7 +32,7 @@ struct Input {
     dry_run: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     topic: String,
@@ -65,7 +64,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .idempotency(Idempotency::Idempotent)
     .errors(GROUP_ERRORS)
     .positional(&["name"])
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -85,11 +84,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { name: input.name, topic: input.topic, offsets, dry_run: input.dry_run })
 }
 
-fn text(output: &Value) -> String {
-    let (name, topic) = (rpc::human::text(&output["name"]), rpc::human::text(&output["topic"]));
-    let verb = if output["dry_run"] == true { "would continue" } else { "continues" };
-    let rows = output["offsets"].as_object().into_iter().flatten();
-    let mut rows: Vec<_> = rows.map(|(partition, offset)| vec![partition.clone(), offset.to_string()]).collect();
-    rows.sort_by_key(|row| row[0].parse::<u32>().unwrap_or(u32::MAX));
-    format!("{name} {verb} in {topic} at\n\n{}", rpc::human::table(&["PARTITION", "OFFSET"], &rows))
+fn text(output: Output) -> String {
+    let name = human::one_line(&output.name);
+    let topic = human::one_line(&output.topic);
+    let verb = if output.dry_run { "would continue" } else { "continues" };
+    let rows: Vec<_> =
+        output.offsets.iter().map(|(partition, offset)| vec![partition.to_string(), offset.to_string()]).collect();
+    format!("{name} {verb} in {topic} at\n\n{}", human::table(&["PARTITION", "OFFSET"], &rows))
 }

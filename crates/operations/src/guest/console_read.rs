@@ -25,11 +25,11 @@ struct Input {
     encoding: Encoding,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
-    data: String,
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
+    pub data: String,
     /// For the next call.
-    offset: u64,
+    pub offset: u64,
 }
 
 pub(super) fn operation() -> Operation<Ports> {

@@ -31,12 +31,12 @@ struct Input {
     end: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     /// How many bytes the command has taken in all.
-    offset: u64,
+    pub offset: u64,
     /// Whether it takes no more.
-    closed: bool,
+    pub closed: bool,
 }
 
 pub(super) fn operation() -> Operation<Ports> {

@@ -1,12 +1,12 @@
 //! Commands and consoles of guests. Each call is passed to the VM's host; no node keeps anything between calls.
 
 mod close;
-mod console_read;
+pub(crate) mod console_read;
 mod console_write;
 mod exec;
 mod host_calls;
-mod input;
-mod output;
+pub(crate) mod input;
+pub(crate) mod output;
 mod resize;
 mod signal;
 mod start;

@@ -31,16 +31,16 @@ struct Input {
     encoding: Encoding,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
-    stdout: String,
-    stderr: String,
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
+    pub stdout: String,
+    pub stderr: String,
     /// For the next call.
-    stdout_offset: u64,
+    pub stdout_offset: u64,
     /// For the next call.
-    stderr_offset: u64,
+    pub stderr_offset: u64,
     /// Null until the command has ended and this is the last of its output.
-    exit_code: Option<i32>,
+    pub exit_code: Option<i32>,
 }
 
 pub(super) fn operation() -> Operation<Ports> {

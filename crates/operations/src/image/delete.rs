@@ -2,10 +2,9 @@
 
 use base::ErrorCode;
 use metadata::{Command, ImageChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, count, latest};
@@ -18,7 +17,7 @@ struct Input {
     name: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// The VMs for which its file is still kept.
@@ -36,7 +35,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError> {
@@ -50,9 +49,9 @@ async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError
     Ok(Output { name, vms })
 }
 
-fn text(output: &Value) -> String {
-    let name = human::text(&output["name"]);
-    match output["vms"].as_array().map_or(0, Vec::len) {
+fn text(output: Output) -> String {
+    let name = human::one_line(&output.name);
+    match output.vms.len() {
         0 => format!("image {name} is deleted"),
         vms => format!("image {name} is deleted; its file is kept for {}", count(vms, "VM")),
     }

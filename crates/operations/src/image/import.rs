@@ -1,6 +1,6 @@
 //! `image.import`: makes an image of an upload.
 
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -45,7 +45,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .names(&["name"])
         .errors(WRITE_ERRORS)
         .positional(&["name", "path"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {

@@ -20,10 +20,10 @@ struct Input {
     stale: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     #[serde(flatten)]
-    image: ImageView,
+    pub image: ImageView,
     /// The VMs that boot its file.
     vms: Vec<String>,
     entrypoint: Vec<String>,

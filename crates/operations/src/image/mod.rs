@@ -5,15 +5,15 @@ pub(crate) mod import;
 pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod port;
-mod progress;
+pub(crate) mod progress;
 pub(crate) mod pull;
 pub(crate) mod upload;
 
 use compute::{ImageKind, ImageRef};
 use metadata::{IMAGE_BUILT_IN, ImageRecord, Metadata};
-use rpc::{Call, OpError, Role};
+use rpc::{Call, OpError, Role, human};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{age_ms, node_name};
@@ -40,11 +40,11 @@ pub fn is_like_a_path(name: &str) -> bool {
 }
 
 /// An imported image.
-#[derive(Serialize, JsonSchema)]
-struct ImageView {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ImageView {
     name: String,
     /// `container`, which boots with muster's kernel, or `system`, which has its own.
-    kind: &'static str,
+    kind: String,
     /// Of its file.
     digest: String,
     /// Of its file, rounded up.
@@ -52,9 +52,9 @@ struct ImageView {
     /// The reference or path that it came from.
     source: String,
     /// The state of that source at the time; of a registry, the digest of the manifest.
-    fingerprint: Option<String>,
+    pub fingerprint: Option<String>,
     /// The nodes that have its file.
-    nodes: Vec<String>,
+    pub nodes: Vec<String>,
     /// Time since it was imported.
     age_ms: u64,
 }
@@ -65,7 +65,8 @@ fn view(call: &Call<Ports>, metadata: &Metadata, name: &str, record: &ImageRecor
         kind: match record.image.kind {
             ImageKind::Container => "container",
             ImageKind::System => "system",
-        },
+        }
+        .into(),
         digest: record.image.digest.clone(),
         size_mib: record.image.bytes.div_ceil(1 << 20),
         source: record.source.clone(),
@@ -97,7 +98,7 @@ pub(crate) fn resolve(metadata: &Metadata, name: &str) -> Result<Option<ImageRef
         None if name.starts_with(['.', '/']) => {
             "give an image by name, not by path; import it with `muster image import NAME PATH`".into()
         }
-        None => format!("to get it from a registry, run `muster image pull {}`", rpc::human::one_line(name)),
+        None => format!("to get it from a registry, run `muster image pull {}`", human::one_line(name)),
     };
     Err(OpError::field("image", format!("is refused: there is no image {name:?}; available: {}", shown.join(", ")))
         .hint(hint))

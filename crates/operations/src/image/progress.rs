@@ -4,26 +4,25 @@ use base::{ClusterVersion, ErrorCode};
 use futures::StreamExt;
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::ImageView;
 use crate::common::latest;
 use crate::{ImageImport, ImportStep, Ports};
 
 /// The state of an import.
-#[derive(Default, Serialize, JsonSchema)]
-pub(super) struct Step {
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct Step {
     /// What is being done; in the last item `imported` or `up to date`.
-    step: String,
+    pub step: String,
     /// Of this step.
     done_bytes: u64,
     /// Of this step, if known.
     total_bytes: Option<u64>,
     /// Only in the last item.
-    image: Option<ImageView>,
+    pub image: Option<ImageView>,
     /// In the last item: why the image is not on two nodes yet.
-    warning: Option<String>,
+    pub warning: Option<String>,
 }
 
 /// Refuses before any work is done what the cluster would refuse at its end.
@@ -57,23 +56,17 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<(), OpError> {
     metadata::valid_image_name(name).map_err(|reason| OpError::field(field, format!("is refused: {reason}")))
 }
 
-pub(super) fn text(item: &Value) -> String {
-    let (step, image) = (human::text(&item["step"]), &item["image"]);
-    if let Some(size) = image["size_mib"].as_u64() {
-        let nodes: Vec<String> = image["nodes"].as_array().into_iter().flatten().map(human::text).collect();
-        return format!(
-            "image {} is {step}: {}, on {}",
-            human::text(&image["name"]),
-            human::mebibytes(size),
-            nodes.join(", ")
-        );
+pub(super) fn text(item: Step) -> String {
+    let step = human::one_line(&item.step);
+    if let Some(image) = item.image {
+        let name = human::one_line(&image.name);
+        let nodes = human::one_line(&image.nodes.join(", "));
+        return format!("image {name} is {step}: {}, on {nodes}", human::mebibytes(image.size_mib));
     }
-    let size = |field: &str| {
-        item[field].as_u64().filter(|bytes| *bytes > 0).map(|bytes| human::mebibytes(bytes.div_ceil(1 << 20)))
-    };
-    match (size("done_bytes"), size("total_bytes")) {
-        (Some(done), Some(total)) => format!("{step}: {done} of {total}"),
-        (Some(done), None) => format!("{step}: {done}"),
-        (None, _) => step,
+    let size = |bytes: u64| human::mebibytes(bytes.div_ceil(1 << 20));
+    match (item.done_bytes, item.total_bytes) {
+        (0, _) => step,
+        (done, None | Some(0)) => format!("{step}: {}", size(done)),
+        (done, Some(total)) => format!("{step}: {} of {}", size(done), size(total)),
     }
 }

@@ -1,6 +1,6 @@
 //! `image.pull`: imports an image from a registry.
 
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Typed};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -43,7 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .audited(&["name"])
         .errors(WRITE_ERRORS)
         .positional(&["reference"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {

@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::KeyExpect;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -54,7 +54,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .limits(LIMITS)
         .positional(&["key", "value"])
         .stdin("value")
-        .human(Human::Text(put_text))
+        .text(put_text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Put, OpError> {

@@ -1,10 +1,9 @@
 //! `kv.delete`: deletes a key, or all keys with a prefix.
 
 use metadata::{Command, CommandResult, KeyExpect};
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{LIMITS, check_key};
 use crate::Ports;
@@ -24,7 +23,7 @@ struct Input {
     revision: Option<u64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// How many keys were deleted.
     deleted: u64,
@@ -51,7 +50,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .limits(LIMITS)
         .positional(&["key"])
         .aliases(&["rm"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -69,9 +68,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     }
 }
 
-fn text(output: &Value) -> String {
-    match output["deleted"].as_u64() {
-        Some(0) | None => "there was nothing to delete".into(),
-        Some(deleted) => format!("{} deleted", count(usize::try_from(deleted).unwrap_or(usize::MAX), "key")),
+fn text(output: Output) -> String {
+    match output.deleted {
+        0 => "there was nothing to delete".into(),
+        deleted => format!("{} deleted", count(usize::try_from(deleted).unwrap_or(usize::MAX), "key")),
     }
 }

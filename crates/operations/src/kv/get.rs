@@ -1,6 +1,6 @@
 //! `kv.get`: reads a key.
 
-use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -37,7 +37,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(READ_ERRORS)
         .limits(LIMITS)
         .positional(&["key"])
-        .human(Human::Bytes { text: value_text, bytes: bytes_in })
+        .text(value_text)
+        .bytes(bytes_in)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<KeyView, OpError> {

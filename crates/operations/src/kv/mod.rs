@@ -12,10 +12,9 @@ use base::{ErrorCode, LeaseId};
 use bytes::Bytes;
 use data_encoding::BASE64;
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord};
-use rpc::{Call, Limits, OpError, Role};
+use rpc::{Call, Limits, OpError, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{command_result, unexpected};
@@ -53,7 +52,7 @@ pub(crate) enum Encoding {
 }
 
 /// A key and what it holds.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct KeyView {
     key: String,
     /// The value; null if only keys were requested.
@@ -108,14 +107,14 @@ pub(crate) fn bytes_of(field: &str, text: String, encoding: Encoding) -> Result<
     };
     match bytes.len() {
         0..=KV_VALUE_BYTES_MAX => Ok(bytes.into()),
-        size => Err(value_too_large(field, &rpc::human::bytes(size))),
+        size => Err(value_too_large(field, &human::bytes(size))),
     }
 }
 
 /// A value of this `size` is refused.
 #[must_use]
 pub fn value_too_large(field: &str, size: &str) -> OpError {
-    let limit = rpc::human::bytes(KV_VALUE_BYTES_MAX);
+    let limit = human::bytes(KV_VALUE_BYTES_MAX);
     let message = format!("`{field}` has {size}, but a value has at most {limit}");
     let refused = OpError { field: Some(field.to_owned()), ..OpError::new(ErrorCode::TooLarge, message) };
     refused.hint("split it over several keys, or write it to a topic: every node keeps all keys in memory")
@@ -138,7 +137,7 @@ pub(crate) fn life(ttl_s: Option<u32>, lease: Option<u64>) -> Result<KeyLife, Op
 }
 
 /// A key that was changed.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Put {
     key: String,
     /// The revision of this change.
@@ -170,25 +169,30 @@ pub(crate) async fn put(
     }
 }
 
-pub(crate) fn put_text(output: &Value) -> String {
-    let key = rpc::human::text(&output["key"]);
-    match output["lease"].as_u64() {
-        Some(lease) => format!("{key} is at revision {}, under lease {lease}", output["revision"]),
-        None => format!("{key} is at revision {}", output["revision"]),
+pub(crate) fn put_text(put: Put) -> String {
+    let key = human::one_line(&put.key);
+    match put.lease {
+        Some(lease) => format!("{key} is at revision {}, under lease {lease}", put.revision),
+        None => format!("{key} is at revision {}", put.revision),
     }
 }
 
 /// The bytes that a [`KeyView`] in JSON holds.
-pub(crate) fn bytes_in(view: &Value) -> Vec<u8> {
-    let value = view["value"].as_str().unwrap_or_default().as_bytes();
-    let decoded = if view["encoding"] == "base64" { BASE64.decode(value).ok() } else { None };
-    decoded.unwrap_or_else(|| value.to_vec())
+pub(crate) fn bytes_in(view: KeyView) -> Vec<u8> {
+    let value = view.value.unwrap_or_default().into_bytes();
+    match view.encoding {
+        Encoding::Text => value,
+        Encoding::Base64 => BASE64.decode(&value).unwrap_or(value),
+    }
 }
 
 /// The value that a [`KeyView`] in JSON holds, for people.
-pub(crate) fn value_text(view: &Value) -> String {
-    let value = view["value"].as_str().unwrap_or_default();
-    if view["encoding"] == "base64" { format!("(base64) {value}") } else { rpc::human::many_lines(value) }
+pub(crate) fn value_text(view: KeyView) -> String {
+    let value = view.value.unwrap_or_default();
+    match view.encoding {
+        Encoding::Text => human::many_lines(&value),
+        Encoding::Base64 => format!("(base64) {value}"),
+    }
 }
 
 pub(crate) fn missing(key: &str) -> OpError {

@@ -6,10 +6,9 @@ use base::ErrorCode;
 use base::limits::{API_WAITS_MAX, KV_VALUE_BYTES_MAX};
 use futures::StreamExt;
 use metadata::{KeyChange, KeyChanged, Metadata};
-use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Role, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{KeyView, value_text, view};
 use crate::Ports;
@@ -38,7 +37,7 @@ struct Input {
     from_revision: Option<u64>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum What {
     /// The watch has started: all changes of later revisions follow.
@@ -52,7 +51,7 @@ enum What {
 }
 
 /// One change, or the start of the watch.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Item {
     what: What,
     /// The revision of the change. Changes of the same revision were made at once. To resume later, watch from the next one.
@@ -79,7 +78,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })
         .positional(&["prefix"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 const ERRORS: &[ErrorCode] = &[
@@ -198,16 +197,16 @@ fn item(change: &KeyChange) -> Result<Item, OpError> {
     Ok(Item { what, revision: change.revision, key: Some(change.key.clone()), now })
 }
 
-fn shown(now: &Value) -> String {
-    rpc::human::shorten(&value_text(now), VALUE_COLUMNS_MAX)
-}
-
-fn text(item: &Value) -> String {
-    let key = rpc::human::text(&item["key"]);
-    match item["what"].as_str() {
-        Some("watching") => String::new(),
-        Some("put") => format!("{} put {key} {}", item["revision"], shown(&item["now"])),
-        Some(what) => format!("{} {what} {key}", item["revision"]),
-        None => String::new(),
+fn text(item: Item) -> String {
+    let revision = item.revision;
+    let key = human::optional(item.key, "");
+    match item.what {
+        What::Watching => String::new(),
+        What::Put => {
+            let value = item.now.map(value_text).unwrap_or_default();
+            format!("{revision} put {key} {}", human::shorten(&value, VALUE_COLUMNS_MAX))
+        }
+        What::Deleted => format!("{revision} deleted {key}"),
+        What::Expired => format!("{revision} expired {key}"),
     }
 }

@@ -1,10 +1,9 @@
 //! `lease.grant`: creates a lease.
 
 use metadata::{Command, CommandResult};
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command_result, unexpected};
@@ -18,10 +17,10 @@ struct Input {
     ttl_s: u32,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     /// The lease's id.
-    lease: u64,
+    pub lease: u64,
     /// How many seconds it lasts after each renewal.
     ttl_s: u32,
 }
@@ -41,7 +40,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["ttl_s"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -56,7 +55,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     }
 }
 
-fn text(output: &Value) -> String {
-    let lease = &output["lease"];
-    format!("lease {lease} is granted for {} s; renew it with `muster lease keep {lease}`", output["ttl_s"])
+fn text(output: Output) -> String {
+    let lease = output.lease;
+    format!("lease {lease} is granted for {} s; renew it with `muster lease keep {lease}`", output.ttl_s)
 }

@@ -3,10 +3,9 @@
 use base::limits::API_CONNECTIONS_MAX;
 use base::{LeaseId, Millis, Mono};
 use futures::StreamExt;
-use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{KEEP_ERRORS, renew};
 use crate::Ports;
@@ -23,7 +22,7 @@ struct Input {
 }
 
 /// One renewal.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Renewed {
     /// The lease's id.
     lease: u64,
@@ -51,7 +50,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .limits(Limits { concurrent: API_CONNECTIONS_MAX as u32, ..Limits::default() })
         .single("once")
         .positional(&["lease"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 struct Keeping {
@@ -93,6 +92,6 @@ impl Keeping {
     }
 }
 
-fn text(item: &Value) -> String {
-    format!("lease {} is renewed for {} ms", item["lease"], item["ttl_ms"])
+fn text(item: Renewed) -> String {
+    format!("lease {} is renewed for {} ms", item.lease, item.ttl_ms)
 }

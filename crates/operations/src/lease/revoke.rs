@@ -2,10 +2,9 @@
 
 use base::LeaseId;
 use metadata::{Command, CommandResult};
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command_result, count, unexpected};
@@ -19,7 +18,7 @@ struct Input {
     lease: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// The lease's id.
     lease: u64,
@@ -40,7 +39,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["lease"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -51,7 +50,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     }
 }
 
-fn text(output: &Value) -> String {
-    let deleted = usize::try_from(output["deleted"].as_u64().unwrap_or(0)).unwrap_or(usize::MAX);
-    format!("lease {} is revoked, {} deleted", output["lease"], count(deleted, "key"))
+fn text(output: Output) -> String {
+    let deleted = usize::try_from(output.deleted).unwrap_or(usize::MAX);
+    format!("lease {} is revoked, {} deleted", output.lease, count(deleted, "key"))
 }

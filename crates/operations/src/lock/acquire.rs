@@ -9,10 +9,9 @@ use data_encoding::HEXLOWER;
 use engine::{Reply, Request, RequestError, Target};
 use futures::future::{BoxFuture, Either, select};
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord, Metadata};
-use rpc::{Call, Example, Human, Idempotency, Limits, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Limits, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{check_name, key_of, queue, queue_changed, value_of};
 use crate::Ports;
@@ -53,7 +52,7 @@ fn ten() -> u32 {
     10
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// The lease through which you hold the lock: renew it for as long as you need the lock.
@@ -84,7 +83,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, deadline: Millis(86_400_000), deadline_max: Millis(86_400_000), ..Limits::default() })
         .positional(&["name"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -117,7 +116,7 @@ async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
                 Some(lease) => error.hint(format!(
                     "an earlier call with this Idempotency-Key keeps its place in the queue until lease {lease} ends; \
                      to give it up, run `muster lock release {} {lease}`",
-                    rpc::human::text(&Value::from(input.name.as_str()))
+                    human::one_line(&input.name)
                 )),
                 None => error,
             })
@@ -307,13 +306,11 @@ fn place_of(metadata: &Metadata, name: &str, lease: LeaseId) -> Place {
     }
 }
 
-fn text(output: &Value) -> String {
-    let lease = &output["lease"];
+fn text(output: Output) -> String {
+    let Output { name, lease, token } = output;
+    let name = human::one_line(&name);
     format!(
-        "lock {} is yours: lease {lease}, fencing token {}\nrenew it with `muster lease keep {lease}`, free it with `muster \
-         lock release {} {lease}`",
-        rpc::human::text(&output["name"]),
-        output["token"],
-        rpc::human::text(&output["name"])
+        "lock {name} is yours: lease {lease}, fencing token {token}\n\
+         renew it with `muster lease keep {lease}`, free it with `muster lock release {name} {lease}`"
     )
 }

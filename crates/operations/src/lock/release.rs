@@ -2,10 +2,9 @@
 
 use base::{ErrorCode, LeaseId};
 use metadata::{Command, OnceKey};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{check_name, queue};
 use crate::Ports;
@@ -23,7 +22,7 @@ struct Input {
     lease: u64,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
 }
@@ -44,7 +43,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .errors(WRITE_ERRORS)
     .limits(LIMITS)
     .positional(&["name", "lease"])
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -64,6 +63,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { name: input.name })
 }
 
-fn text(output: &Value) -> String {
-    format!("lock {} is released", rpc::human::text(&output["name"]))
+fn text(output: Output) -> String {
+    format!("lock {} is released", human::one_line(&output.name))
 }

@@ -4,35 +4,35 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rpc::human;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{HIDDEN, items};
+use super::HIDDEN;
 
 /// Of a value in the human form.
 const VALUE_COLUMNS_MAX: usize = 1_000;
 
 /// The change to one object.
-#[derive(Default, Serialize, JsonSchema)]
-pub(crate) struct Change {
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct Change {
     /// `create`, `update` or `delete`.
-    pub action: &'static str,
+    pub action: String,
     /// `cluster`, `topic`, `volume`, `vm`, `user` or `acl`.
-    pub kind: &'static str,
+    pub kind: String,
     /// Of an ACL, its user. Of the cluster, `settings`.
     pub name: String,
     /// Where its entry begins in the file.
     pub line: usize,
-    pub fields: Vec<Difference>,
+    pub(crate) fields: Vec<Difference>,
     /// A consequence, such as a restart.
     pub note: Option<String>,
     /// Which data it destroys; null if none.
-    pub data_loss: Option<&'static str>,
+    pub data_loss: Option<String>,
     /// The calls that make the change, in order. Empty unless they were asked for.
     pub steps: Vec<Step>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Difference {
     field: String,
     /// Null if it is not set.
@@ -40,24 +40,24 @@ pub(crate) struct Difference {
     to: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Step {
-    operation: &'static str,
-    input: Value,
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Step {
+    pub operation: String,
+    pub input: Value,
 }
 
 impl Change {
-    pub fn step(&mut self, operation: &'static str, input: Value) {
-        self.steps.push(Step { operation, input });
+    pub(crate) fn step(&mut self, operation: &'static str, input: Value) {
+        self.steps.push(Step { operation: operation.into(), input });
     }
 
-    pub fn add_notes(&mut self, notes: impl IntoIterator<Item = String>) {
+    pub(crate) fn add_notes(&mut self, notes: impl IntoIterator<Item = String>) {
         self.note = self.note.take().into_iter().chain(notes).reduce(|all, next| format!("{all}; {next}"));
     }
 
     /// Notes how two entries differ. `before` is null for a new object.
-    pub fn compare(&mut self, before: &Value, after: &Value) {
-        self.action = if before.is_null() { "create" } else { "update" };
+    pub(crate) fn compare(&mut self, before: &Value, after: &Value) {
+        self.action = if before.is_null() { "create" } else { "update" }.into();
         let [before, after] = [before, after].map(flatten);
         for field in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             let [from, to] = [&before, &after].map(|fields| fields.get(field).cloned());
@@ -68,7 +68,7 @@ impl Change {
     }
 
     /// Hides the values of the fields that begin with one of these.
-    pub fn hide(&mut self, prefixes: &[&str]) {
+    pub(crate) fn hide(&mut self, prefixes: &[&str]) {
         for difference in self.fields.iter_mut().filter(|it| prefixes.iter().any(|prefix| it.field.starts_with(prefix)))
         {
             difference.from.iter_mut().chain(&mut difference.to).for_each(|value| *value = HIDDEN.into());
@@ -92,24 +92,30 @@ fn flatten(entry: &Value) -> BTreeMap<String, String> {
 }
 
 /// A serialized [`Change`] as lines.
-pub(super) fn text(change: &Value) -> String {
-    let [action, kind, name] = ["action", "kind", "name"].map(|field| human::text(&change[field]));
-    let sign = match action.as_str() {
+pub(super) fn text(change: &Change) -> String {
+    let sign = match change.action.as_str() {
         "create" => '+',
         "delete" => '-',
         _ => '~',
     };
-    let shown = |value: &Value| human::shorten(value.as_str().unwrap_or("(not set)"), VALUE_COLUMNS_MAX);
-    let fields = items(&change["fields"]).map(|difference| {
-        let [field, from, to] = ["field", "from", "to"].map(|part| shown(&difference[part]));
-        match sign {
+    let shown = |value: Option<&String>| human::shorten(value.map_or("(not set)", String::as_str), VALUE_COLUMNS_MAX);
+    let mut lines = Vec::new();
+    for difference in &change.fields {
+        let field = shown(Some(&difference.field));
+        let from = shown(difference.from.as_ref());
+        let to = shown(difference.to.as_ref());
+        lines.push(match sign {
             '+' => format!("{field}: {to}"),
             '-' => format!("{field}: {from}"),
             _ => format!("{field}: {from} -> {to}"),
-        }
-    });
-    let remarks = [("note", "note"), ("data_loss", "DATA LOSS")];
-    let remarks = remarks.iter().filter_map(|(field, title)| Some(format!("{title}: {}", change[*field].as_str()?)));
-    let lines: String = fields.chain(remarks).map(|line| format!("    {}\n", human::one_line(&line))).collect();
-    format!("{sign} {kind} {name}\n{lines}")
+        });
+    }
+    if let Some(note) = &change.note {
+        lines.push(format!("note: {note}"));
+    }
+    if let Some(data_loss) = &change.data_loss {
+        lines.push(format!("DATA LOSS: {data_loss}"));
+    }
+    let lines: String = lines.iter().map(|line| format!("    {}\n", human::one_line(line))).collect();
+    format!("{sign} {} {}\n{lines}", human::one_line(&change.kind), human::one_line(&change.name))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rpc::{Call, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Role, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
@@ -46,16 +46,16 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .words(&["export"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<&'static str, Value>, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<String, Value>, OpError> {
     let (kinds, metadata, mut manifest) = (chosen(&input.only)?, latest(&call).await?, BTreeMap::new());
     for kind in kinds {
         let mut entries = (kind.export)(&call, &metadata);
         entries.retain(|entry| name_of(entry).starts_with(input.prefix.as_deref().unwrap_or_default()));
         if !entries.is_empty() {
-            manifest.insert(kind.list, if kind.is_single() { entries.remove(0) } else { entries.into() });
+            manifest.insert(kind.list.to_owned(), if kind.is_single() { entries.remove(0) } else { entries.into() });
         }
     }
     for vm in manifest.get_mut("vms").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -93,8 +93,9 @@ impl Serialize for Readable<'_> {
     }
 }
 
-fn text(manifest: &Value) -> String {
+fn text(manifest: BTreeMap<String, Value>) -> String {
+    let manifest = Value::from_iter(manifest);
     // JSON is a manifest too.
-    let text = serde_saphyr::to_string(&Readable(manifest)).unwrap_or_else(|_| format!("{manifest:#}"));
+    let text = serde_saphyr::to_string(&Readable(&manifest)).unwrap_or_else(|_| format!("{manifest:#}"));
     text.strip_suffix('\n').unwrap_or(&text).to_owned()
 }

@@ -2,9 +2,9 @@
 //!
 //! What an entry means is up to its noun, in a file `declared.rs` beside the noun's operations.
 
-mod change;
+pub(crate) mod change;
 mod export;
-mod plan;
+pub(crate) mod plan;
 mod planner;
 #[cfg(test)]
 mod tests;

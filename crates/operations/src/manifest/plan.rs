@@ -3,13 +3,13 @@
 use std::sync::LazyLock;
 
 use metadata::Metadata;
-use rpc::{Call, Example, Guard, Human, Limits, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Limits, Local, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::yaml::{self, Node, at_line};
-use super::{Change, KINDS, Kind, Planner, change, items, typing};
+use super::{Change, KINDS, Kind, Planner, change, typing};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
 use crate::limits::MANIFEST_ENTRIES_MAX;
@@ -38,10 +38,10 @@ struct Input {
     steps: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     /// In the order in which they are made.
-    changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// How many entries match the cluster already.
     unchanged: usize,
     /// Differences that are left as they are, each with the reason.
@@ -63,7 +63,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .words(&["diff"])
         .short(&[("file", 'f')])
         .local(&[("file", Local::Text)])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -98,17 +98,17 @@ pub(super) fn read(text: &str) -> Result<(Node, Value), OpError> {
     Ok((file, manifest))
 }
 
-fn text(output: &Value) -> String {
-    let notes = items(&output["notes"]).map(|note| format!("note: {}\n", rpc::human::text(note)));
-    notes.chain([changes_text(output)]).collect()
+fn text(output: Output) -> String {
+    let notes: String = output.notes.iter().map(|note| format!("note: {}\n", human::one_line(note))).collect();
+    notes + &changes_text(&output)
 }
 
-fn changes_text(output: &Value) -> String {
-    let changes: String = items(&output["changes"]).map(change::text).collect();
-    if changes.is_empty() {
+fn changes_text(output: &Output) -> String {
+    if output.changes.is_empty() {
         return "nothing to change: the cluster matches the file".into();
     }
+    let changes: String = output.changes.iter().map(change::text).collect();
     let [create, update, delete] = ["create", "update", "delete"]
-        .map(|action| items(&output["changes"]).filter(|change| change["action"] == action).count());
-    format!("{changes}\n{create} to create, {update} to update, {delete} to delete, {} unchanged", output["unchanged"])
+        .map(|action| output.changes.iter().filter(|change| change.action == action).count());
+    format!("{changes}\n{create} to create, {update} to update, {delete} to delete, {} unchanged", output.unchanged)
 }

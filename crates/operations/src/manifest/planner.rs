@@ -53,7 +53,7 @@ impl Planner<'_> {
                 (format!("{}[{index}]", kind.list), name_of(entry))
             };
             let mut change =
-                Change { kind: kind.noun, name: name.into(), line: file.line_of(&path), ..Change::default() };
+                Change { kind: kind.noun.into(), name: name.into(), line: file.line_of(&path), ..Change::default() };
             let planned = match entry.get("name").and_then(|_| seen.insert((kind.list, name), change.line)) {
                 Some(line) => {
                     Err(OpError::new(ErrorCode::InvalidArgument, format!("it is also declared in line {line}")))
@@ -73,7 +73,7 @@ impl Planner<'_> {
     fn plan_entry(&mut self, kind: &Kind, change: &mut Change, entry: &Value) -> Result<(), OpError> {
         if entry["state"] == "absent" {
             (kind.absent)(self, change, entry)?;
-            change.action = "delete";
+            change.action = "delete".into();
         } else {
             (kind.present)(self, change, entry)?;
         }

@@ -1,10 +1,9 @@
 //! `node.drain`: moves a node's work to other nodes for a while.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
-use super::{ByNode, Going, change, left, name};
+use super::{ByNode, Going, change, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, find_node, latest};
 
@@ -28,7 +27,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .errors(WRITE_ERRORS)
     .positional(&["node"])
     .follow_up(super::wait::FLAG)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
@@ -36,8 +35,11 @@ async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
     change(&call, node, Command::DrainNode { node, drain: true }).await
 }
 
-fn text(output: &Value) -> String {
-    let first = format!("{} is draining: {}; follow its progress with `muster node list`", name(output), left(output));
-    let unmovable = output["unmovable"].as_array().into_iter().flatten().map(rpc::human::text);
-    [first].into_iter().chain(unmovable).collect::<Vec<_>>().join("\n")
+fn text(node: Going) -> String {
+    let name = human::one_line(&node.name);
+    let mut text = format!("{name} is draining: {}; follow its progress with `muster node list`", left(&node));
+    for reason in &node.unmovable {
+        text += &format!("\n{}", human::one_line(reason));
+    }
+    text
 }

@@ -2,12 +2,11 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::{Going, change, check_topics, find_going, goes_already, is_alive, left, name};
+use super::{Going, change, check_topics, find_going, goes_already, is_alive, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
 
@@ -37,7 +36,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
@@ -56,13 +55,13 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
     change(&call, node, Command::RemoveNode { node, dead: false, successor: None }).await
 }
 
-fn text(output: &Value) -> String {
-    match output["lifecycle"].as_str() {
-        Some("gone") => format!("{} has left the cluster", name(output)),
-        _ => format!(
-            "{} is leaving: {}; it is removed once they have moved, follow its progress with `muster node list`",
-            name(output),
-            left(output)
-        ),
+fn text(node: Going) -> String {
+    let name = human::one_line(&node.name);
+    if node.lifecycle == "gone" {
+        return format!("{name} has left the cluster");
     }
+    format!(
+        "{name} is leaving: {}; it is removed once they have moved, follow its progress with `muster node list`",
+        left(&node)
+    )
 }

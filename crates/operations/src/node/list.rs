@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use engine::NodeStatus;
 use metadata::Metadata;
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{NodeAnswer, ask_every_node};
 
 /// A node of the cluster.
-#[derive(Clone, Serialize, JsonSchema)]
-pub(crate) struct NodeView {
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct NodeView {
     pub id: u64,
     pub name: String,
     /// `ready`, `joining` (it answers, but is not ready yet) or `unreachable` (it does not answer).
@@ -68,7 +68,15 @@ pub(crate) struct NodeView {
     pub meta_applied: Option<u64>,
 }
 
-#[derive(Serialize, JsonSchema)]
+impl NodeView {
+    /// Whether the node answered, and serves requests.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.state == "ready"
+    }
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     nodes: Vec<NodeView>,
 }
@@ -135,7 +143,7 @@ fn view(metadata: &Metadata, asked: &NodeAnswer, best: Option<&NodeStatus>, hear
         Err(error) => (
             "unreachable",
             match heard {
-                Some(ms) => format!("{}; last heard from {} ago", error.message, rpc::human::duration(ms)),
+                Some(ms) => format!("{}; last heard from {} ago", error.message, human::duration(ms)),
                 None => error.message.clone(),
             },
         ),

@@ -7,7 +7,6 @@ use metadata::{Command, Metadata, NodeLifecycle};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{command, count, find_node, node_name, within};
@@ -48,7 +47,7 @@ pub(crate) struct ByNode {
 }
 
 /// A node and what is still on it.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Going {
     pub id: u64,
     pub name: String,
@@ -211,11 +210,6 @@ fn find_going(metadata: &Metadata, wanted: &str) -> Result<NodeId, OpError> {
     })
 }
 
-fn left(output: &Value) -> String {
-    let number = |name: &str| usize::try_from(output[name].as_u64().unwrap_or_default()).unwrap_or_default();
-    format!("{} and {} are still on it", count(number("replicas"), "replica"), count(number("vms"), "VM"))
-}
-
-fn name(output: &Value) -> String {
-    rpc::human::text(&output["name"])
+fn left(node: &Going) -> String {
+    format!("{} and {} are still on it", count(node.replicas, "replica"), count(node.vms, "VM"))
 }

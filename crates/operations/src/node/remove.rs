@@ -2,12 +2,11 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::{Going, change, find_going, is_alive, is_removing, left, name};
+use super::{Going, change, find_going, is_alive, is_removing, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
 
@@ -40,7 +39,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
         .aliases(&["rm"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
@@ -58,16 +57,17 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
     change(&call, node, Command::RemoveNode { node, dead: true, successor: None }).await
 }
 
-fn text(output: &Value) -> String {
-    let mut text = match output["lifecycle"].as_str() {
-        Some("gone") => format!("{} is removed", name(output)),
-        _ => format!(
-            "{} is being removed: {} and are rebuilt on other nodes; follow its progress with `muster node list`",
-            name(output),
-            left(output)
-        ),
+fn text(node: Going) -> String {
+    let name = human::one_line(&node.name);
+    let mut text = if node.lifecycle == "gone" {
+        format!("{name} is removed")
+    } else {
+        format!(
+            "{name} is being removed: {} and are rebuilt on other nodes; follow its progress with `muster node list`",
+            left(&node)
+        )
     };
-    for volume in output["volumes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+    for volume in &node.volumes {
         text += &format!(
             "\nvolume {volume} is lost: unless a backup has it, keep `volumes/` of that node's data directory"
         );

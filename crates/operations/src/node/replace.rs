@@ -2,12 +2,11 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::{Going, change, find_going, going, is_alive, left, name};
+use super::{Going, change, find_going, going, is_alive, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, find_node, latest};
 
@@ -43,7 +42,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .errors(WRITE_ERRORS)
     .positional(&["node"])
     .follow_up(super::wait::FLAG)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
@@ -61,14 +60,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
     change(&call, node, Command::RemoveNode { node, dead, successor: Some(with) }).await
 }
 
-fn text(output: &Value) -> String {
-    match output["lifecycle"].as_str() {
-        Some("gone") => format!("{} is already gone, with nothing left to move", name(output)),
-        _ => format!(
-            "{} is {}: {}; follow its progress with `muster node list`",
-            name(output),
-            rpc::human::text(&output["lifecycle"]),
-            left(output)
-        ),
+fn text(node: Going) -> String {
+    let name = human::one_line(&node.name);
+    if node.lifecycle == "gone" {
+        return format!("{name} is already gone, with nothing left to move");
     }
+    let lifecycle = human::one_line(&node.lifecycle);
+    format!("{name} is {lifecycle}: {}; follow its progress with `muster node list`", left(&node))
 }

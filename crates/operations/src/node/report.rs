@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use base::{ErrorCode, Millis};
 use minicbor::{Decode, Encode};
-use rpc::{Call, Example, Human, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::beam::text::{paragraphs, typed};
+use crate::beam::text::paragraphs;
 use crate::survey::{Silence, survey};
 use crate::{HostCall, Ports, redact};
 
@@ -46,7 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Owner)
         .errors(&[ErrorCode::NotFound, ErrorCode::NoLeader, ErrorCode::Unreachable, ErrorCode::UnsupportedVersion])
         .positional(&["name"])
-        .human(Human::Text(|output| typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, Input { name }: Input) -> Result<NodeReport, OpError> {

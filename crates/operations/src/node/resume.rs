@@ -1,10 +1,9 @@
 //! `node.resume`: lets a drained node take work again.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
-use super::{ByNode, Going, change, name};
+use super::{ByNode, Going, change};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, find_node, latest};
 
@@ -19,7 +18,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["node"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
@@ -27,6 +26,6 @@ async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
     change(&call, node, Command::DrainNode { node, drain: false }).await
 }
 
-fn text(output: &Value) -> String {
-    format!("{} is {}", name(output), rpc::human::text(&output["lifecycle"]))
+fn text(node: Going) -> String {
+    format!("{} is {}", human::one_line(&node.name), human::one_line(&node.lifecycle))
 }

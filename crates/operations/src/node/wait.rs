@@ -3,7 +3,7 @@
 use base::{ErrorCode, NodeId};
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
-use rpc::{Call, Example, FollowUp, Human, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -35,7 +35,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::EveryNode)
         .errors(WRITE_ERRORS)
         .positional(&["node"])
-        .human(Human::Text(moves::text))
+        .text(moves::text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Progress>, OpError> {

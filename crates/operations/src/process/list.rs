@@ -1,6 +1,6 @@
 //! `process.list`: everything that runs in the nodes.
 
-use rpc::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -38,7 +38,7 @@ pub(super) fn operation() -> Operation<Ports> {
             Example { command: "muster ps orders", says: "the replicas of a topic" },
         ])
         .words(&["ps"])
-        .human(Human::Text(text::list))
+        .escaped_text(text::list)
 }
 
 async fn run(call: Call<Ports>, filter: Filter) -> Result<Listing, OpError> {

@@ -1,23 +1,18 @@
 //! Processes as text for people.
 
 use rpc::human;
-use serde_json::Value;
 
 use super::{Listing, NodeLoad, Process, Silent};
-use crate::beam::text::{paragraphs, section, size, typed};
+use crate::beam::text::{paragraphs, section, size};
 
 /// Silent nodes come early, because a screen shows only the first lines.
-pub(super) fn top(output: &Value) -> String {
-    typed(output, |it: Listing| {
-        let count = format!("{} of {} processes", it.processes.len(), it.total);
-        paragraphs([nodes(&it.nodes), silent(&it.silent), processes(&it.processes), count])
-    })
+pub(super) fn top(listing: Listing) -> String {
+    let count = format!("{} of {} processes", listing.processes.len(), listing.total);
+    paragraphs([nodes(&listing.nodes), silent(&listing.silent), processes(&listing.processes), count])
 }
 
-pub(super) fn list(output: &Value) -> String {
-    typed(output, |it: Listing| {
-        paragraphs([processes(&it.processes), rest(it.processes.len(), it.total), silent(&it.silent)])
-    })
+pub(super) fn list(listing: Listing) -> String {
+    paragraphs([processes(&listing.processes), rest(listing.processes.len(), listing.total), silent(&listing.silent)])
 }
 
 pub(super) fn rest(shown: usize, total: u64) -> String {

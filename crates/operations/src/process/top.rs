@@ -1,6 +1,6 @@
 //! `process.top`: the busiest processes of all nodes.
 
-use rpc::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -42,7 +42,7 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .words(&["top"])
         .short(&[("limit", 'n')])
-        .human(Human::Text(text::top))
+        .escaped_text(text::top)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Listing, OpError> {

@@ -1,13 +1,13 @@
 //! `process.tree`: the processes of all nodes, grouped by node, kind and the parts of their names.
 
-use rpc::{Call, Example, Human, Method, OpError, Operation};
+use rpc::{Call, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::list::Filter;
 use super::{Process, ProcessKind, Silent, text};
 use crate::Ports;
-use crate::beam::text::{paragraphs, typed};
+use crate::beam::text::paragraphs;
 use crate::beam::tree::branches;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -35,7 +35,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Measures no load, so it answers at once. Nodes that do not answer are listed with the reason.")
         .examples(&[Example { command: "muster tree --kind task", says: "the supervision tree of every node" }])
         .words(&["tree"])
-        .human(Human::Text(|output| typed(output, render)))
+        .escaped_text(render)
 }
 
 async fn run(call: Call<Ports>, filter: Filter) -> Result<Output, OpError> {
@@ -79,11 +79,11 @@ fn render(output: Output) -> String {
 }
 
 fn label(entry: &Entry) -> String {
-    let Some(process) = &entry.process else { return rpc::human::one_line(&entry.label) };
+    let Some(process) = &entry.process else { return human::one_line(&entry.label) };
     let counts = [("queue", process.queue), ("restarts", process.restarts)].into_iter();
     let counts = counts.filter_map(|(what, count)| Some(format!("{what} {}", count.filter(|count| *count > 0)?)));
     let facts = [process.state.clone()].into_iter().chain(counts).chain(text::note(process));
-    rpc::human::one_line(&format!("{}  {}", entry.label, facts.collect::<Vec<_>>().join(", ")))
+    human::one_line(&format!("{}  {}", entry.label, facts.collect::<Vec<_>>().join(", ")))
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! `schema.show`: one version of a subject.
 
 use base::ErrorCode;
-use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, read};
@@ -23,13 +22,13 @@ struct Input {
     stale: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     version: u32,
     /// The id that records carry.
     id: u32,
     /// `AVRO`, `JSON` or `PROTOBUF`.
-    schema_type: &'static str,
+    schema_type: String,
     schema: String,
     /// All versions of the subject.
     versions: Vec<u32>,
@@ -46,16 +45,12 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .errors(READ_ERRORS)
         .positional(&["subject"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 /// Comments in a schema can hold control characters, which must not reach a terminal.
-fn text(output: &Value) -> String {
-    output["schema"]
-        .as_str()
-        .unwrap_or_default()
-        .trim_end()
-        .replace(|c: char| c.is_control() && !"\n\t".contains(c), "")
+fn text(output: Output) -> String {
+    output.schema.trim_end().replace(|c: char| c.is_control() && !"\n\t".contains(c), "")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -68,5 +63,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         return Err(error.hint("`muster schema list` shows all subjects"));
     };
     let (schema, versions) = (&store.schemas[&found.id], versions.iter().map(|(number, _)| *number).collect());
-    Ok(Output { version, id: found.id, schema_type: schema.format.name(), schema: schema.text.clone(), versions })
+    Ok(Output {
+        version,
+        id: found.id,
+        schema_type: schema.format.name().into(),
+        schema: schema.text.clone(),
+        versions,
+    })
 }

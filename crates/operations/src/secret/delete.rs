@@ -1,7 +1,7 @@
 //! `secret.delete`: removes a secret.
 
 use metadata::{Command, SecretChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(|output| format!("secret {} is deleted", human::text(&output["name"]))))
+        .text(|output: Named| format!("secret {} is deleted", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, secret: Named) -> Result<Named, OpError> {

@@ -2,10 +2,9 @@
 
 use metadata::limits::SECRET_BYTES_MAX;
 use metadata::{Command, SecretChange, secret_purpose};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, failure};
@@ -23,7 +22,7 @@ struct Input {
     encoding: Encoding,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// How many values it has had.
@@ -42,7 +41,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .positional(&["name", "value"])
         .stdin("value")
         .aliases(&["create", "set"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { name, value, encoding }: Input) -> Result<Output, OpError> {
@@ -57,10 +56,11 @@ async fn run(call: Call<Ports>, Input { name, value, encoding }: Input) -> Resul
     Ok(Output { version: after.secrets.get(&name).map_or(1, |secret| secret.version), name })
 }
 
-fn text(output: &Value) -> String {
-    let name = human::text(&output["name"]);
-    match output["version"] == 1 {
-        true => format!("secret {name} is created"),
-        false => format!("secret {name} is replaced; running VMs keep the old value until they start again"),
+fn text(output: Output) -> String {
+    let name = human::one_line(&output.name);
+    if output.version == 1 {
+        format!("secret {name} is created")
+    } else {
+        format!("secret {name} is replaced; running VMs keep the old value until they start again")
     }
 }

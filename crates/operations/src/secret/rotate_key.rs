@@ -1,13 +1,13 @@
 //! `secret.rotate_key`: starts a new key for secrets.
 
-use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, failure};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// The number of the new key.
     key: u32,
@@ -25,7 +25,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .words(&["secret", "rotate-key"])
-        .human(Human::Text(|output| format!("secrets that are set from now on use key {}", output["key"])))
+        .text(|output: Output| format!("secrets that are set from now on use key {}", output.key))
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

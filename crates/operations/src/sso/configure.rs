@@ -3,7 +3,7 @@
 use auth::sso::Provider;
 use base::Millis;
 use metadata::{SsoChange, SsoSettings};
-use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -77,7 +77,7 @@ pub(super) fn operation() -> Operation<Ports> {
     .errors(WRITE_ERRORS)
     .positional(&["issuer"])
     .local(&[("client_secret", Local::Secret), ("ca", Local::Text)])
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {

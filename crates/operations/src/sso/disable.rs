@@ -1,7 +1,7 @@
 //! `sso.disable`: removes the identity provider.
 
 use metadata::SsoChange;
-use rpc::{Call, Example, Human, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
 
 use super::show::{SsoView, text};
 use crate::Ports;
@@ -15,7 +15,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<SsoView, OpError> {

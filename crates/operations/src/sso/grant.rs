@@ -2,7 +2,7 @@
 
 use auth::Grant;
 use metadata::SsoChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -40,7 +40,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(roles))
+        .text(roles)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {

@@ -1,7 +1,7 @@
 //! `sso.logout`: ends the logins of one of the issuer's users.
 
 use metadata::{SSO_PREFIX, SsoChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(|user| format!("{} is logged out", rpc::human::text(&user["name"]))))
+        .text(|user: User| format!("{} is logged out", human::one_line(&user.name)))
 }
 
 async fn run(call: Call<Ports>, User { name }: User) -> Result<User, OpError> {

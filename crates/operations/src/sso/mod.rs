@@ -9,7 +9,7 @@ mod offer;
 pub(crate) mod port;
 mod revoke;
 mod show;
-mod start;
+pub(crate) mod start;
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! `sso.revoke`: takes a role from a group of the issuer.
 
 use metadata::SsoChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::grant::Input;
 use super::show::{SsoView, roles};
@@ -18,7 +18,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(roles))
+        .text(roles)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {

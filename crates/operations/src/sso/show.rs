@@ -6,15 +6,14 @@ use auth::Grant;
 use auth::sso::{BROWSER_CALLBACK_PATH, TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
 use base::Wall;
 use metadata::{Metadata, SSO_PREFIX, SsoSettings};
-use rpc::{Call, Cell, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Cell, Column, Example, Method, NoInput, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, latest};
 
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub(super) struct SsoView {
     /// Null if single sign-on is not set up.
     provider: Option<ProviderView>,
@@ -24,7 +23,7 @@ pub(super) struct SsoView {
     logged_in: BTreeSet<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct ProviderView {
     issuer: String,
     client_id: String,
@@ -96,25 +95,25 @@ pub(super) fn operation() -> Operation<Ports> {
     .permission(Permission::Admin)
     .scope(Scope::Leader)
     .errors(READ_ERRORS)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<SsoView, OpError> {
     Ok(SsoView::of(&*latest(&call).await?, call.clock.now().wall))
 }
 
-pub(super) fn text(view: &Value) -> String {
-    match view["provider"] {
-        Value::Null => "single sign-on is off; `muster sso configure` sets it up".to_owned(),
-        _ => format!("{}\n\n{}", human::record(COLUMNS, view), roles(view)),
+pub(super) fn text(view: SsoView) -> String {
+    if view.provider.is_none() {
+        return "single sign-on is off; `muster sso configure` sets it up".to_owned();
     }
+    let provider = human::record_of(COLUMNS, &view);
+    format!("{provider}\n\n{}", roles(view))
 }
 
-pub(super) fn roles(view: &Value) -> String {
-    let groups = view["roles"].as_object().into_iter().flatten();
-    let rows: Vec<_> = groups.map(|(group, roles)| vec![human::one_line(group), human::text(roles)]).collect();
-    if rows.is_empty() {
+pub(super) fn roles(view: SsoView) -> String {
+    if view.roles.is_empty() {
         return "no group has a role, so nobody can log in: run `muster sso grant GROUP ROLE`".to_owned();
     }
+    let rows: Vec<_> = view.roles.into_iter().map(|(group, roles)| vec![group, human::list(&roles)]).collect();
     human::table(&["GROUP", "ROLES"], &rows)
 }

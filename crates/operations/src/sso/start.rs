@@ -16,18 +16,18 @@ struct Input {
     redirect_uri: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     /// Where the user logs in.
-    url: String,
+    pub url: String,
     /// Keep it for `sso.finish`, and show it to nobody.
-    secret: String,
+    pub secret: String,
     /// What the issuer will send to the redirect URI, along with a code.
-    state: Option<String>,
+    pub state: Option<String>,
     /// Device flow: what the user confirms at `url`.
-    user_code: Option<String>,
+    pub user_code: Option<String>,
     /// Device flow: seconds to wait before each `sso.finish`.
-    interval_s: Option<u64>,
+    pub interval_s: Option<u64>,
 }
 
 pub(super) fn operation() -> Operation<Ports> {

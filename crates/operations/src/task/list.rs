@@ -2,10 +2,9 @@
 
 use futures::future::join_all;
 use metadata::NodeRecord;
-use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::common::{fan_out_deadline, find_node, within};
 use crate::{Ports, TaskView};
@@ -17,12 +16,12 @@ struct Input {
     node: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     nodes: Vec<NodeTasks>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct NodeTasks {
     node: String,
     id: u64,
@@ -43,7 +42,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::EveryNode)
         .errors(&[base::ErrorCode::NotFound])
         .aliases(&["ls"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -65,19 +64,17 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { nodes: join_all(wanted.map(one)).await })
 }
 
-fn text(output: &Value) -> String {
+fn text(output: Output) -> String {
     let mut rows = Vec::new();
-    for node in output["nodes"].as_array().into_iter().flatten() {
-        let name = rpc::human::text(&node["node"]);
-        if node["reachable"] == false {
-            let reason = rpc::human::text(&node["reason"]);
-            rows.push(vec![name.clone(), "-".into(), "unreachable".into(), String::new(), String::new(), reason]);
+    for NodeTasks { node, reachable, reason, tasks, .. } in output.nodes {
+        if !reachable {
+            rows.push(vec![node.clone(), "-".into(), "unreachable".into(), String::new(), String::new(), reason]);
         }
-        for task in node["tasks"].as_array().into_iter().flatten() {
-            let cell = |field: &str| rpc::human::text(&task[field]);
-            let since = rpc::human::duration(task["since_ms"].as_u64().unwrap_or(0));
-            rows.push(vec![name.clone(), cell("path"), cell("state"), since, cell("restarts"), cell("cause")]);
+        for task in tasks {
+            let since = human::duration(task.since_ms);
+            let cause = task.cause.unwrap_or_default();
+            rows.push(vec![node.clone(), task.path, task.state, since, task.restarts.to_string(), cause]);
         }
     }
-    rpc::human::table(&["NODE", "TASK", "STATE", "SINCE", "RESTARTS", "CAUSE"], &rows)
+    human::table(&["NODE", "TASK", "STATE", "SINCE", "RESTARTS", "CAUSE"], &rows)
 }

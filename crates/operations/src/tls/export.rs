@@ -1,15 +1,14 @@
 //! `tls.export`: what clients have to trust.
 
 use base::ErrorCode;
-use rpc::{Call, Example, Guard, Human, Method, NoInput, OpError, Operation};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{READ_ERRORS, latest};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// The certificates, in PEM.
     pem: String,
@@ -24,7 +23,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster tls export", says: "in PEM, for `curl --cacert`" }])
         .guard(Guard::Login)
         .errors(READ_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -38,6 +37,6 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     Ok(Output { pem })
 }
 
-fn text(output: &Value) -> String {
-    rpc::human::many_lines(output["pem"].as_str().unwrap_or_default().trim_end())
+fn text(output: Output) -> String {
+    human::many_lines(output.pem.trim_end())
 }

@@ -2,10 +2,9 @@
 
 use base::Millis;
 use metadata::{AccessChange, Command, UserChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tls::Issued;
 use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN, USER_CERTIFICATE_LIFETIME};
 
@@ -27,7 +26,7 @@ fn year() -> u64 {
     USER_CERTIFICATE_LIFETIME.0 / 1_000
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// In PEM.
     certificate: String,
@@ -52,7 +51,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["user"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -76,8 +75,6 @@ pub(crate) async fn issue_for(call: &Call<Ports>, user: &str, lifetime: Millis) 
     Ok(issued)
 }
 
-fn text(output: &Value) -> String {
-    rpc::human::many_lines(
-        ["key", "certificate"].map(|part| output[part].as_str().unwrap_or_default()).concat().trim_end(),
-    )
+fn text(output: Output) -> String {
+    human::many_lines((output.key + &output.certificate).trim_end())
 }

@@ -2,10 +2,9 @@
 
 use base::ErrorCode;
 use metadata::{AccessChange, Command, UserChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tls::Fingerprint;
 
 use crate::Ports;
@@ -20,7 +19,7 @@ struct Input {
     fingerprint: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     user: String,
     /// How many certificates were revoked.
@@ -43,7 +42,7 @@ pub(super) fn operation() -> Operation<Ports> {
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
     .positional(&["user"])
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Output, OpError> {
@@ -62,7 +61,7 @@ async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Ou
     Ok(Output { user, revoked })
 }
 
-fn text(output: &Value) -> String {
-    let revoked = count(output["revoked"].as_u64().unwrap_or_default() as usize, "certificate");
-    format!("revoked {revoked} of {}", rpc::human::text(&output["user"]))
+fn text(output: Output) -> String {
+    let revoked = count(output.revoked, "certificate");
+    format!("revoked {revoked} of {}", human::one_line(&output.user))
 }

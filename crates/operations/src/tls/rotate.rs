@@ -1,10 +1,9 @@
 //! `tls.rotate`: replaces the authority, in two steps so that no client has to be interrupted.
 
 use metadata::{AuthorityChange, Command};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tls::Fingerprint;
 
 use crate::Ports;
@@ -18,7 +17,7 @@ struct Input {
     finish: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// Of the new authority.
     fingerprint: String,
@@ -41,7 +40,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { finish }: Input) -> Result<Output, OpError> {
@@ -51,9 +50,9 @@ async fn run(call: Call<Ports>, Input { finish }: Input) -> Result<Output, OpErr
     Ok(Output { fingerprint: Fingerprint::of(&newest.certificate).to_string(), finished: finish })
 }
 
-fn text(output: &Value) -> String {
-    let fingerprint = rpc::human::text(&output["fingerprint"]);
-    if output["finished"] == true {
+fn text(output: Output) -> String {
+    let fingerprint = human::one_line(&output.fingerprint);
+    if output.finished {
         return format!("the cluster's only authority is now {fingerprint}");
     }
     format!(

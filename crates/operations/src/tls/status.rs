@@ -3,17 +3,16 @@
 use auth::Role;
 use base::Wall;
 use metadata::Metadata;
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 use tls::{Description, Fingerprint};
 
 use super::reports;
 use crate::Ports;
 use crate::common::node_name;
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// The `current` authority, and during a rotation the `next`.
     authorities: Vec<Certificate>,
@@ -24,7 +23,7 @@ struct Output {
     warnings: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Certificate {
     /// Whose it is.
     name: String,
@@ -50,7 +49,7 @@ pub(super) fn operation() -> Operation<Ports> {
     .examples(&[Example { command: "muster tls status", says: "with fingerprints and the time until they expire" }])
     .guard(Guard::Handler)
     .scope(Scope::EveryNode)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -98,22 +97,31 @@ fn exposure(metadata: &Metadata) -> Option<String> {
     Some(format!("the former node {former} had the authority's key: unless its disk is safe, run `muster tls rotate`"))
 }
 
-fn text(output: &Value) -> String {
-    let rows = |list: &str| output[list].as_array().cloned().unwrap_or_default();
-    let table = |list, title, more: &[Column]| {
+fn text(output: Output) -> String {
+    let table = |certificates: &[Certificate], title, more: &[Column]| {
         let first = [
             Column::plain(title, "/name"),
             Column { title: "EXPIRES IN", pointer: "/expires_in_ms", cell: Cell::Duration },
         ];
-        Some(rows(list))
-            .filter(|rows| !rows.is_empty())
-            .map(|rows| rpc::human::json_table(&[&first, more].concat(), &rows))
+        human::table_of(&[&first, more].concat(), certificates)
     };
     let fingerprint = [Column::plain("FINGERPRINT", "/fingerprint")];
-    let none = || "no certificate authority: `muster access enable` creates one".to_owned();
-    let mut parts = vec![table("authorities", "AUTHORITY", &fingerprint).unwrap_or_else(none)];
-    parts.extend(table("nodes", "NODE", &[Column::plain("SOURCE", "/source"), Column::plain("VALID FOR", "/hosts")]));
-    parts.extend(table("users", "USER", &fingerprint));
-    parts.extend(rows("warnings").iter().map(|warning| format!("warning: {}", rpc::human::text(warning))));
+    let mut parts = Vec::new();
+    if output.authorities.is_empty() {
+        parts.push("no certificate authority: `muster access enable` creates one".to_owned());
+    } else {
+        parts.push(table(&output.authorities, "AUTHORITY", &fingerprint));
+    }
+    if !output.nodes.is_empty() {
+        parts.push(table(
+            &output.nodes,
+            "NODE",
+            &[Column::plain("SOURCE", "/source"), Column::plain("VALID FOR", "/hosts")],
+        ));
+    }
+    if !output.users.is_empty() {
+        parts.push(table(&output.users, "USER", &fingerprint));
+    }
+    parts.extend(output.warnings.iter().map(|warning| format!("warning: {}", human::one_line(warning))));
     parts.join("\n\n")
 }

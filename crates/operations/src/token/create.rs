@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 
 use base::{ErrorCode, Millis, Wall};
 use metadata::{Command, CommandResult, Metadata, token_hash};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use wire::{JoinToken, TokenRecovery, TokenSeed};
 
 use crate::Ports;
@@ -37,12 +36,12 @@ fn day() -> u32 {
     u32::try_from(crate::limits::JOIN_TOKEN_TTL_DEFAULT.0 / 60_000).unwrap_or(u32::MAX)
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     /// The id under which it is listed and revoked.
     id: u64,
     /// The token. It is shown only once: the cluster stores only a hash of its secret.
-    token: String,
+    pub token: String,
     /// How many nodes can join with it.
     uses: u32,
     /// When it expires, in milliseconds since 1970.
@@ -67,7 +66,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -111,9 +110,8 @@ fn output(metadata: &Metadata, id: u64, secret: [u8; 32], uses: u32, expires: Wa
     Ok(Output { id, token: token.to_string(), uses, expires_ms: expires.0, command })
 }
 
-fn text(output: &Value) -> String {
-    let field = |name: &str| output.get(name).map(rpc::human::text).unwrap_or_default();
-    let note = match field("token").parse() {
+fn text(output: Output) -> String {
+    let note = match output.token.parse() {
         Ok(token) if only_here(&token) => {
             "Only this host can use it, because the members listen for other nodes on loopback. To let other hosts join, \
              start the members with --peer-listen ADDR:PORT, or pass that to `sudo muster service configure`."
@@ -123,7 +121,11 @@ fn text(output: &Value) -> String {
              installed there from a package, `sudo muster join TOKEN` is enough."
         }
     };
-    format!("{}\n\nRun on the new host:\n\n  {}\n\n{note}", field("token"), field("command"))
+    format!(
+        "{}\n\nRun on the new host:\n\n  {}\n\n{note}",
+        human::one_line(&output.token),
+        human::one_line(&output.command)
+    )
 }
 
 /// Whether every member that the token names can be reached from its own host alone.
@@ -147,7 +149,8 @@ mod tests {
             let seeds = vec![TokenSeed { endpoint: base::EndpointId([1; 32]), direct, relay_url: None }];
             let token = JoinToken { cluster: base::ClusterId([2; 16]), id: 1, secret: [3; 32], seeds, recovery: None };
             assert_eq!(only_here(&token), here, "{token:?}");
-            let shown = text(&serde_json::json!({ "token": token.to_string(), "command": "muster join" }));
+            let shown =
+                text(Output { id: 1, token: token.to_string(), uses: 1, expires_ms: 0, command: "muster join".into() });
             assert_eq!(shown.contains("Only this host can use it"), here, "{shown}");
         }
     }

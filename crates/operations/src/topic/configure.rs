@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use metadata::Command;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::TopicView;
 use crate::Ports;
@@ -49,7 +48,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
@@ -68,11 +67,12 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
     Ok(super::view(&metadata, topic, age_ms(&call, topic.created)))
 }
 
-fn text(output: &Value) -> String {
-    let name = rpc::human::text(&output["name"]);
-    let text = match rpc::human::text(&output["config"]).as_str() {
-        "" => format!("topic {name} has the default settings"),
-        settings => format!("topic {name} is configured: {settings}"),
+fn text(topic: TopicView) -> String {
+    let name = human::one_line(&topic.name);
+    let text = if topic.config.is_empty() {
+        format!("topic {name} has the default settings")
+    } else {
+        format!("topic {name} is configured: {}", human::pairs(&topic.config))
     };
-    text + &super::notes_text(output)
+    text + &crate::common::notes_text(&topic.notes)
 }

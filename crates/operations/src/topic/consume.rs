@@ -11,10 +11,9 @@ use engine::ReadPartition;
 use futures::future::try_join_all;
 use futures::stream::select_all;
 use futures::{StreamExt, TryStreamExt};
-use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use stream::BatchHeader;
 
 use super::format::Format;
@@ -97,7 +96,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })
         .positional(&["name"])
         .short(&[("follow", 'f'), ("tail", 'n')])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 pub(crate) const ERRORS: &[ErrorCode] = &[
@@ -270,17 +269,17 @@ impl Reading {
 }
 
 /// A key, if there is one, and the value, with what could move a terminal's cursor in base64.
-fn text(item: &Value) -> String {
-    if let Some(formatted) = item["formatted"].as_str() {
-        return formatted.to_owned();
+fn text(record: RecordView) -> String {
+    if let Some(formatted) = record.formatted {
+        return formatted;
     }
-    let value = match item["value"].as_str() {
-        Some("") => " ".to_owned(),
-        Some(value) => value.to_owned(),
-        None => "(null)".to_owned(),
+    let value = match record.value.as_deref() {
+        Some("") => " ",
+        Some(value) => value,
+        None => "(null)",
     };
-    match item["key"].as_str() {
+    match record.key {
         Some(key) => format!("{key}\t{value}"),
-        None => value,
+        None => value.to_owned(),
     }
 }

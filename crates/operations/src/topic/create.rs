@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use metadata::Command;
 use metadata::cluster_settings::NUM_PARTITIONS;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::TopicView;
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, failure};
+use crate::common::{count, notes_text};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -53,7 +53,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .short(&[("partitions", 'p'), ("replication_factor", 'r')])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
@@ -83,9 +83,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
     Ok(super::view(&metadata, topic, 0))
 }
 
-fn text(output: &Value) -> String {
-    let partitions = output["partitions"].as_u64().unwrap_or(0);
-    let name = rpc::human::text(&output["name"]);
-    format!("topic {name} is created: {}", crate::common::count(partitions as usize, "partition"))
-        + &super::notes_text(output)
+fn text(topic: TopicView) -> String {
+    let name = human::one_line(&topic.name);
+    format!("topic {name} is created: {}{}", count(topic.partitions, "partition"), notes_text(&topic.notes))
 }

@@ -132,7 +132,8 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
         planner.rehearse(Command::ConfigureTopic { name: name.clone(), changes, replace: false })?;
         change.step("topic.configure", json!({ "name": name, "config": config }));
         let state = &planner.state;
-        change.data_loss = data_loss(&state.topic_config(topic), &state.topic_config(&state.topics[name]));
+        change.data_loss =
+            data_loss(&state.topic_config(topic), &state.topic_config(&state.topics[name])).map(String::from);
     }
     let after = Entry { partitions: entry.partitions.or(before.partitions), replication_factor, ..entry };
     change.compare(&json!(before), &json!(after));
@@ -157,7 +158,7 @@ fn absent(planner: &mut Planner<'_>, change: &mut Change, _: &Value) -> Result<(
     if planner.state.topics.contains_key(&change.name) {
         planner.rehearse(Command::DeleteTopic { name: change.name.clone() })?;
         change.step("topic.delete", json!({ "name": change.name }));
-        change.data_loss = Some("all its records are deleted");
+        change.data_loss = Some("all its records are deleted".into());
     }
     Ok(())
 }

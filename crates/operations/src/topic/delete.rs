@@ -1,10 +1,9 @@
 //! `topic.delete`: deletes a topic and its records.
 
 use metadata::{Command, EVENTS_TOPIC};
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command};
@@ -18,7 +17,7 @@ struct Input {
     name: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
 }
@@ -37,7 +36,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -53,6 +52,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { name: input.name })
 }
 
-fn text(output: &Value) -> String {
-    format!("topic {} is deleted", rpc::human::text(&output["name"]))
+fn text(output: Output) -> String {
+    format!("topic {} is deleted", human::one_line(&output.name))
 }

@@ -1,10 +1,9 @@
 //! `topic.describe`: shows a topic and its partitions.
 
 use metadata::{Metadata, TopicRecord};
-use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use stream::topic::Setting;
 
 use super::TopicView;
@@ -23,7 +22,7 @@ struct Input {
     stale: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     topic: TopicView,
     partitions: Vec<PartitionView>,
@@ -33,7 +32,7 @@ struct Output {
     unreachable: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct PartitionView {
     partition: usize,
     /// The id of its Raft group.
@@ -54,12 +53,12 @@ struct PartitionView {
     assigned: Option<Vec<String>>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct SettingView {
-    name: &'static str,
+    name: String,
     value: String,
     /// `topic` if the topic sets it, `cluster` if the cluster does, otherwise `default`.
-    source: &'static str,
+    source: String,
 }
 
 const LINES: &[Column] = &[
@@ -91,7 +90,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .errors(READ_ERRORS)
     .positional(&["name"])
     .aliases(&["inspect", "show"])
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -133,43 +132,42 @@ fn settings(metadata: &Metadata, topic: &TopicRecord) -> Vec<SettingView> {
     let effective = stream::topic::effective_settings().map(|(setting, _)| setting);
     let others = stream::topic::settings().filter(|setting| setting.effect().is_none() && own(setting).is_some());
     let view = |setting: &'static Setting| match (own(setting), metadata.topic_default(&topic.name, setting)) {
-        (Some(value), _) => SettingView { name: setting.key, value, source: "topic" },
-        (None, Some(value)) => SettingView { name: setting.key, value: value.to_owned(), source: "cluster" },
-        (None, None) => SettingView { name: setting.key, value: setting.default.to_owned(), source: "default" },
+        (Some(value), _) => SettingView { name: setting.key.into(), value, source: "topic".into() },
+        (None, Some(value)) => {
+            SettingView { name: setting.key.into(), value: value.to_owned(), source: "cluster".into() }
+        }
+        (None, None) => {
+            SettingView { name: setting.key.into(), value: setting.default.to_owned(), source: "default".into() }
+        }
     };
     effective.chain(others).map(view).collect()
 }
 
-fn text(output: &Value) -> String {
-    let mut text = rpc::human::record(LINES, &output["topic"]);
-    let rows: Vec<Vec<String>> = output["partitions"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|row| {
-            let cell = |name: &str| match &row[name] {
-                Value::Null => "unknown".to_owned(),
-                value => rpc::human::text(value),
-            };
-            ["partition", "group", "leader", "term", "high_watermark", "replicas", "voters"].map(cell).to_vec()
-        })
-        .collect();
+fn text(output: Output) -> String {
+    let row = |it: &PartitionView| {
+        vec![
+            it.partition.to_string(),
+            it.group.to_string(),
+            human::optional(it.leader.as_ref(), "unknown"),
+            human::optional(it.term, "unknown"),
+            human::optional(it.high_watermark, "unknown"),
+            human::list(&it.replicas),
+            human::list(&it.voters),
+        ]
+    };
+    let rows: Vec<_> = output.partitions.iter().map(row).collect();
     let header = ["PARTITION", "GROUP", "LEADER", "TERM", "HIGH WATERMARK", "REPLICAS", "VOTERS"];
-    text.push_str("\n\n");
-    text.push_str(&rpc::human::table(&header, &rows));
-    for row in output["partitions"].as_array().into_iter().flatten().filter(|row| !row["assigned"].is_null()) {
-        text.push_str(&format!(
-            "\npartition {} is assigned to {}",
-            row["partition"],
-            rpc::human::text(&row["assigned"])
-        ));
+    let mut text = format!("{}\n\n{}", human::record_of(LINES, &output.topic), human::table(&header, &rows));
+    for partition in &output.partitions {
+        if let Some(assigned) = &partition.assigned {
+            text += &format!("\npartition {} is assigned to {}", partition.partition, human::list(assigned));
+        }
     }
-    text.push_str("\n\n");
-    text.push_str(&rpc::human::json_table(SETTINGS, output["settings"].as_array().map_or(&[], Vec::as_slice)));
-    text.push_str(&super::notes_text(&output["topic"]));
-    for silent in output["unreachable"].as_array().into_iter().flatten() {
-        text.push_str("\nno answer from ");
-        text.push_str(&rpc::human::text(silent));
+    text += "\n\n";
+    text += &human::table_of(SETTINGS, &output.settings);
+    text += &crate::common::notes_text(&output.topic.notes);
+    for node in &output.unreachable {
+        text += &format!("\nno answer from {}", human::one_line(node));
     }
     text
 }

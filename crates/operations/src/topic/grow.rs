@@ -1,10 +1,9 @@
 //! `topic.grow`: adds partitions to a topic.
 
 use metadata::Command;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::TopicView;
 use crate::common::{WRITE_ERRORS, age_ms, command, latest};
@@ -33,7 +32,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .short(&[("partitions", 'p')])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { name, partitions }: Input) -> Result<TopicView, OpError> {
@@ -45,6 +44,6 @@ async fn run(call: Call<Ports>, Input { name, partitions }: Input) -> Result<Top
     Ok(super::view(&metadata, topic, age_ms(&call, topic.created)))
 }
 
-fn text(output: &Value) -> String {
-    format!("topic {} has {} partitions", human::text(&output["name"]), output["partitions"])
+fn text(topic: TopicView) -> String {
+    format!("topic {} has {} partitions", human::one_line(&topic.name), topic.partitions)
 }

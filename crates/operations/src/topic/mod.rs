@@ -8,7 +8,7 @@ use engine::GroupView;
 use metadata::{Metadata, TopicRecord};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::common::{NodeAnswer, latest, node_name};
@@ -47,7 +47,7 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
 }
 
 /// A topic in a list.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct TopicView {
     pub name: String,
     /// The id that Kafka clients see (KIP-516), in hexadecimal.
@@ -83,11 +83,6 @@ pub(crate) fn view(metadata: &Metadata, topic: &TopicRecord, age_ms: u64) -> Top
 /// A sentence for each setting that has no effect, or works differently than in Kafka.
 fn caveats(config: &[(String, String)]) -> Vec<String> {
     config.iter().filter_map(|(key, value)| Some(format!("{key} {}", stream::topic::caveat(key, value)?))).collect()
-}
-
-/// The `notes` of an output, each on a new line.
-pub(crate) fn notes_text(output: &serde_json::Value) -> String {
-    crate::manifest::items(&output["notes"]).map(|note| format!("\nnote: {}", rpc::human::text(note))).collect()
 }
 
 /// The leader's own view of each group, among all answers: of the highest term, if two claim it.

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use base::ErrorCode;
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, Target};
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use stream::record::encode_batch_within;
 use stream::topic::{WriteRefused, WriteRules};
 use stream::{ProducerStamp, Record};
@@ -51,7 +50,7 @@ struct Input {
     tombstone: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     partition: usize,
@@ -77,7 +76,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .positional(&["name", "value"])
         .stdin("value")
         .carries_records()
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -171,8 +170,8 @@ fn values(input: &Input) -> Result<Vec<Option<Bytes>>, OpError> {
     }
 }
 
-fn text(output: &Value) -> String {
-    let records = count(output["records"].as_u64().unwrap_or(0) as usize, "record");
-    let name = rpc::human::text(&output["name"]);
-    format!("{records} written to {name}, partition {}, from offset {} on", output["partition"], output["offset"])
+fn text(output: Output) -> String {
+    let records = count(output.records, "record");
+    let name = human::one_line(&output.name);
+    format!("{records} written to {name}, partition {}, from offset {} on", output.partition, output.offset)
 }

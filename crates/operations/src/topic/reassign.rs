@@ -1,10 +1,9 @@
 //! `topic.reassign`: moves the replicas of a partition.
 
 use metadata::{Command, Reassignment};
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command, find_node, latest, unexpected};
@@ -29,7 +28,7 @@ struct Input {
     automatic: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// The nodes that store the partition now.
     replicas: Vec<String>,
@@ -62,7 +61,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .errors(WRITE_ERRORS)
     .positional(&["name"])
     .follow_up(super::wait::FLAG)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -82,10 +81,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { replicas: super::replica_names(&metadata, group).0, assigned: super::assigned_names(&metadata, group) })
 }
 
-fn text(output: &Value) -> String {
-    let replicas = rpc::human::text(&output["replicas"]);
-    match &output["assigned"] {
-        Value::Null => format!("the partition is on {replicas}, and is placed automatically"),
-        assigned => format!("the partition is on {replicas}, and is assigned to {}", rpc::human::text(assigned)),
+fn text(output: Output) -> String {
+    let replicas = human::list(&output.replicas);
+    match &output.assigned {
+        None => format!("the partition is on {replicas}, and is placed automatically"),
+        Some(assigned) => format!("the partition is on {replicas}, and is assigned to {}", human::list(assigned)),
     }
 }

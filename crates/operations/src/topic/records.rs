@@ -5,14 +5,14 @@ use data_encoding::BASE64;
 use engine::PartitionBatches;
 use rpc::OpError;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use stream::record::decode_batch;
 use stream::{BatchError, BatchHeader, Record};
 
 use crate::kv::{Encoding, plain_text};
 
 /// A record of a topic.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct RecordView {
     pub partition: usize,
     pub offset: i64,
@@ -32,7 +32,7 @@ pub(crate) struct RecordView {
     pub formatted: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct HeaderView {
     pub name: String,
     pub value: Option<String>,

@@ -4,10 +4,9 @@ use std::ops::Range;
 
 use base::Millis;
 use futures::future::join_all;
-use rpc::{Call, Example, Guard, Human, Limits, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::position::Position;
 use super::scan::{Filter, Leaders, Match, Order, Query, Ranges, scan};
@@ -46,7 +45,7 @@ struct Input {
     preview_bytes: Option<usize>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     records: Vec<Match>,
     /// How many offsets this call has searched.
@@ -77,7 +76,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(super::consume::ERRORS)
         .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
         .positional(&["name", "text"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -166,28 +165,25 @@ impl Cursor {
     }
 }
 
-fn text(output: &Value) -> String {
-    let row = |record: &Value| {
-        let [partition, offset, key, value] =
-            ["partition", "offset", "key", "value"].map(|it| human::text(&record[it]));
+fn text(output: Output) -> String {
+    let row = |Match { record, .. }: Match| {
         vec![
-            time_text(&record["timestamp_ms"]),
-            partition,
-            offset,
-            human::shorten(&key, 40),
-            human::shorten(&value, 200),
+            time_text(record.timestamp_ms),
+            record.partition.to_string(),
+            record.offset.to_string(),
+            human::shorten(&human::optional(record.key, ""), 40),
+            human::shorten(&human::optional(record.value, ""), 200),
         ]
     };
-    let rows: Vec<_> = output["records"].as_array().into_iter().flatten().map(row).collect();
+    let rows: Vec<_> = output.records.into_iter().map(row).collect();
     let mut lines = Vec::new();
     if !rows.is_empty() {
         lines.push(human::table(&["TIME", "PARTITION", "OFFSET", "KEY", "VALUE"], &rows) + "\n");
     }
-    lines.push(format!("found {} among {}", count(rows.len(), "record"), output["searched"]));
-    let silent = output["unreachable"].as_array().into_iter().flatten();
-    lines.extend(silent.map(|reason| format!("not searched: {}", human::text(reason))));
-    if !output["next"].is_null() {
-        lines.push(format!("{} left: continue with --cursor {}", output["remaining"], human::text(&output["next"])));
+    lines.push(format!("found {} among {}", count(rows.len(), "record"), output.searched));
+    lines.extend(output.unreachable.iter().map(|reason| format!("not searched: {}", human::one_line(reason))));
+    if let Some(next) = &output.next {
+        lines.push(format!("{} left: continue with --cursor {}", output.remaining, human::one_line(next)));
     }
     lines.join("\n")
 }

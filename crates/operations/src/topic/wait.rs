@@ -1,7 +1,7 @@
 //! `topic.wait`: follows the reassignments of a topic.
 
 use metadata::Metadata;
-use rpc::{Call, Example, FollowUp, Guard, Human, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, FollowUp, Guard, Method, OpError, Operation, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -31,7 +31,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::EveryNode)
         .errors(READ_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(moves::text))
+        .text(moves::text)
 }
 
 async fn run(call: Call<Ports>, Input { name, timeout_s }: Input) -> Result<Typed<Progress>, OpError> {

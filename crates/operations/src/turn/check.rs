@@ -1,7 +1,7 @@
 //! `node.can-restart`: whether the cluster can spare a node.
 
 use base::ErrorCode;
-use rpc::{Call, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation, Scope};
 
 use super::{Clearance, Input, clear, text};
 use crate::Ports;
@@ -17,7 +17,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::EveryNode)
         .errors(&[ErrorCode::NotFound, ErrorCode::FailedPrecondition])
         .positional(&["node"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Clearance, OpError> {

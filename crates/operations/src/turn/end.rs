@@ -1,16 +1,15 @@
 //! `node.end-turn`: gives the turn to restart back.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::{Input, KEY, holder, unchanged};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, command_again, latest, node_name};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     node: String,
     /// Whether it had the turn.
@@ -29,7 +28,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["node"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -47,7 +46,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { node: node_name(&metadata, node), ended })
 }
 
-fn text(output: &Value) -> String {
-    let has = if output["ended"] == true { "no longer has" } else { "does not have" };
-    format!("{} {has} the turn to restart", rpc::human::text(&output["node"]))
+fn text(output: Output) -> String {
+    let has = if output.ended { "no longer has" } else { "does not have" };
+    format!("{} {has} the turn to restart", human::one_line(&output.node))
 }

@@ -16,6 +16,17 @@ const TOLERANT: usize = 3;
 
 type Voter = (NodeId, ReplicaId);
 
+/// Why a node has to wait before it restarts.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MajorityAtRisk {
+    #[error("{group} is still gaining voters")]
+    StillGrowing { group: String },
+    #[error("{group} would have no majority, because {}", problems.join(" and "))]
+    UnsoundVoters { group: String, problems: Vec<String> },
+    #[error("{group} would have no majority, because its other voters cannot reach each other")]
+    Partitioned { group: String },
+}
+
 /// What the nodes said in two rounds. One would not do: under load, followers always trail their leader.
 pub(super) struct Survey<'a> {
     metadata: &'a Metadata,
@@ -52,7 +63,7 @@ impl<'a> Survey<'a> {
     }
 
     /// The groups that are too small to ever spare `node`, or why it has to wait.
-    pub fn without(&self, node: NodeId) -> Result<Vec<String>, String> {
+    pub fn without(&self, node: NodeId) -> Result<Vec<String>, MajorityAtRisk> {
         let members = &self.metadata.nodes;
         let meta: Vec<_> =
             self.meta_voters.iter().filter_map(|id| Some((*id, members.get(id)?.meta_replica))).collect();
@@ -71,14 +82,20 @@ impl<'a> Survey<'a> {
     }
 
     /// The same for one group, which is going to have `planned` voters.
-    fn spares(&self, group: GroupId, voters: &[Voter], planned: usize, node: NodeId) -> Result<Option<String>, String> {
+    fn spares(
+        &self,
+        group: GroupId,
+        voters: &[Voter],
+        planned: usize,
+        node: NodeId,
+    ) -> Result<Option<String>, MajorityAtRisk> {
         let others: Vec<Voter> = voters.iter().copied().filter(|voter| voter.0 != node).collect();
         if others.len() == voters.len() {
             return Ok(None);
         }
         let name = group_name(self.metadata, group);
         if voters.len() < TOLERANT && planned >= TOLERANT {
-            return Err(format!("{name} is still gaining voters"));
+            return Err(MajorityAtRisk::StillGrowing { group: name });
         }
         let needed = (voters.len() / 2 + 1).min(others.len());
         let (mut sound, mut problems) = (Vec::new(), Vec::new());
@@ -89,12 +106,12 @@ impl<'a> Survey<'a> {
             }
         }
         if sound.len() < needed {
-            return Err(format!("{name} would have no majority, because {}", problems.join(" and ")));
+            return Err(MajorityAtRisk::UnsoundVoters { group: name, problems });
         }
         let followers =
             |leader: &NodeId| sound.iter().filter(|it| self.hears(**it, *leader) && self.hears(*leader, **it)).count();
         if sound.iter().map(followers).max().unwrap_or(0) < needed {
-            return Err(format!("{name} would have no majority, because its other voters cannot reach each other"));
+            return Err(MajorityAtRisk::Partitioned { group: name });
         }
         Ok((voters.len() < TOLERANT).then_some(name))
     }
@@ -155,7 +172,9 @@ mod tests {
         };
         let mut asked: Vec<_> = metadata.nodes.values().map(answer).collect();
         fault(asked[2].answer.as_mut().unwrap());
-        Survey::new(&metadata, &asked, &asked).without(NodeId(1)).map_or_else(|reason| reason, |it| format!("{it:?}"))
+        Survey::new(&metadata, &asked, &asked)
+            .without(NodeId(1))
+            .map_or_else(|risk| risk.to_string(), |it| format!("{it:?}"))
     }
 
     #[test]

@@ -10,10 +10,9 @@ mod take;
 
 use base::{ErrorCode, Incarnation, Millis, NodeId};
 use metadata::{KeyExpect, Metadata};
-use rpc::{Call, OpError};
+use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use self::majority::Survey;
 use crate::Ports;
@@ -42,7 +41,7 @@ impl Input {
 }
 
 /// A node that may restart.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Clearance {
     node: String,
     /// Groups with fewer than three voters, which are unavailable while it restarts: `__meta` or `TOPIC/PARTITION`.
@@ -99,18 +98,18 @@ async fn clear(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> Result<
     let asked = ask_every_node(call, metadata).await;
     let survey = Survey::new(metadata, &earlier, &asked);
     let status = survey.status(node).ok_or_else(|| refuse("it does not answer".to_owned()))?;
-    let pauses = survey.without(node).map_err(refuse)?;
+    let pauses = survey.without(node).map_err(|risk| refuse(risk.to_string()))?;
     Ok((Clearance { node: name, pauses }, Holder { node: node.0, incarnation: status.incarnation.0 }))
 }
 
-fn text(output: &Value) -> String {
-    let pauses = match output["pauses"].as_array().map(Vec::as_slice) {
-        Some(all @ [first, ..]) => format!(
+fn text(clearance: Clearance) -> String {
+    let mut text = format!("{} can restart now", human::one_line(&clearance.node));
+    if let Some(first) = clearance.pauses.first() {
+        text += &format!(
             "; {} with fewer than three voters will be unavailable meanwhile, such as {}",
-            count(all.len(), "group"),
-            rpc::human::text(first)
-        ),
-        _ => String::new(),
-    };
-    format!("{} can restart now{pauses}", rpc::human::text(&output["node"]))
+            count(clearance.pauses.len(), "group"),
+            human::one_line(first)
+        );
+    }
+    text
 }

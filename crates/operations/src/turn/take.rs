@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use metadata::{Command, KeyLife};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{Clearance, Input, KEY, clear, text, unchanged};
 use crate::Ports;
@@ -20,7 +20,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["node"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Clearance, OpError> {

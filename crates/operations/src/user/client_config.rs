@@ -6,10 +6,9 @@ use auth::AccessMode;
 use auth::scram::ScramMechanism;
 use base::ErrorCode;
 use metadata::UserRecord;
-use rpc::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tls::Issued;
 use tls::limits::USER_CERTIFICATE_LIFETIME;
 
@@ -46,7 +45,7 @@ struct Input {
     new_password: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     library: Library,
@@ -77,7 +76,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -139,17 +138,16 @@ async fn password(
     Ok(Credential::Password { mechanism, password })
 }
 
-fn text(output: &Value) -> String {
-    let mut lines = vec![format!("# Kafka client settings of {}. Keep them secret.", human::text(&output["name"]))];
-    if !output["expires_ms"].is_null() {
+fn text(output: Output) -> String {
+    let mut lines = vec![format!("# Kafka client settings of {}. Keep them secret.", human::one_line(&output.name))];
+    if output.expires_ms.is_some() {
         lines.push(format!("# The certificate is valid for {} days.", USER_CERTIFICATE_LIFETIME.0 / 86_400_000));
     }
-    for (key, value) in output["settings"].as_object().into_iter().flatten() {
-        let value = value.as_str().unwrap_or_default();
-        lines.push(format!(
-            "{key}={}",
-            if output["library"] == "java" { java_property(value) } else { value.to_owned() }
-        ));
+    for (key, value) in &output.settings {
+        lines.push(match output.library {
+            Library::Java => format!("{key}={}", java_property(value)),
+            Library::Librdkafka => format!("{key}={value}"),
+        });
     }
     human::many_lines(&lines.join("\n"))
 }

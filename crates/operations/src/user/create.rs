@@ -1,10 +1,9 @@
 //! `user.create`: creates a user with a password.
 
 use metadata::AccessChange;
-use rpc::{Call, Example, Human, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::access;
@@ -23,7 +22,7 @@ struct Input {
     password: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     roles: Vec<String>,
@@ -50,7 +49,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { name, role, password }: Input) -> Result<Output, OpError> {
@@ -61,6 +60,6 @@ async fn run(call: Call<Ports>, Input { name, role, password }: Input) -> Result
     Ok(Output { name, roles, password })
 }
 
-fn text(output: &Value) -> String {
-    format!("the new user {}{}", super::roles_text(output), super::password_line(output))
+fn text(output: Output) -> String {
+    format!("the new user {}{}", super::roles_text(&output.name, &output.roles), super::password_line(output.password))
 }

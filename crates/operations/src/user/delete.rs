@@ -1,8 +1,7 @@
 //! `user.delete`: deletes a user.
 
 use metadata::AccessChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
 use super::{ByName, Named};
 use crate::Ports;
@@ -22,7 +21,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpError> {
@@ -31,6 +30,6 @@ async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpErro
     Ok(Named { name })
 }
 
-fn text(output: &Value) -> String {
-    format!("user {} is deleted", human::text(&output["name"]))
+fn text(output: Named) -> String {
+    format!("user {} is deleted", human::one_line(&output.name))
 }

@@ -3,10 +3,9 @@
 use auth::scram::ScramRecord;
 use base::NodeId;
 use metadata::{AccessChange, Metadata, TokenHolder, UserChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::access;
@@ -32,7 +31,7 @@ fn lifetime() -> String {
     "3d".into()
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// What the user runs.
@@ -70,7 +69,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .scope(Scope::Leader)
     .idempotency(Idempotency::Keyed)
     .errors(WRITE_ERRORS)
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -110,6 +109,6 @@ fn api_address(metadata: &Metadata, me: NodeId) -> String {
     best.map(|member| member.address.api.clone()).unwrap_or_default()
 }
 
-fn text(output: &Value) -> String {
-    human::text(&output["command"])
+fn text(output: Output) -> String {
+    human::one_line(&output.command)
 }

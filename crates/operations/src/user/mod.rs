@@ -19,7 +19,6 @@ use metadata::{AccessChange, Metadata, UserChange, UserRecord};
 use rpc::{Call, Limits, OpError, Operation, human, require};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::access;
@@ -56,14 +55,14 @@ struct ByRole {
     role: String,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Roles {
     name: String,
     /// Each as `ROLE` or `ROLE:PREFIX`.
     roles: Vec<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Named {
     name: String,
 }
@@ -115,16 +114,15 @@ async fn change_role(
 }
 
 /// Of an output with `name` and `roles`.
-pub(crate) fn roles_text(output: &Value) -> String {
-    let name = human::text(&output["name"]);
-    let roles: Vec<_> = output["roles"].as_array().into_iter().flatten().map(human::text).collect();
-    match &roles[..] {
+pub(crate) fn roles_text(name: &str, roles: &[String]) -> String {
+    let text = match roles {
         [] => format!("{name} has no role"),
         [role] => format!("{name} has the role {role}"),
         _ => format!("{name} has the roles {}", roles.join(", ")),
-    }
+    };
+    human::one_line(&text)
 }
 
-fn password_line(output: &Value) -> String {
-    output["password"].as_str().map(|password| format!("\npassword (shown only once): {password}")).unwrap_or_default()
+fn password_line(password: Option<String>) -> String {
+    password.map(|password| format!("\npassword (shown only once): {password}")).unwrap_or_default()
 }

@@ -2,10 +2,9 @@
 
 use auth::Identity;
 use metadata::{AccessChange, UserChange};
-use rpc::{Call, Example, Guard, Human, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::access;
@@ -21,7 +20,7 @@ struct Input {
     password: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// The generated password, shown only once; null if one was given.
@@ -42,7 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { name, password }: Input) -> Result<Output, OpError> {
@@ -61,6 +60,6 @@ pub(super) async fn replace(call: &Call<Ports>, name: &str, given: Option<&str>)
     Ok(password)
 }
 
-fn text(output: &Value) -> String {
-    format!("user {} has a new password{}", human::text(&output["name"]), super::password_line(output))
+fn text(output: Output) -> String {
+    format!("user {} has a new password{}", human::one_line(&output.name), super::password_line(output.password))
 }

@@ -1,7 +1,7 @@
 //! `user.revoke`: takes a role from a user.
 
 use metadata::UserChange;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
 
 use super::{ByRole, Roles};
 use crate::Ports;
@@ -18,7 +18,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
-        .human(Human::Text(super::roles_text))
+        .text(|user: Roles| super::roles_text(&user.name, &user.roles))
 }
 
 async fn run(call: Call<Ports>, input: ByRole) -> Result<Roles, OpError> {

@@ -7,7 +7,7 @@ use compute::{VmPhase, VmRecord};
 use minicbor::{Decode, Encode};
 use rpc::Call;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{HostCall, Ports};
 
@@ -27,7 +27,7 @@ impl HostCall for GetConfinement {
 }
 
 /// How a host holds a running VM.
-#[derive(Encode, Decode, Serialize, JsonSchema)]
+#[derive(Encode, Decode, Serialize, Deserialize, JsonSchema)]
 pub struct Confinement {
     /// Why the guest is paused; null if it is not.
     #[n(0)]
@@ -38,7 +38,7 @@ pub struct Confinement {
 }
 
 /// One limit or protection.
-#[derive(Encode, Decode, Serialize, JsonSchema)]
+#[derive(Encode, Decode, Serialize, Deserialize, JsonSchema)]
 pub struct HostLimit {
     /// Whether the host enforces it.
     #[n(0)]

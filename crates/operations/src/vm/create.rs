@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use base::limits::VMS_MAX;
 use base::{ClusterVersion, ErrorCode, Millis, Mono};
-use compute::VmDesired;
+use compute::{VmDesired, VmRecord};
 use futures::future::{Either, select};
 use metadata::{Command, Metadata};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::VmView;
 use super::settings::{Settings, default_options, with_flags};
@@ -55,91 +54,103 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(text));
+        .text(text);
     with_flags(operation)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
-    metadata::valid_vm_name(&input.name).map_err(|reason| OpError::field("name", format!("is refused: {reason}")))?;
+    let name = input.name;
+    metadata::valid_vm_name(&name).map_err(|reason| OpError::field("name", format!("is refused: {reason}")))?;
     let metadata = latest(&call).await?;
     input.settings.authorize(&call, &metadata)?;
     if let Some(lease) = input.owner {
         rights::lease(&call, base::LeaseId(lease)).await?;
     }
+
     let mut options = default_options();
-    (options.program.attached, options.policy.owner) = (input.attached, input.owner);
+    options.program.attached = input.attached;
+    options.policy.owner = input.owner;
     let mut spec = input.settings.create(&metadata, options)?;
-    if let Some(reason) = metadata.too_early(ClusterVersion::V3)
-        && spec.options.take() != Some(default_options())
-    {
-        let hint = "until then a VM can only be given CPUs, memory and a node";
-        return Err(OpError::new(ErrorCode::UnsupportedVersion, reason).hint(hint));
+    if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
+        // Older nodes cannot store options, so only the default ones are accepted, and are left out of the command.
+        if spec.options != Some(default_options()) {
+            let hint = "until then a VM can only be given CPUs, memory and a node";
+            return Err(OpError::new(ErrorCode::UnsupportedVersion, reason).hint(hint));
+        }
+        spec.options = None;
     }
-    let metadata = await_deletion(&call, &input.name).await?;
-    for mount in spec.options.iter().flat_map(|options| &options.disks.volumes) {
-        crate::volume::outwait_deleted_vms(&call, &mount.name).await?;
-    }
-    if spec.options.is_none() {
-        delete_console(&call, &metadata, &input.name).await?;
-    }
-    let (_, metadata) =
-        command(&call, Command::CreateVm { name: input.name.clone(), spec }).await.map_err(|error| {
-            if error.code == ErrorCode::AlreadyExists {
-                error.hint(format!("`muster vm inspect {}` shows it; choose another name for a new one", input.name))
-            } else {
-                error
+
+    // VMs that are being deleted may still hold the name or the volumes.
+    let metadata = await_deletion(&call, &name).await?;
+    match &spec.options {
+        Some(options) => {
+            for mount in &options.disks.volumes {
+                crate::volume::outwait_deleted_vms(&call, &mount.name).await?;
             }
-        })?;
-    Ok(super::current_view(&call, &metadata, super::find(&metadata, &input.name)?).await)
+        }
+        None => delete_console(&call, &metadata, &name).await?,
+    }
+
+    let metadata = match command(&call, Command::CreateVm { name: name.clone(), spec }).await {
+        Ok((_, metadata)) => metadata,
+        Err(error) if error.code == ErrorCode::AlreadyExists => {
+            return Err(error.hint(format!("`muster vm inspect {name}` shows it; choose another name for a new one")));
+        }
+        Err(error) => return Err(error),
+    };
+    let vm = super::find(&metadata, &name)?;
+    Ok(super::current_view(&call, &metadata, vm).await)
 }
 
-/// Until when a call can wait for the deletion of a VM, and still do its own work.
+/// The time at which a call stops waiting for the deletion of a VM, so that it can still do its own work.
 pub(crate) fn deletion_deadline(call: &Call<Ports>) -> Mono {
     Mono(call.deadline.0.saturating_sub(CREATE_RESERVE.0 * 1_000_000))
 }
 
-/// Waits until an earlier VM of that name is gone, if it is being deleted.
+/// Waits until no VM of that name is being deleted, and returns the cluster's state at that point.
 async fn await_deletion(call: &Call<Ports>, name: &str) -> Result<Arc<Metadata>, OpError> {
-    let give_up = deletion_deadline(call);
+    let deadline = deletion_deadline(call);
     let mut metadata = call.context.core.metadata();
     while let Some(vm) = metadata.vm(name).filter(|vm| vm.desired == VmDesired::Deleted) {
         let changed = call.context.core.metadata_after(metadata.applied);
-        metadata = match select(changed, call.clock.sleep_until(give_up)).await {
+        metadata = match select(changed, call.clock.sleep_until(deadline)).await {
             Either::Left((metadata, _)) => metadata,
-            Either::Right(_) => {
-                let place =
-                    vm.assignment.map(|at| format!(" on {}", node_name(&metadata, at.node))).unwrap_or_default();
-                let message = format!("the previous VM {name} is still being deleted{place}");
-                return Err(OpError::new(ErrorCode::AlreadyExists, message).hint(format!(
-                    "its guest may still be writing out its volumes, or that node is down; `muster vm wait {name} \
-                     --until gone` waits for it"
-                )));
-            }
+            Either::Right(_) => return Err(still_being_deleted(&metadata, vm)),
         };
     }
     Ok(metadata)
 }
 
-/// Removes the console that an earlier VM left behind. From cluster version 3 on, the creation does that itself.
+fn still_being_deleted(metadata: &Metadata, vm: &VmRecord) -> OpError {
+    let name = &vm.name;
+    let place = match vm.assignment {
+        Some(assignment) => format!(" on {}", node_name(metadata, assignment.node)),
+        None => String::new(),
+    };
+    let message = format!("the previous VM {name} is still being deleted{place}");
+    OpError::new(ErrorCode::AlreadyExists, message).hint(format!(
+        "its guest may still be writing out its volumes, or that node is down; `muster vm wait {name} --until gone` \
+         waits for it"
+    ))
+}
+
+/// Removes the console that an earlier VM left behind. From cluster version 3 on, `CreateVm` removes it.
 async fn delete_console(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<(), OpError> {
     let console = metadata::console_topic(name);
-    // A creation that is refused anyway must not cost the old console.
-    if metadata.vm(name).is_some() || metadata.vms.len() >= VMS_MAX || !metadata.topics.contains_key(&console) {
+    // Keep the old console if the creation is going to be refused.
+    let will_be_refused = metadata.vm(name).is_some() || metadata.vms.len() >= VMS_MAX;
+    if will_be_refused || !metadata.topics.contains_key(&console) {
         return Ok(());
     }
     match command_again(call, call.deadline, Command::DeleteTopic { name: console }).await {
-        // Somebody else deleted it, or created the VM: then the creation is refused.
+        // Another call has deleted the topic first, or has created the VM. In the second case `CreateVm` is refused next.
         Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::FailedPrecondition) => Ok(()),
         outcome => outcome.map(drop),
     }
 }
 
-fn text(output: &Value) -> String {
-    format!(
-        "vm {} is created; its console is the topic {}",
-        output["name"].as_str().unwrap_or_default(),
-        output["console_topic"].as_str().unwrap_or_default()
-    )
+fn text(vm: VmView) -> String {
+    format!("vm {} is created; its console is the topic {}", vm.name, vm.console_topic)
 }
 
 #[cfg(test)]

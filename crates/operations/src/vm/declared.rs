@@ -156,7 +156,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
         return Ok(());
     }
     let stay_on = stay_on(&planner.state, &vm, &spec)?;
-    change.data_loss = (vm.spec.keeps_root() && !spec.keeps_root()).then_some(ROOT_LOST);
+    change.data_loss = (vm.spec.keeps_root() && !spec.keeps_root()).then(|| ROOT_LOST.into());
     change.step("vm.update", input);
     planner.rehearse(Command::UpdateVm { vm: vm.id, revision: vm.revision(), spec, stay_on }).map_err(|error| {
         OpError { message: error.message.replace("add `--unset keep-root`", "remove `keep_root`"), ..error }
@@ -216,7 +216,7 @@ const WRITE_OUT_WAIT_S: u64 = 720;
 fn absent(planner: &mut Planner<'_>, change: &mut Change, _: &Value) -> Result<(), OpError> {
     require(&planner.call.principal, Role::Operator, &change.name)?;
     if let Some(vm) = planner.state.vm(&change.name) {
-        change.data_loss = vm.spec.keeps_root().then_some(ROOT_LOST);
+        change.data_loss = vm.spec.keeps_root().then(|| ROOT_LOST.into());
         change.step("vm.delete", json!({ "name": vm.name }));
         // Later changes may need its volumes or its memory.
         let mut wait = json!({ "name": vm.name, "until": "gone" });

@@ -1,16 +1,15 @@
 //! `vm.delete`: deletes a virtual machine and its disk, but not its console.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::ByName;
 use crate::Ports;
 use crate::common::WRITE_ERRORS;
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// True if it is gone already; false while its node is still removing its files.
@@ -33,7 +32,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
@@ -41,7 +40,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     Ok(Output { name: input.name, gone: left.is_none() })
 }
 
-fn text(output: &Value) -> String {
-    let gone = if output["gone"] == true { "is deleted" } else { "will be deleted, with its root disk; volumes stay" };
-    format!("vm {} {gone}", rpc::human::text(&output["name"]))
+fn text(output: Output) -> String {
+    let gone = if output.gone { "is deleted" } else { "will be deleted, with its root disk; volumes stay" };
+    format!("vm {} {gone}", human::one_line(&output.name))
 }

@@ -1,27 +1,26 @@
 //! `vm.explain`: why a virtual machine runs where it does, or nowhere.
 
 use compute::{Host, Placement, place};
-use rpc::{Call, Column, Example, Human, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::{ByName, VmView};
 use crate::Ports;
 use crate::common::{READ_ERRORS, ask_every_node, latest};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     vm: VmView,
     nodes: Vec<Verdict>,
 }
 
 /// Whether a node could run the VM now.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Verdict {
     node: String,
     /// `current`, `next` (the best of the others), `possible` or `no`.
-    verdict: &'static str,
+    verdict: String,
     reason: String,
     /// Memory that is left without this VM.
     free_mib: u64,
@@ -47,7 +46,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .scope(Scope::EveryNode)
     .errors(READ_ERRORS)
     .positional(&["name"])
-    .human(Human::Text(text))
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
@@ -72,7 +71,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
         };
         let reason = refusal.unwrap_or_else(|| format!("{}; {needed_mib} MiB needed", host.offer(&vm.spec)));
         let (free_mib, reserve_mib) = (host.free_mib(&vm.spec), host.reserve_mib());
-        Verdict { node: host.name.clone(), verdict, reason, free_mib, needed_mib, reserve_mib }
+        Verdict { node: host.name.clone(), verdict: verdict.into(), reason, free_mib, needed_mib, reserve_mib }
     };
     Ok(Output {
         vm: super::view(&call, &metadata, vm, &super::SilentNodes::from_answers(&answers)),
@@ -80,9 +79,9 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     })
 }
 
-fn text(output: &Value) -> String {
-    let phase = super::state_text(&output["vm"]);
-    let [name, failover] = ["name", "failover"].map(|field| human::text(&output["vm"][field]));
-    let nodes = human::json_table(COLUMNS, output["nodes"].as_array().map_or(&[], Vec::as_slice));
-    format!("vm {name} is {phase}; failover: {failover}\n{nodes}")
+fn text(output: Output) -> String {
+    let name = human::one_line(&output.vm.name);
+    let failover = human::one_line(&output.vm.failover);
+    let nodes = human::table_of(COLUMNS, &output.nodes);
+    format!("vm {name} is {}; failover: {failover}\n{nodes}", output.vm.state_text())
 }

@@ -1,10 +1,9 @@
 //! `vm.history`: what happened to a virtual machine, from the cluster's events.
 
 use base::Millis;
-use rpc::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{latest, time_text};
@@ -25,7 +24,7 @@ struct Input {
     limit: Option<usize>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// Newest first.
     changes: Vec<Change>,
@@ -66,7 +65,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(crate::topic::consume::ERRORS)
         .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
         .positional(&["name"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -97,12 +96,9 @@ fn decode(Match { record, .. }: Match) -> Option<Change> {
     serde_json::from_slice(&given("value", record.value?, record.encoding).ok()?).ok()
 }
 
-fn text(output: &Value) -> String {
-    let row = |change: &Value| {
-        let [event, node, reason] = ["event", "node_name", "reason"].map(|field| human::text(&change[field]));
-        vec![time_text(&change["time_ms"]), event, node, reason]
-    };
-    let rows: Vec<_> = output["changes"].as_array().into_iter().flatten().map(row).collect();
-    let more = if output["more"] == true { "\nthere may be earlier changes" } else { "" };
+fn text(output: Output) -> String {
+    let row = |it: Change| vec![time_text(it.time_ms), it.event, it.node_name.unwrap_or_default(), it.reason];
+    let rows: Vec<_> = output.changes.into_iter().map(row).collect();
+    let more = if output.more { "\nthere may be earlier changes" } else { "" };
     human::table(&["TIME", "EVENT", "NODE", "REASON"], &rows) + more
 }

@@ -21,12 +21,12 @@ struct Input {
     stale: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
-struct Output {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Output {
     #[serde(flatten)]
-    vm: VmView,
+    pub vm: VmView,
     /// Null for a VM that was created before cluster version 3.
-    settings: Option<SettingsView>,
+    pub settings: Option<SettingsView>,
     /// What is in force on its host. Null if it does not run, or the host did not answer.
     host: Option<Confinement>,
     /// Why the host did not answer.

@@ -1,10 +1,9 @@
 //! `vm.logs`: shows the console of a virtual machine. It is read from a topic, so the VM or its node may be gone.
 
 use futures::StreamExt;
-use rpc::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::common::{READ_ERRORS, failure};
 use crate::{ConsoleFrom, ConsoleLine, Ports};
@@ -39,7 +38,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .positional(&["name"])
         .short(&[("follow", 'f'), ("tail", 'n')])
         .aliases(&["log"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<ConsoleLine>, OpError> {
@@ -62,9 +61,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<ConsoleLine>, OpEr
 }
 
 /// Replaces control characters: the guest is not trusted with the terminal.
-fn text(item: &Value) -> String {
-    let line = item["line"].as_str().unwrap_or_default();
-    let shown: String = line.chars().map(|c| if c.is_control() && c != '\t' { '\u{fffd}' } else { c }).collect();
+fn text(item: ConsoleLine) -> String {
+    let shown: String = item.line.chars().map(|c| if c.is_control() && c != '\t' { '\u{fffd}' } else { c }).collect();
     // An empty text would not be printed, but an empty line should be.
     if shown.is_empty() { " ".into() } else { shown }
 }

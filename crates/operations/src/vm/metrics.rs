@@ -2,10 +2,9 @@
 
 use base::VmId;
 use minicbor::{Decode, Encode};
-use rpc::{Call, Example, Human, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::common::{failure, fan_out_deadline, time_text};
 use crate::limits::VM_SAMPLES_MAX;
@@ -22,7 +21,7 @@ struct Input {
     tail: Option<u32>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     /// Oldest first.
     samples: Vec<VmSample>,
@@ -43,7 +42,7 @@ impl HostCall for GetVmSamples {
 }
 
 /// What a VM and its hypervisor have used since the sample before.
-#[derive(Clone, Copy, PartialEq, Debug, Encode, Decode, Serialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
 pub struct VmSample {
     /// Milliseconds since 1970.
     #[n(0)]
@@ -75,7 +74,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(crate::guest::ERRORS)
         .positional(&["name"])
         .short(&[("tail", 'n')])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -84,21 +83,20 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output { samples: call.context.hosts.call(node, fan_out_deadline(&call), request).await.map_err(failure)? })
 }
 
-fn text(output: &Value) -> String {
-    let row = |sample: &Value| {
-        let scaled =
-            |field: &str, by: u32, unit| sample[field].as_u64().map_or("-".into(), |it| format!("{} {unit}", it >> by));
-        vec![
-            time_text(&sample["time_ms"]),
-            format!("{:.1}%", sample["cpu_percent"].as_f64().unwrap_or_default()),
-            scaled("memory_bytes", 20, "MiB"),
-            scaled("read_bytes_per_s", 10, "KiB/s"),
-            scaled("written_bytes_per_s", 10, "KiB/s"),
-        ]
-    };
-    let rows: Vec<_> = output["samples"].as_array().into_iter().flatten().map(row).collect();
-    if rows.is_empty() {
+fn text(output: Output) -> String {
+    if output.samples.is_empty() {
         return "no samples yet: the first is taken within 10 s of the start".into();
     }
+    let rate = |bytes_per_s: Option<u64>| bytes_per_s.map_or("-".into(), |bytes| format!("{} KiB/s", bytes >> 10));
+    let row = |sample: &VmSample| {
+        vec![
+            time_text(sample.time_ms),
+            format!("{:.1}%", sample.cpu_percent),
+            format!("{} MiB", sample.memory_bytes >> 20),
+            rate(sample.read_bytes_per_s),
+            rate(sample.written_bytes_per_s),
+        ]
+    };
+    let rows: Vec<_> = output.samples.iter().map(row).collect();
     human::table(&["TIME", "CPU", "MEMORY", "READ", "WRITTEN"], &rows)
 }

@@ -3,10 +3,11 @@
 use base::ErrorCode;
 use compute::{Fencing, VmRecord};
 use metadata::Metadata;
-use rpc::{Call, OpError};
+use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::phase::ReportedPhase;
 pub(crate) use self::silence::SilentNodes;
 use crate::Ports;
 use crate::common::{age_ms, node_name};
@@ -23,13 +24,14 @@ pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+pub(crate) mod phase;
 mod program;
 mod references;
 mod rollback;
 #[cfg(test)]
 mod service_tests;
 mod settings;
-mod settings_view;
+pub(crate) mod settings_view;
 mod silence;
 pub(crate) mod start;
 pub(crate) mod stop;
@@ -55,14 +57,15 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
 }
 
 /// A virtual machine.
-#[derive(Clone, PartialEq, Serialize, JsonSchema)]
-pub(crate) struct VmView {
+#[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct VmView {
     pub id: u64,
     pub name: String,
     /// `Pending`, `Starting`, `Booting`, `Running`, `Restarting`, `Stopping`, `Stopped`, `Failed` or `Deleting`, as last reported.
-    pub phase: String,
+    #[schemars(with = "String")]
+    pub phase: ReportedPhase,
     /// The phase, or `Unknown` while its node is unreachable or cannot renew its lease.
-    pub state: &'static str,
+    pub state: String,
     /// How long its node has been unreachable; null unless the state is `Unknown` and that time is known.
     pub unreachable_ms: Option<u64>,
     /// The state that was asked for: `running`, `stopped` or `deleted`.
@@ -70,7 +73,7 @@ pub(crate) struct VmView {
     /// Why it is in this state; may be empty.
     pub reason: String,
     /// `starting`, `healthy` or `unhealthy`; null unless it is known to run and has a health check.
-    pub health: Option<&'static str>,
+    pub health: Option<String>,
     /// With which its program ended last; null if the guest has not ended, or without one.
     pub exit_code: Option<i32>,
     /// Why it ended last.
@@ -99,6 +102,13 @@ pub(crate) struct VmView {
     pub phase_ms: u64,
 }
 
+impl VmView {
+    /// The state for people. An older node sends only the phase.
+    fn state_text(&self) -> String {
+        human::one_line(if self.state.is_empty() { self.phase.as_str() } else { &self.state })
+    }
+}
+
 /// One VM, by name.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -121,15 +131,15 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
     VmView {
         id: vm.id.0,
         name: vm.name.clone(),
-        phase: vm.phase.as_str().into(),
+        phase: ReportedPhase::Known(vm.phase),
         desired: format!("{:?}", vm.desired).to_lowercase(),
-        state: if silence.is_some() { UNKNOWN } else { vm.phase.as_str() },
+        state: if silence.is_some() { UNKNOWN } else { vm.phase.as_str() }.into(),
         unreachable_ms: silence.as_ref().and_then(|silence| silence.ms),
         reason: match &silence {
             Some(silence) => format!("{}; last known as {}", silence.reason, vm.phase.as_str().to_lowercase()),
             None => vm.reason.clone(),
         },
-        health: vm.health().filter(|_| silence.is_none()),
+        health: vm.health().filter(|_| silence.is_none()).map(String::from),
         exit_code: vm.exit().and_then(|exit| exit.code),
         exit_reason: vm.exit().map(|exit| exit.reason.clone()),
         failover: match (vm.fencing(), vm.spec.no_failover(metadata.nodes.len())) {
@@ -150,11 +160,6 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
         age_ms: age_ms(call, vm.created),
         phase_ms: age_ms(call, vm.changed),
     }
-}
-
-/// The state in a serialized [`VmView`]. An older node sends only the phase.
-fn state_text(vm: &serde_json::Value) -> String {
-    rpc::human::text(vm.get("state").unwrap_or(&vm["phase"]))
 }
 
 /// The VM of that name.

@@ -2,7 +2,7 @@
 
 use base::{ClusterVersion, ErrorCode};
 use compute::VmSpec;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Role, Scope, require};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, Scope, require};
 
 use super::ByName;
 use super::update::{Output, WAIT, replace_spec, text};
@@ -24,7 +24,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .follow_up(WAIT)
-        .human(Human::Text(|output| text(output, "is rolled back")))
+        .text(|output| text(output, "is rolled back"))
 }
 
 async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Output, OpError> {

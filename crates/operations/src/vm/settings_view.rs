@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use compute::{HealthCheck, Restart, VmOptions, VolumeMount};
 use rpc::human::{bytes, duration};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::program::variable_name;
 
 /// Named as in `vm.create`; null or empty where the default applies.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct SettingsView {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct SettingsView {
     image_digest: Option<String>,
     entrypoint: Option<Vec<String>>,
     command: Vec<String>,
@@ -29,10 +29,10 @@ pub(super) struct SettingsView {
     stop_signal: Option<String>,
     stop_grace: Option<String>,
     health_check: Option<String>,
-    restart: &'static str,
+    restart: String,
     node_label: BTreeMap<String, String>,
     spread: Option<String>,
-    publish: Vec<String>,
+    pub publish: Vec<String>,
     egress: Option<Vec<String>>,
     volume: Vec<String>,
     keep_root: Option<bool>,
@@ -46,7 +46,7 @@ pub(super) struct SettingsView {
 }
 
 impl SettingsView {
-    pub fn new(options: VmOptions) -> SettingsView {
+    pub(super) fn new(options: VmOptions) -> SettingsView {
         let VmOptions { image, program, network, disks, policy, limits, cloud_init } = options;
         let size = |size: u64| bytes(size as usize);
         let mount = |it: &VolumeMount| format!("{}:{}{}", it.name, it.path, if it.read_only { ":ro" } else { "" });
@@ -67,7 +67,8 @@ impl SettingsView {
                 Restart::OnFailure => "on-failure",
                 Restart::Always => "always",
                 Restart::Never => "never",
-            },
+            }
+            .into(),
             node_label: policy.labels,
             spread: policy.spread,
             publish: network.publish.iter().map(ToString::to_string).collect(),

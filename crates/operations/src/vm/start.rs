@@ -1,8 +1,7 @@
 //! `vm.start`: starts a stopped or failed virtual machine.
 
 use metadata::Command;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
 use super::{ByName, VmView};
 use crate::Ports;
@@ -18,7 +17,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
@@ -26,6 +25,6 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
     changed.ok_or_else(|| super::missing(&call.context.core.metadata(), &input.name))
 }
 
-fn text(output: &Value) -> String {
-    format!("vm {} will start (now {})", rpc::human::text(&output["name"]), super::state_text(output))
+fn text(vm: VmView) -> String {
+    format!("vm {} will start (now {})", human::one_line(&vm.name), vm.state_text())
 }

@@ -3,10 +3,9 @@
 use base::{ClusterVersion, ErrorCode, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
-use rpc::{Call, Example, FollowUp, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::VmView;
 use super::program::variable_name;
@@ -36,7 +35,7 @@ struct Input {
     forget_previous: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Output {
     /// False if it had these settings already.
     changed: bool,
@@ -61,7 +60,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(|output| text(output, "is updated")));
+        .text(|output| text(output, "is updated"));
     with_flags(operation).follow_up(WAIT)
 }
 
@@ -153,10 +152,11 @@ pub(super) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
     Ok(())
 }
 
-pub(super) fn text(output: &Value, done: &str) -> String {
-    let name = rpc::human::text(&output["name"]);
-    match output["changed"] == true {
-        true => format!("vm {name} {done} (now {})", super::state_text(output)),
-        false => format!("vm {name} has these settings already"),
+pub(super) fn text(output: Output, done: &str) -> String {
+    let name = human::one_line(&output.vm.name);
+    if output.changed {
+        format!("vm {name} {done} (now {})", output.vm.state_text())
+    } else {
+        format!("vm {name} has these settings already")
     }
 }

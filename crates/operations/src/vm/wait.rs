@@ -8,10 +8,9 @@ use compute::{StartId, UNCLEAN_SHUTDOWN, VmPhase, VmRecord};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::Metadata;
-use rpc::{Call, Example, Human, Limits, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{UNKNOWN, VmView};
 use crate::Ports;
@@ -57,12 +56,12 @@ fn two_minutes() -> u32 {
 }
 
 /// A state of the VM.
-#[derive(Serialize, JsonSchema)]
-struct Step {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Step {
     /// Time since the call began.
     elapsed_ms: u64,
     /// The VM; null once it is gone.
-    vm: Option<VmView>,
+    pub vm: Option<VmView>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -82,7 +81,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(ERRORS)
         .limits(Limits { concurrent: 256, ..Limits::default() })
         .positional(&["name"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 const ERRORS: &[ErrorCode] = &[
@@ -252,7 +251,7 @@ impl Waiting {
 
     fn too_late(&self) -> OpError {
         let state = match &self.shown {
-            Some(vm) if vm.reason.is_empty() => vm.state.to_owned(),
+            Some(vm) if vm.reason.is_empty() => vm.state.clone(),
             Some(vm) => format!("{} ({})", vm.state, vm.reason),
             None => "gone".into(),
         };
@@ -286,25 +285,22 @@ fn has_exited_well(vm: &VmRecord) -> bool {
 
 /// Whether more has changed than times. The reason of an unknown state contains one.
 fn differs(old: &VmView, new: &VmView) -> bool {
-    let key = |vm: &VmView| (vm.id, vm.state, vm.epoch, vm.incarnation, vm.health);
+    let key = |vm: &VmView| (vm.id, vm.state.clone(), vm.epoch, vm.incarnation, vm.health.clone());
     key(old) != key(new) || old.phase != new.phase || (new.state != UNKNOWN && old.reason != new.reason)
 }
 
-fn text(item: &Value) -> String {
-    let seconds = item["elapsed_ms"].as_f64().unwrap_or(0.0) / 1_000.0;
-    let vm = &item["vm"];
-    if vm.is_null() {
-        return format!("{seconds:6.1} s  gone");
+fn text(step: Step) -> String {
+    let seconds = step.elapsed_ms as f64 / 1_000.0;
+    let Some(vm) = step.vm else { return format!("{seconds:6.1} s  gone") };
+    let mut text = format!("{seconds:6.1} s  {}", vm.state_text());
+    if let Some(node) = &vm.node {
+        text += &format!(" on {node} (epoch {}, incarnation {})", vm.epoch, vm.incarnation);
     }
-    let mut text = format!("{seconds:6.1} s  {}", super::state_text(vm));
-    if let Some(node) = vm["node"].as_str() {
-        text.push_str(&format!(" on {node} (epoch {}, incarnation {})", vm["epoch"], vm["incarnation"]));
+    if let Some(health) = &vm.health {
+        text += &format!(", {health}");
     }
-    if let Some(health) = vm["health"].as_str() {
-        text.push_str(&format!(", {health}"));
-    }
-    if let Some(reason) = vm["reason"].as_str().filter(|reason| !reason.is_empty()) {
-        text.push_str(&format!(": {}", rpc::human::one_line(reason)));
+    if !vm.reason.is_empty() {
+        text += &format!(": {}", human::one_line(&vm.reason));
     }
     text
 }

@@ -1,7 +1,7 @@
 //! `volume.clone`: creates a volume as a copy of another.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -40,7 +40,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name", "new_name"])
-        .human(Human::Text(|step| task::text(step, "is created")))
+        .text(|step| task::text(step, "is created"))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {

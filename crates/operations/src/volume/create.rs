@@ -4,7 +4,7 @@ use base::{ErrorCode, NodeId};
 use compute::VolumeChange;
 use futures::future::join_all;
 use metadata::Metadata;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -48,7 +48,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(|volume| super::summary(volume, "is created")))
+        .text(|volume| super::summary(volume, "is created"))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VolumeView, OpError> {

@@ -35,8 +35,9 @@ fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
 }
 
 /// Its state, if it is only a record without a future.
-fn unusable(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Option<&'static str> {
-    Some(super::view(call, metadata, volume).state).filter(|state| matches!(*state, "failed" | "lost" | "deleting"))
+fn unusable(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Option<String> {
+    Some(super::view(call, metadata, volume).state)
+        .filter(|state| matches!(state.as_str(), "failed" | "lost" | "deleting"))
 }
 
 /// The node that `volume.create` would choose. Nodes are asked only if the manifest has a new volume.
@@ -98,7 +99,7 @@ fn absent(planner: &mut Planner<'_>, change: &mut Change, _: &Value) -> Result<(
     if planner.state.volumes.get(&change.name).is_some_and(|volume| volume.change() != Some(&VolumeChange::Delete)) {
         rehearse(planner, &change.name, VolumeChange::Delete)?;
         change.step("volume.delete", json!({ "name": change.name }));
-        change.data_loss = Some("its files and snapshots are deleted");
+        change.data_loss = Some("its files and snapshots are deleted".into());
     }
     Ok(())
 }

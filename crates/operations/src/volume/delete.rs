@@ -1,16 +1,16 @@
 //! `volume.delete`: deletes a volume and its snapshots.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::ByName;
 use super::task::Task;
 use crate::Ports;
 use crate::common::WRITE_ERRORS;
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
 }
@@ -30,7 +30,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(|output| format!("volume {} is deleted", rpc::human::text(&output["name"]))))
+        .text(|output: Output| format!("volume {} is deleted", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {

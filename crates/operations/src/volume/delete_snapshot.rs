@@ -1,8 +1,7 @@
 //! `volume.delete-snapshot`: deletes one snapshot.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
-use serde_json::Value;
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
 use super::BySnapshot;
 use super::task::Task;
@@ -23,7 +22,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Keyed)
         .errors(WRITE_ERRORS)
         .positional(&["name", "snapshot"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: BySnapshot) -> Result<BySnapshot, OpError> {
@@ -31,7 +30,6 @@ async fn run(call: Call<Ports>, input: BySnapshot) -> Result<BySnapshot, OpError
     Ok(input)
 }
 
-fn text(output: &Value) -> String {
-    let [name, snapshot] = ["name", "snapshot"].map(|field| rpc::human::text(&output[field]));
-    format!("snapshot {snapshot} of volume {name} is deleted")
+fn text(output: BySnapshot) -> String {
+    format!("snapshot {} of volume {} is deleted", human::one_line(&output.snapshot), human::one_line(&output.name))
 }

@@ -1,7 +1,7 @@
 //! `volume.grow`: makes a volume larger.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -32,7 +32,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["resize"])
-        .human(Human::Text(|volume| super::summary(volume, "has grown")))
+        .text(|volume| super::summary(volume, "has grown"))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VolumeView, OpError> {

@@ -1,16 +1,15 @@
 //! `volume.inspect`: one volume, with its snapshots and files.
 
-use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::calls::VolumeFiles;
 use super::{ByName, VolumeView};
 use crate::Ports;
 use crate::common::{READ_ERRORS, age_ms, fan_out_deadline, latest};
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     #[serde(flatten)]
     volume: VolumeView,
@@ -20,7 +19,7 @@ struct Output {
     snapshots: Vec<Snapshot>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Snapshot {
     name: String,
     size_mib: u64,
@@ -29,7 +28,7 @@ struct Snapshot {
     stored: Stored,
 }
 
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct Stored {
     /// Its file on its node; null if that does not answer.
     file: Option<String>,
@@ -65,7 +64,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .errors(READ_ERRORS)
         .positional(&["name"])
         .aliases(&["show", "describe"])
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
@@ -78,7 +77,8 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     match &answer {
         Err(error) if volume.reason.is_empty() => volume.reason.clone_from(&error.message),
         Ok(files) if volume.state == "ready" && files.first().is_some_and(|file| file.used_bytes.is_none()) => {
-            (volume.state, volume.reason) = ("missing", "its file is gone; put it back, or restore a snapshot".into());
+            volume.state = "missing".into();
+            volume.reason = "its file is gone; put it back, or restore a snapshot".into();
         }
         _ => {}
     }
@@ -96,9 +96,8 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     Ok(Output { volume, stored, snapshots: snapshots.collect() })
 }
 
-fn text(output: &Value) -> String {
-    let record = rpc::human::record(LINES, output);
-    let snapshots = output["snapshots"].as_array().filter(|snapshots| !snapshots.is_empty());
-    let table = snapshots.map(|snapshots| rpc::human::json_table(SNAPSHOTS, snapshots)).unwrap_or_default();
+fn text(output: Output) -> String {
+    let record = human::record_of(LINES, &output);
+    let table = if output.snapshots.is_empty() { String::new() } else { human::table_of(SNAPSHOTS, &output.snapshots) };
     format!("{}\n\n{table}", record.trim_end()).trim_end().to_owned()
 }

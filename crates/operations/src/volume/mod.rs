@@ -20,10 +20,9 @@ use base::ErrorCode;
 use compute::{VmDesired, VolumeRecord};
 use futures::future::{Either, select};
 use metadata::Metadata;
-use rpc::{Call, OpError};
+use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Ports;
 use crate::common::{age_ms, latest, node_name};
@@ -64,14 +63,14 @@ struct BySnapshot {
 }
 
 /// A volume.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct VolumeView {
     name: String,
     id: u64,
     /// `ready`, `creating`, `cloning`, `growing`, `snapshotting`, `restoring`, `deleting-snapshot`, `deleting`, `failed`
     /// (it could not be created), `unreachable` (its node does not answer) or `lost` (its node was removed).
     /// `inspect` also knows `missing` (its file is gone).
-    state: &'static str,
+    state: String,
     /// What went wrong, if anything.
     reason: String,
     /// The node that has its files.
@@ -101,7 +100,7 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
     VolumeView {
         name: volume.name.clone(),
         id: volume.id,
-        state,
+        state: state.into(),
         reason: reason.to_owned(),
         node: departed.unwrap_or_else(|| node_name(metadata, volume.node)),
         unreachable_ms: None,
@@ -120,12 +119,12 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
 fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, silent: &SilentNodes) -> VolumeView {
     let recorded = view(call, metadata, volume);
     let Some(silence) = silent.get(metadata, volume.node) else { return recorded };
-    let state = match recorded.state {
+    let state = match recorded.state.as_str() {
         "lost" | "failed" => return recorded,
         "ready" => "unreachable",
         changing => changing,
     };
-    VolumeView { state, reason: silence.reason, unreachable_ms: silence.ms, ..recorded }
+    VolumeView { state: state.into(), reason: silence.reason, unreachable_ms: silence.ms, ..recorded }
 }
 
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeRecord, OpError> {
@@ -159,7 +158,7 @@ fn size_mib(size: &str) -> Result<u64, OpError> {
 }
 
 /// Such as `volume data is created: 10 GiB on node1`.
-fn summary(volume: &Value, what: &str) -> String {
-    let [name, node] = ["name", "node"].map(|field| rpc::human::text(&volume[field]));
-    format!("volume {name} {what}: {} on {node}", rpc::human::mebibytes(volume["size_mib"].as_u64().unwrap_or(0)))
+fn summary(volume: VolumeView, what: &str) -> String {
+    let name = human::one_line(&volume.name);
+    format!("volume {name} {what}: {} on {}", human::mebibytes(volume.size_mib), human::one_line(&volume.node))
 }

@@ -1,7 +1,7 @@
 //! `volume.restore`: takes a volume back to a snapshot.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
 
 use super::BySnapshot;
 use super::task::{self, Step, Task};
@@ -25,7 +25,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name", "snapshot"])
-        .human(Human::Text(|step| task::text(step, "is restored")))
+        .text(|step| task::text(step, "is restored"))
 }
 
 async fn run(call: Call<Ports>, input: BySnapshot) -> Result<Typed<Step>, OpError> {

@@ -1,7 +1,7 @@
 //! `volume.snapshot`: keeps a copy of what a volume holds.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
 
 use super::BySnapshot;
 use super::task::{self, Step, Task};
@@ -26,7 +26,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .idempotency(Idempotency::Idempotent)
         .errors(WRITE_ERRORS)
         .positional(&["name", "snapshot"])
-        .human(Human::Text(|step| task::text(step, "has a new snapshot")))
+        .text(|step| task::text(step, "has a new snapshot"))
 }
 
 async fn run(call: Call<Ports>, input: BySnapshot) -> Result<Typed<Step>, OpError> {

@@ -7,10 +7,9 @@ use compute::VolumeChange;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::{Command, CommandResult, Metadata};
-use rpc::{Call, OpError, Typed};
+use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::VolumeView;
 use super::calls::VolumeProgress;
@@ -25,7 +24,7 @@ const SILENCE_MAX: Millis = Millis(30_000);
 const ANSWER_RESERVE: Millis = Millis(200);
 
 /// Progress, or the result.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Step {
     /// True in the last item.
     done: bool,
@@ -122,12 +121,12 @@ impl Task {
 }
 
 /// A step as text; `done` says what has happened to the volume in the end.
-pub(super) fn text(step: &Value, done: &str) -> String {
-    let [name, state, node] = ["name", "state", "node"].map(|field| rpc::human::text(&step["volume"][field]));
-    match step["percent"].as_u64() {
-        _ if step["volume"].is_null() => "the volume is deleted".to_owned(),
-        _ if step["done"] == true => format!("volume {name} {done}"),
-        Some(percent) => format!("{state} {name}: {percent}%"),
-        None => format!("{state} {name}: waiting for {node}"),
-    }
+pub(super) fn text(step: Step, done: &str) -> String {
+    let Some(volume) = step.volume else { return "the volume is deleted".to_owned() };
+    let text = match step.percent {
+        _ if step.done => format!("volume {} {done}", volume.name),
+        Some(percent) => format!("{} {}: {percent}%", volume.state, volume.name),
+        None => format!("{} {}: waiting for {}", volume.state, volume.name, volume.node),
+    };
+    human::one_line(&text)
 }

@@ -1,6 +1,6 @@
 //! `volume.wait`: follows the change of a volume that is in progress.
 
-use rpc::{Call, Example, Human, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Method, OpError, Operation, Scope, Typed};
 
 use super::ByName;
 use super::task::{self, Step, Task};
@@ -16,7 +16,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .scope(Scope::Leader)
         .errors(WRITE_ERRORS)
         .positional(&["name"])
-        .human(Human::Text(|step| task::text(step, "is ready")))
+        .text(|step| task::text(step, "is ready"))
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Typed<Step>, OpError> {

@@ -1,10 +1,9 @@
 //! `webhook.create`: has events sent to a URL.
 
 use metadata::{Command, EVENTS, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookFormat, WebhookTarget, is_event_of};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use url::Url;
 
 use super::Format;
@@ -33,7 +32,7 @@ struct Input {
     format: Format,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
     /// Scheme, host and port of its URL.
@@ -54,7 +53,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name", "url"])
         .stdin("url")
-        .human(Human::Text(text))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -89,7 +88,8 @@ fn check_event(selector: &str) -> Result<(), OpError> {
     })
 }
 
-fn text(output: &Value) -> String {
-    let [name, origin] = ["name", "origin"].map(|field| human::text(&output[field]));
+fn text(output: Output) -> String {
+    let name = human::one_line(&output.name);
+    let origin = human::one_line(&output.origin);
     format!("webhook {name} sends to {origin}; `muster webhook list` shows whether events arrive")
 }

@@ -1,7 +1,7 @@
 //! `webhook.delete`: removes a webhook.
 
 use metadata::{Command, WebhookChange};
-use rpc::{Call, Example, Human, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .human(Human::Text(|output| format!("webhook {} is deleted", human::text(&output["name"]))))
+        .text(|output: Named| format!("webhook {} is deleted", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, webhook: Named) -> Result<Named, OpError> {

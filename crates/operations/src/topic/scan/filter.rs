@@ -4,7 +4,7 @@ use bytes::Bytes;
 use regex::bytes::{Regex, RegexBuilder};
 use rpc::OpError;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use stream::Record;
 
 use crate::topic::records::RecordView;
@@ -45,7 +45,7 @@ impl Filter {
 }
 
 /// A record that was found.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Match {
     #[serde(flatten)]
     pub record: RecordView,

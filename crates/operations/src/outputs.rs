@@ -1,0 +1,22 @@
+//! The outputs that the command line reads, rather than only prints. Decode them with [`rpc::decode_output`].
+
+pub use crate::access::Login as IssuedLogin;
+pub use crate::access::whoami::Output as Caller;
+pub use crate::cluster::status::Output as ClusterStatus;
+pub use crate::guest::console_read::Output as ConsoleData;
+pub use crate::guest::input::Output as AcceptedInput;
+pub use crate::guest::output::Output as CommandData;
+pub use crate::image::ImageView;
+pub use crate::image::inspect::Output as ImageDetails;
+pub use crate::image::progress::Step as ImageStep;
+pub use crate::lease::grant::Output as GrantedLease;
+pub use crate::manifest::change::{Change as PlannedChange, Step as PlannedStep};
+pub use crate::manifest::plan::Output as Plan;
+pub use crate::node::list::NodeView;
+pub use crate::sso::start::Output as StartedLogin;
+pub use crate::token::create::Output as JoinToken;
+pub use crate::vm::VmView;
+pub use crate::vm::inspect::Output as VmDetails;
+pub use crate::vm::phase::{ReportedPhase, VmPhase};
+pub use crate::vm::settings_view::SettingsView;
+pub use crate::vm::wait::Step as VmStep;
