@@ -7,11 +7,13 @@ use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::{self, Format};
 use operations::Ports;
+use operations::outputs::{Plan, PlannedChange, PlannedStep};
 use rpc::{OpError, Registry, Spec, human};
 use serde_json::Value;
 
 use crate::activity::during;
 use crate::client::Client;
+use crate::requests::decode;
 use crate::{output, remote, terminal};
 
 const PLAN: &str = "manifest.plan";
@@ -32,10 +34,11 @@ pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let spec = applier.spec(PLAN)?;
     let mut input = frontends::cli::fields(spec, args).map_err(|error| frontends::cli::as_typed(spec, error))?;
     input["steps"] = true.into();
-    let mut plan = applier.call(PLAN, &input)?;
-    let shown = without_steps(&plan);
+    let answer = applier.call(PLAN, &input)?;
+    let mut plan: Plan = decode(spec, &answer)?;
+    let shown = without_steps(answer);
     let text = output::text(spec, &shown, format);
-    if changes(&plan).is_empty() || args.get_flag("dry-run") {
+    if plan.changes.is_empty() || args.get_flag("dry-run") {
         return terminal::print(text);
     }
     report(&text);
@@ -47,31 +50,27 @@ pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
             terminal::complain(&render::output(spec, &shown, Format::Human));
         }
         confirm()?;
-        plan = applier.call(PLAN, &input)?;
-        if without_steps(&plan) != shown {
+        let answer = applier.call(PLAN, &input)?;
+        plan = decode(spec, &answer)?;
+        if without_steps(answer) != shown {
             return Err(
                 refused("the cluster has changed since the difference was shown", "run the command again").into()
             );
         }
     }
-    Ok(applier.carry_out(changes(&plan))?)
+    Ok(applier.carry_out(&plan.changes)?)
 }
 
-fn changes(plan: &Value) -> &[Value] {
-    plan["changes"].as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Steps have the values of variables and files.
-fn without_steps(plan: &Value) -> Value {
-    let mut plan = plan.clone();
+/// The plan as the node sent it, but without the steps, which have the values of variables and files.
+fn without_steps(mut plan: Value) -> Value {
     for change in plan["changes"].as_array_mut().into_iter().flatten() {
         change["steps"] = Value::Array(Vec::new());
     }
     plan
 }
 
-fn subject(change: &Value) -> String {
-    format!("{} {}", human::text(&change["kind"]), human::text(&change["name"]))
+fn subject(change: &PlannedChange) -> String {
+    human::one_line(&format!("{} {}", change.kind, change.name))
 }
 
 /// Unlike `terminal::print()` it goes on without a reader: `| head` must not end the command halfway, with success.
@@ -83,8 +82,8 @@ fn refused(reason: &str, hint: &str) -> OpError {
     OpError::new(ErrorCode::FailedPrecondition, format!("nothing was changed: {reason}")).hint(hint)
 }
 
-fn refuse_data_loss(plan: &Value) -> Result<(), OpError> {
-    let losing: Vec<String> = changes(plan).iter().filter(|it| !it["data_loss"].is_null()).map(subject).collect();
+fn refuse_data_loss(plan: &Plan) -> Result<(), OpError> {
+    let losing: Vec<String> = plan.changes.iter().filter(|it| it.data_loss.is_some()).map(subject).collect();
     if losing.is_empty() {
         return Ok(());
     }
@@ -123,8 +122,9 @@ impl Applier<'_> {
         }
     }
 
-    fn take_step(&self, operation: &str, input: &Value) -> Result<(), OpError> {
-        match (operation, input["reference"].as_str()) {
+    fn take_step(&self, step: &PlannedStep) -> Result<(), OpError> {
+        let PlannedStep { operation, input } = step;
+        match (operation.as_str(), input["reference"].as_str()) {
             // A pull needs the logins that are saved on this machine.
             ("image.pull", Some(reference)) => {
                 crate::image::ensure(&self.client, self.registry, reference, self.format).map(drop)
@@ -133,27 +133,25 @@ impl Applier<'_> {
         }
     }
 
-    fn carry_out(&self, changes: &[Value]) -> Result<(), OpError> {
-        changes.iter().flat_map(steps).try_for_each(|(operation, _)| self.spec(operation).map(drop))?;
+    fn carry_out(&self, changes: &[PlannedChange]) -> Result<(), OpError> {
+        // Nothing is changed unless this release knows all operations.
+        for step in changes.iter().flat_map(|change| &change.steps) {
+            self.spec(&step.operation)?;
+        }
+        let all = changes.len();
         for (done, change) in changes.iter().enumerate() {
-            let (all, subject) = (changes.len(), subject(change));
+            let subject = subject(change);
             let title = format!("[{}/{all}] {subject}", done + 1);
-            let make = || steps(change).try_for_each(|(operation, input)| self.take_step(operation, input));
+            let make = || change.steps.iter().try_for_each(|step| self.take_step(step));
             during(&title, make).map_err(|error| {
                 let remedy = error.hint.map(|hint| format!("{hint}\n  ")).unwrap_or_default();
-                OpError::new(error.code, format!("line {}: {subject}: {}", change["line"], error.message))
+                OpError::new(error.code, format!("line {}: {subject}: {}", change.line, error.message))
                     .hint(format!("{remedy}{done} of {all} changes were made; apply the file again for the rest"))
             })?;
             if self.format == Format::Human {
-                report(&format!("{title} is {}d", human::text(&change["action"])));
+                report(&format!("{title} is {}d", human::one_line(&change.action)));
             }
         }
         Ok(())
     }
-}
-
-/// Each operation with its input.
-fn steps(change: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    let steps = change["steps"].as_array().into_iter().flatten();
-    steps.map(|step| (step["operation"].as_str().unwrap_or_default(), &step["input"]))
 }

@@ -25,6 +25,7 @@ mod recover;
 #[cfg(test)]
 mod reference;
 mod remote;
+mod requests;
 mod service;
 mod signals;
 mod start;

@@ -3,13 +3,14 @@
 use base::ErrorCode;
 use frontends::render::Format;
 use rpc::{OpError, Spec};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::client::Client;
 use crate::remote::show;
+use crate::requests::{Request, VmWaitUntil};
 
 /// How long `--wait` gives an update to stop the old guest, and the new one to become healthy.
-const UPDATE_WITHIN_S: u32 = 600;
+const UPDATE_WITHIN_S: u64 = 600;
 
 /// Carries out the `--wait` of an update or a rollback. Returns `None` for any other call.
 pub(crate) fn wait_after_update(
@@ -22,9 +23,8 @@ pub(crate) fn wait_after_update(
     if !matches!((first.name, spec.name), ("vm.update" | "vm.rollback", "vm.wait")) {
         return None;
     }
-    let wait = |until| {
-        show(client, spec, &json!({ "name": input["name"], "until": until, "timeout_s": UPDATE_WITHIN_S }), format)
-    };
+    let name = input["name"].as_str().unwrap_or_default();
+    let wait = |until| show(client, spec, &VmWaitUntil { name, until, timeout_s: UPDATE_WITHIN_S }.input(), format);
     Some(match wait("stable") {
         // An older node does not know that state.
         Err(error) if error.code == ErrorCode::InvalidArgument => wait("running"),
@@ -49,6 +49,7 @@ pub(crate) fn completed(operation: &str, answer: &Value) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn only_a_missing_state_is_taken_from_the_phase() {

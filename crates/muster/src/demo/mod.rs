@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use clap::ArgMatches;
-use frontends::render::{self, Format};
+use frontends::render::Format;
 use operations::Ports;
-use rpc::{OpError, Registry, Spec};
+use operations::outputs::{ReportedPhase, VmPhase};
+use rpc::{OpError, Registry, human};
 use serde_json::{Value, json};
 
-use crate::client::Answer;
 use crate::dev::{Cluster, ClusterDir, Layout, Plan, api_flag, first_node, ready_fields, starting_fields};
+use crate::requests::{GetClusterStatus, Request, VmCreate, VmLogsFollow, VmWait};
 use crate::signals::Signals;
 use crate::{remote, terminal};
 
@@ -104,23 +105,20 @@ impl Demo<'_> {
         let line = self.read_console()?;
         self.told.step("greeting", json!({ "line": line }), &format!("read from Kafka: {line}"))?;
         let server = self.show_web_server()?;
-        let status = self.spec("cluster.status")?;
-        let value = self.call(status, &json!({}))?;
-        let shown = render::output(status, &value, Format::Human);
+        // Programs get the status as the node sent it.
+        let spec = GetClusterStatus::spec(self.plan.registry);
+        let value = self.cluster.client.value(spec, &GetClusterStatus {}.input()).map_err(told)?;
+        let shown = spec.text(&value);
         let text = format!("\n$ muster status\n{shown}\n\n{}", self.suggestions(server));
         terminal::tell(self.told.format, "status", json!({ "status": value }), text)
     }
 
-    fn spec(&self, name: &str) -> anyhow::Result<&Spec> {
-        Ok(self.plan.registry.get(name).with_context(|| format!("there is no operation {name}"))?.spec())
-    }
-
-    fn call(&self, spec: &Spec, input: &Value) -> anyhow::Result<Value> {
-        self.cluster.client.value(spec, input).map_err(told)
+    fn call<R: Request>(&self, request: &R) -> Result<R::Output, OpError> {
+        self.cluster.client.request(self.plan.registry, request)
     }
 
     fn create_vm(&self) -> anyhow::Result<()> {
-        match self.cluster.client.value(self.spec("vm.create")?, &json!({ "name": VM })) {
+        match self.call(&VmCreate { name: VM }) {
             Ok(_) => self.told.step("vm", json!({ "vm": VM }), &format!("VM {VM} is created")),
             Err(error) if error.code == base::ErrorCode::AlreadyExists => {
                 self.told.step("vm", json!({ "vm": VM }), &format!("VM {VM} exists already"))
@@ -131,10 +129,7 @@ impl Demo<'_> {
 
     /// Shows each change until the VM runs.
     fn wait_for_vm(&self, name: &str) -> anyhow::Result<()> {
-        let items = match self.cluster.client.call(self.spec("vm.wait")?, &json!({ "name": name })).map_err(told)? {
-            Answer::Items(items) => items,
-            Answer::Value(_) => bail!("vm.wait answered with one value"),
-        };
+        let items = self.cluster.client.request_stream(self.plan.registry, &VmWait { name }).map_err(told)?;
         let (sender, changes) = sync_channel(1);
         // Detached, for a read cannot be given up: the thread ends with the stream or with the process.
         std::thread::Builder::new().name("vm.wait".into()).spawn(move || {
@@ -147,7 +142,7 @@ impl Demo<'_> {
         let mut lacking: Option<(Instant, String)> = None;
         loop {
             let vm = match changes.recv_timeout(LOOK_INTERVAL) {
-                Ok(item) => item.map_err(|error| anyhow!("{}", error.message))?["vm"].clone(),
+                Ok(item) => item.map_err(|error| anyhow!("{}", error.message))?.vm,
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) if self.plan.signals.came_within(Duration::ZERO) => bail!("interrupted"),
                 Err(RecvTimeoutError::Timeout) => match &lacking {
@@ -155,13 +150,16 @@ impl Demo<'_> {
                     _ => continue,
                 },
             };
-            let place = vm["node"].as_str().map(|node| format!(" on {node}")).unwrap_or_default();
-            let reason = rpc::human::text(&vm["reason"]);
-            let phase = rpc::human::text(&vm["phase"]);
+            // The stream ends with an error if the VM was deleted.
+            let Some(vm) = vm else { continue };
+            let place = vm.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+            let reason = human::one_line(&vm.reason);
+            let phase = human::one_line(vm.phase.as_str());
             let shown = if reason.is_empty() { String::new() } else { format!(": {reason}") };
-            let fields = json!({ "vm": name, "phase": phase, "node": vm["node"], "reason": reason });
+            let fields = json!({ "vm": name, "phase": phase, "node": vm.node, "reason": reason });
             self.told.step("vm", fields, &format!("VM {name} is {phase}{place}{shown}"))?;
-            lacking = (phase == "Pending" && reason.starts_with(NO_HYPERVISOR)).then(|| (Instant::now(), reason));
+            let is_pending = vm.phase == ReportedPhase::Known(VmPhase::Pending);
+            lacking = (is_pending && reason.starts_with(NO_HYPERVISOR)).then(|| (Instant::now(), reason));
         }
     }
 
@@ -187,12 +185,9 @@ impl Demo<'_> {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let text = format!("reading the topic {topic} with `muster vm logs` (kcat is not installed)");
                 self.told.step("reading", fields, &text)?;
-                let input = json!({ "name": VM, "follow": true });
-                let items = match self.cluster.client.call(self.spec("vm.logs")?, &input).map_err(told)? {
-                    Answer::Items(items) => items,
-                    Answer::Value(_) => bail!("vm.logs answered with one value"),
-                };
-                self.find_greeting(items.map_while(Result::ok).map(|item| rpc::human::text(&item["line"])))
+                let logs = VmLogsFollow { name: VM, follow: true };
+                let items = self.cluster.client.request_stream(self.plan.registry, &logs).map_err(told)?;
+                self.find_greeting(items.map_while(Result::ok).map(|item| item.line))
             }
             Err(error) => Err(error).context("cannot run kcat"),
         }
@@ -206,7 +201,7 @@ impl Demo<'_> {
         std::thread::Builder::new().name("console".into()).spawn({
             let greeting = greeting.clone();
             move || {
-                let line = lines.map(|line| rpc::human::one_line(&line)).find(|line| line.contains(&greeting));
+                let line = lines.map(|line| human::one_line(&line)).find(|line| line.contains(&greeting));
                 let _ = sender.send(line);
             }
         })?;

@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use base::ErrorCode;
-use serde_json::{Value, json};
+use operations::outputs::VmDetails;
+use serde_json::json;
 
 use super::{Demo, LOOK_INTERVAL, told};
+use crate::requests::{VmCreateService, VmInspect, VolumeCreate};
 
 pub(super) const VM: &str = "web";
 const VOLUME: &str = "site";
@@ -46,22 +48,25 @@ impl Demo<'_> {
     fn create_web_server(&self, node: &str) -> anyhow::Result<SocketAddr> {
         let image = self.import_busybox().context("cannot import busybox as an image")?;
         self.told.step("image", json!({ "image": image }), &format!("image {image} is imported"))?;
-        let volume = json!({ "name": VOLUME, "size": "64M", "node": node });
-        self.call_despite(ErrorCode::AlreadyExists, "volume.create", &volume)?;
+        if let Err(error) = self.call(&VolumeCreate { name: VOLUME, size: "64M", node })
+            && error.code != ErrorCode::AlreadyExists
+        {
+            return Err(told(error));
+        }
         // In a data directory that was used before, the VM and its port exist.
-        if let Ok(vm) = self.call(self.spec("vm.inspect")?, &json!({ "name": VM })) {
+        if let Ok(vm) = self.call(&VmInspect { name: VM }) {
             return published_address(&vm).with_context(|| format!("there is another VM called {VM}"));
         }
         let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-        let vm = json!({
-            "name": VM,
-            "image": image,
-            "command": ["sh", "-c", PROGRAM],
-            "volume": [format!("{VOLUME}:/srv")],
-            "publish": [format!("{address}:80")],
-            "egress": ["none"],
-        });
-        self.call(self.spec("vm.create")?, &vm)?;
+        self.call(&VmCreateService {
+            name: VM,
+            image: &image,
+            command: &["sh", "-c", PROGRAM],
+            volume: &[format!("{VOLUME}:/srv")],
+            publish: &[format!("{address}:80")],
+            egress: &["none"],
+        })
+        .map_err(told)?;
         Ok(address)
     }
 
@@ -79,13 +84,6 @@ impl Demo<'_> {
             .map_err(told)
     }
 
-    fn call_despite(&self, harmless: ErrorCode, operation: &str, input: &Value) -> anyhow::Result<()> {
-        match self.cluster.client.value(self.spec(operation)?, input) {
-            Err(error) if error.code != harmless => Err(told(error)),
-            _ => Ok(()),
-        }
-    }
-
     fn first_page(&self, address: SocketAddr) -> anyhow::Result<String> {
         let began = Instant::now();
         loop {
@@ -98,8 +96,8 @@ impl Demo<'_> {
     }
 }
 
-fn published_address(vm: &Value) -> Option<SocketAddr> {
-    vm["settings"]["publish"][0].as_str()?.strip_suffix(":80")?.parse().ok()
+fn published_address(vm: &VmDetails) -> Option<SocketAddr> {
+    vm.settings.as_ref()?.publish.first()?.strip_suffix(":80")?.parse().ok()
 }
 
 fn get(address: SocketAddr) -> Result<String, ureq::Error> {

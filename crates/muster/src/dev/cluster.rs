@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use operations::Ports;
-use rpc::Registry;
-use serde_json::{Value, json};
+use operations::outputs::{ClusterStatus, NodeView};
+use rpc::{Registry, human};
 
 use super::child::NodeProcess;
 use super::layout::{HeldPorts, Layout, NodePlace};
 use crate::client::Client;
 use crate::client::route::Route;
+use crate::requests::{GetClusterStatus, TokenCreate};
 use crate::signals::Signals;
 use crate::terminal;
 
@@ -112,22 +113,19 @@ impl Cluster {
     }
 
     fn token(&self, registry: &Registry<Ports>, uses: usize) -> anyhow::Result<String> {
-        let create = registry.get("token.create").context("there is no operation token.create")?;
-        let input = json!({ "uses": uses, "expires_in_minutes": 10 });
-        let answer = self.client.value(create.spec(), &input).map_err(|error| anyhow!("no join token: {error}"))?;
-        answer["token"].as_str().map(str::to_owned).context("the answer holds no token")
+        let create = TokenCreate { uses, expires_in_minutes: 10 };
+        Ok(self.client.request(registry, &create).map_err(|error| anyhow!("no join token: {error}"))?.token)
     }
 
     /// Waits until `wanted` members are ready; `false` if somebody wants to stop.
     fn wait_for(&mut self, plan: &Plan<'_>, wanted: usize) -> anyhow::Result<bool> {
-        let status = plan.registry.get("cluster.status").context("there is no operation cluster.status")?;
         let began = Instant::now();
         loop {
             if let Some(dead) = self.nodes.iter_mut().find_map(|node| node.ended().map(|status| node.obituary(status)))
             {
                 bail!("{dead}");
             }
-            let seen = match self.client.value(status.spec(), &json!({})) {
+            let seen = match self.client.request(plan.registry, &GetClusterStatus {}) {
                 Ok(answer) if ready(&answer) >= wanted => return Ok(true),
                 Ok(answer) => states(&answer),
                 Err(error) => error.message,
@@ -188,17 +186,13 @@ impl Cluster {
     }
 }
 
-fn ready(status: &Value) -> usize {
-    status["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "ready").count()
+fn ready(status: &ClusterStatus) -> usize {
+    status.nodes.iter().filter(|node| node.is_ready()).count()
 }
 
-fn states(status: &Value) -> String {
-    let nodes = status["nodes"].as_array().into_iter().flatten();
-    let one = |node: &Value| {
-        let text = |name: &str| rpc::human::text(&node[name]);
-        format!("{} {} {}", text("name"), text("state"), text("reason")).trim_end().to_owned()
-    };
-    nodes.map(one).collect::<Vec<_>>().join(", ")
+fn states(status: &ClusterStatus) -> String {
+    let state = |node: &NodeView| format!("{} {} {}", node.name, node.state, node.reason).trim_end().to_owned();
+    human::one_line(&status.nodes.iter().map(state).collect::<Vec<_>>().join(", "))
 }
 
 /// A cluster's data directory, held by this process: another one's nodes would answer in place of its own.

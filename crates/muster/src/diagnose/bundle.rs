@@ -11,12 +11,14 @@ use clap::ArgMatches;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use operations::limits::{BUNDLE_EVENTS_MAX, RECENT_LOG_BYTES_MAX};
+use operations::outputs::ClusterStatus;
 use operations::{Diagnosis, Ports, redact};
 use rpc::{OpError, Registry, human};
 use serde_json::{Value, json};
 
 use super::{doctor, host_config, names_a_host, spec};
 use crate::client::Client;
+use crate::requests::{GetClusterStatus, Request, decode};
 use crate::{activity, remote, service, terminal};
 
 /// None of these returns records, values of keys, credentials, or the settings of a VM.
@@ -110,8 +112,10 @@ impl Bundle {
         };
         let mut calls: Vec<_> = OPERATIONS.iter().map(|operation| (*operation, json!({}))).collect();
         calls.push(("topic.consume", json!({ "name": metadata::EVENTS_TOPIC, "tail": BUNDLE_EVENTS_MAX })));
-        let nodes = status["nodes"].as_array().into_iter().flatten();
-        calls.extend(nodes.map(|node| ("node.report", json!({ "name": node["name"] }))));
+        match decode::<ClusterStatus>(GetClusterStatus::spec(registry), &status) {
+            Ok(status) => calls.extend(status.nodes.iter().map(|node| ("node.report", json!({ "name": node.name })))),
+            Err(error) => self.miss("the nodes' reports", &error.message),
+        }
         self.json("cluster/cluster.status.json", status)?;
         for calls in calls.chunks(CALLS_AT_ONCE) {
             let answers: Vec<_> = std::thread::scope(|scope| {

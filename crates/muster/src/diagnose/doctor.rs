@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::ArgMatches;
 use frontends::render::Format;
 use node::Config;
@@ -10,11 +10,12 @@ use operations::{Diagnosis, Finding, Ports};
 use rpc::{OpError, Registry};
 use serde_json::json;
 
-use super::{client, host_config, is_silence, names_a_host, spec};
+use super::{client, host_config, is_silence, names_a_host};
+use crate::requests::{ClusterDoctor, Request};
 use crate::{activity, output, remote, start, terminal};
 
 pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let (spec, format) = (spec(registry, "cluster.doctor"), remote::format(args));
+    let format = remote::format(args);
     let token = args.contains_id("token").then(|| start::join_token(args)).transpose()?;
     let diagnosis = if args.get_flag("local") || token.is_some() || names_a_host(args) {
         ensure!(
@@ -23,15 +24,15 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
         );
         Diagnosis::new(examine(&host_config(args, token.as_deref())?)?)
     } else {
-        match activity::during("checking every node", || client(args).value(spec, &json!({}))) {
-            Ok(answer) => serde_json::from_value(answer).context("cannot read the node's answer")?,
+        match activity::during("checking every node", || client(args).request(registry, &ClusterDoctor {})) {
+            Ok(diagnosis) => diagnosis,
             Err(error) if is_silence(&error) && remote::named_api(args).is_none() => without_node(args, &error)?,
             Err(error) => return Err(error.into()),
         }
     };
     terminal::print(match format {
         Format::Human => diagnosis.text(args.get_flag("all")),
-        _ => output::text(spec, &json!(diagnosis), format),
+        _ => output::text(ClusterDoctor::spec(registry), &json!(diagnosis), format),
     })?;
     let failed = diagnosis.errors > 0 || (args.get_flag("strict") && diagnosis.warnings > 0);
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })

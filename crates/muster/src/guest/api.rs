@@ -12,6 +12,7 @@ use rpc::{OpError, Registry, Spec};
 use serde_json::Value;
 
 use crate::client::Client;
+use crate::requests::{Flags, Request, decode};
 use crate::terminal;
 
 /// How long a call is repeated.
@@ -38,22 +39,36 @@ impl Api {
     }
 
     /// The fields of an operation that the command line has.
-    pub fn input(&self, operation: &str, args: &ArgMatches) -> Result<Value, OpError> {
-        frontends::cli::fields(self.spec(operation), args).map_err(|error| as_typed(self.spec(operation), error))
+    pub fn flags(&self, operation: &str, args: &ArgMatches) -> Result<Flags, OpError> {
+        let spec = self.spec(operation);
+        match frontends::cli::fields(spec, args).map_err(|error| as_typed(spec, error))? {
+            Value::Object(flags) => Ok(flags),
+            _ => Ok(Flags::new()),
+        }
     }
 
-    pub fn once(&self, operation: &str, input: &Value) -> Result<Value, OpError> {
-        let spec = self.spec(operation);
+    pub fn once<R: Request>(&self, request: &R) -> Result<R::Output, OpError> {
+        let spec = self.spec(R::OPERATION);
+        decode(spec, &self.call_once(spec, &request.input())?)
+    }
+
+    /// For calls that may be repeated.
+    pub fn retrying<R: Request>(&self, request: &R) -> Result<R::Output, OpError> {
+        let spec = self.spec(R::OPERATION);
+        decode(spec, &self.call_retrying(spec, &request.input())?)
+    }
+
+    fn call_once(&self, spec: &Spec, input: &Value) -> Result<Value, OpError> {
         let answer = self.client.value(spec, input).map_err(|error| as_typed(spec, error))?;
         self.reached.store(true, Ordering::SeqCst);
         Ok(answer)
     }
 
-    /// For calls that may be repeated.
-    pub fn retrying(&self, operation: &str, input: &Value) -> Result<Value, OpError> {
-        let (mut failing_since, mut told) = (None, false);
+    fn call_retrying(&self, spec: &Spec, input: &Value) -> Result<Value, OpError> {
+        let mut failing_since = None;
+        let mut told = false;
         loop {
-            let error = match self.once(operation, input) {
+            let error = match self.call_once(spec, input) {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
@@ -66,7 +81,8 @@ impl Api {
             if !may_pass || lasted > OUTAGE_MAX {
                 return Err(error);
             }
-            if lasted > OUTAGE_TOLD_AFTER && !std::mem::replace(&mut told, true) {
+            if lasted > OUTAGE_TOLD_AFTER && !told {
+                told = true;
                 terminal::complain(&format!("muster: still trying: {error}"));
             }
             std::thread::sleep(RETRY_PAUSE);
@@ -75,6 +91,6 @@ impl Api {
 }
 
 /// The bytes in a field of an answer.
-pub(super) fn bytes(field: &Value) -> anyhow::Result<Vec<u8>> {
-    Ok(data_encoding::BASE64.decode(field.as_str().unwrap_or_default().as_bytes())?)
+pub(super) fn bytes(base64: &str) -> anyhow::Result<Vec<u8>> {
+    Ok(data_encoding::BASE64.decode(base64.as_bytes())?)
 }

@@ -7,13 +7,14 @@ use base::Millis;
 use clap::ArgMatches;
 use frontends::render::Format;
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::api::Api;
 use super::events::{Event, Events, killed_by};
 use super::process::{Collected, Process};
 use super::tty::{self, RawMode};
 use crate::escape::Escaping;
+use crate::requests::{CommandResize, CommandSignal, CommandStart, Flags, TerminalSize};
 use crate::{remote, terminal};
 
 /// As timeout(1).
@@ -24,19 +25,18 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 /// While a pager holds up the output, nothing else tells the guest that the command is still wanted.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(60);
 
-/// `start` is an input of `command.start`. Returns the exit code.
-pub(super) fn run(api: &Api, mut start: Value, args: &ArgMatches, events: &Events) -> anyhow::Result<u8> {
+/// `flags` are fields of `command.start`. Returns the exit code.
+pub(super) fn run(api: &Api, vm: &str, flags: Flags, args: &ArgMatches, events: &Events) -> anyhow::Result<u8> {
     let format = remote::format(args);
     let has_input = !args.get_flag("no-stdin") && !tty::in_background();
     let interactive = has_input && format == Format::Human && io::stdin().is_terminal() && io::stdout().is_terminal();
     let has_tty = args.get_flag("tty") || (interactive && !args.get_flag("no-tty"));
-    start["tty"] = json!(has_tty);
-    if let Some((rows, columns)) = tty::size() {
-        (start["rows"], start["columns"]) = (json!(rows), json!(columns));
-    }
-    let process = Process::new(api, start["name"].as_str().unwrap_or_default())?;
-    let (starter, feeder, reader) = (process.clone(), process.clone(), process.clone());
-    if let Some(code) = events.interruptible(move || starter.call("command.start", start).map(drop))? {
+    let process = Process::new(api, vm)?;
+    let start = CommandStart { flags, process: process.id(), tty: has_tty, size: terminal_size() };
+    let starter = process.clone();
+    let feeder = process.clone();
+    let reader = process.clone();
+    if let Some(code) = events.interruptible(move || starter.call(&start).map(drop))? {
         process.close();
         return Ok(code);
     }
@@ -51,6 +51,10 @@ pub(super) fn run(api: &Api, mut start: Value, args: &ArgMatches, events: &Event
         }
         outcome => outcome,
     }
+}
+
+fn terminal_size() -> Option<TerminalSize> {
+    tty::size().map(|(rows, columns)| TerminalSize { rows, columns })
 }
 
 fn show(process: &Process, format: Format, has_tty: bool) -> anyhow::Result<u8> {
@@ -68,7 +72,7 @@ fn show(process: &Process, format: Format, has_tty: bool) -> anyhow::Result<u8> 
 }
 
 fn wait(process: &Process, events: &Events, timeout: Option<Millis>, has_tty: bool) -> anyhow::Result<u8> {
-    let send = |signal: i32| process.notify("command.signal", json!({ "signal": signal.to_string() }));
+    let send = |signal: i32| process.notify(CommandSignal { process: process.id(), signal: signal.to_string() });
     let mut deadline = timeout.map(|timeout| Instant::now() + Duration::from_millis(timeout.0));
     // Once the command was told to end: the exit code if it does not by the deadline.
     let mut ending = None;
@@ -79,8 +83,8 @@ fn wait(process: &Process, events: &Events, timeout: Option<Millis>, has_tty: bo
             Some(Event::Done(_)) if ending == Some(TIMED_OUT) => return Ok(TIMED_OUT),
             Some(Event::Done(outcome)) => return outcome,
             Some(Event::Signal(Signal::WINCH)) => {
-                if let Some((rows, columns)) = tty::size().filter(|_| has_tty) {
-                    process.notify("command.resize", json!({ "rows": rows, "columns": columns }));
+                if let Some(size) = terminal_size().filter(|_| has_tty) {
+                    process.notify(CommandResize { process: process.id(), size });
                 }
             }
             Some(Event::Signal(Signal::INT)) if interrupted => return Ok(killed_by(Signal::INT)),

@@ -7,11 +7,14 @@ use base::ErrorCode;
 use clap::ArgMatches;
 use data_encoding::BASE64;
 use frontends::render::Format;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::api::{Api, bytes};
 use super::events::Events;
 use super::tty::RawMode;
+use crate::requests::{Base64, ConsoleRead, ConsoleWrite, Request, VmLogsTail};
 use crate::{remote, terminal};
 
 /// Ctrl-], as in telnet and virsh.
@@ -19,22 +22,32 @@ const DETACH: u8 = 0x1d;
 const POLL_MS: u64 = 1_000;
 const EARLIER_LINES: u32 = 100;
 
+/// The flags of `vm logs` that decide whether to attach.
+#[derive(Deserialize)]
+struct LogsFlags {
+    #[serde(default)]
+    name: String,
+    follow: Option<bool>,
+    tail: Option<IgnoredAny>,
+}
+
 pub(super) fn run(api: &Api, args: &ArgMatches) -> anyhow::Result<()> {
-    let (input, format) = (api.input("vm.logs", args)?, remote::format(args));
+    let input = Value::Object(api.flags("vm.logs", args)?);
+    let LogsFlags { name, follow, tail } = LogsFlags::deserialize(&input)?;
+    let format = remote::format(args);
     let logs = |input: &Value| anyhow::Ok(remote::show(&api.client, api.spec("vm.logs"), input, format)?);
     // In 0.1.0 this verb was `vm logs`, which it remains for scripts.
     let interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
-    if !interactive || format != Format::Human || input["follow"] == true || !input["tail"].is_null() {
+    if !interactive || format != Format::Human || follow == Some(true) || tail.is_some() {
         return logs(&input);
     }
-    let name = input["name"].clone();
-    match api.retrying("console.read", &json!({ "name": name, "wait_ms": 0 })) {
+    match api.retrying(&ConsoleRead { name: &name, wait_ms: 0, encoding: None, offset: None }) {
         Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::FailedPrecondition) => {
             return logs(&input).map(|()| terminal::complain(&format!("muster: not attached: {error}")));
         }
         Err(error) => return Err(error.into()),
         // Its node was restarted.
-        Ok(answer) if answer["data"] == "" => logs(&json!({ "name": name, "tail": EARLIER_LINES }))?,
+        Ok(answer) if answer.data.is_empty() => logs(&VmLogsTail { name: &name, tail: EARLIER_LINES }.input())?,
         Ok(_) => {}
     }
     terminal::complain("muster: attached. Press Enter for a prompt, Ctrl-] to detach.");
@@ -47,7 +60,7 @@ pub(super) fn run(api: &Api, args: &ArgMatches) -> anyhow::Result<()> {
 
 struct Console {
     api: Api,
-    name: Value,
+    name: String,
 }
 
 impl Console {
@@ -55,10 +68,10 @@ impl Console {
         let mut buffer = [0; 1024];
         while let Ok(count @ 1..) = io::stdin().read(&mut buffer) {
             let keys = buffer[..count].split(|key| *key == DETACH).next().unwrap_or_default();
-            let input = json!({ "name": self.name, "data": BASE64.encode(keys), "encoding": "base64" });
+            let write = ConsoleWrite { name: &self.name, data: BASE64.encode(keys), encoding: Base64 };
             // Not repeated: keys must not be typed twice.
             if !keys.is_empty()
-                && let Err(error) = self.api.once("console.write", &input)
+                && let Err(error) = self.api.once(&write)
             {
                 terminal::complain(&format!("muster: keys were lost: {error}\r"));
             }
@@ -71,12 +84,12 @@ impl Console {
     }
 
     fn show(&self) -> anyhow::Result<()> {
-        let mut input = json!({ "name": self.name, "encoding": "base64", "wait_ms": POLL_MS });
+        let mut read = ConsoleRead { name: &self.name, wait_ms: POLL_MS, encoding: Some(Base64), offset: None };
         loop {
-            let answer = self.api.retrying("console.read", &input)?;
-            io::stdout().write_all(&bytes(&answer["data"])?)?;
+            let answer = self.api.retrying(&read)?;
+            io::stdout().write_all(&bytes(&answer.data)?)?;
             io::stdout().flush()?;
-            input["offset"] = answer["offset"].clone();
+            read.offset = Some(answer.offset);
         }
     }
 }

@@ -15,6 +15,7 @@ use super::api::Api;
 use super::events::Events;
 use super::process::{Collected, Process};
 use crate::activity::Activity;
+use crate::requests::CommandStartAs;
 use crate::{remote, terminal};
 
 type Transfer = fn(&Process, &str, &str) -> anyhow::Result<()>;
@@ -49,7 +50,7 @@ fn in_guest(text: &str) -> Option<(&str, &str)> {
 fn upload(process: &Process, source: &str, target: &str) -> anyhow::Result<()> {
     std::fs::metadata(source).with_context(|| format!("cannot read {source}"))?;
     let command = [AGENT_COMMAND, "unpack", target, filecopy::name_of(source)];
-    process.call("command.start", json!({ "command": command, "user": "0" }))?;
+    process.call(&CommandStartAs { process: process.id(), command: &command, user: "0" })?;
     let ((reader, writer), feeder) = (io::pipe()?, process.clone());
     std::thread::spawn(move || feeder.feed(reader));
     let activity = Activity::start("copying");
@@ -68,7 +69,7 @@ fn upload(process: &Process, source: &str, target: &str) -> anyhow::Result<()> {
 }
 
 fn download(process: &Process, source: &str, target: &str) -> anyhow::Result<()> {
-    process.call("command.start", json!({ "command": [AGENT_COMMAND, "pack", source], "user": "0" }))?;
+    process.call(&CommandStartAs { process: process.id(), command: &[AGENT_COMMAND, "pack", source], user: "0" })?;
     let ((reader, writer), fetcher) = (io::pipe()?, process.clone());
     let activity = Activity::start("copying");
     let writer = activity.counting(writer);

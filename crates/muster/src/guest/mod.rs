@@ -18,6 +18,7 @@ use base::ErrorCode;
 use clap::ArgMatches;
 use operations::Ports;
 use rpc::{OpError, Registry};
+use serde_json::Value;
 
 use self::api::Api;
 use self::events::Events;
@@ -48,7 +49,9 @@ pub(crate) fn dispatch(registry: &Registry<Ports>, matches: &ArgMatches) -> Opti
 }
 
 fn exec(api: &Api, args: &ArgMatches) -> anyhow::Result<u8> {
-    attach::run(api, api.input("vm.exec", args)?, args, &Events::catch()?)
+    let flags = api.flags("vm.exec", args)?;
+    let vm = flags.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+    attach::run(api, &vm, flags, args, &Events::catch()?)
 }
 
 fn random_id() -> anyhow::Result<String> {

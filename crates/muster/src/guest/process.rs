@@ -4,32 +4,34 @@ use std::io::{Read, Write};
 
 use data_encoding::BASE64;
 use guest_protocol::limits::CHUNK_BYTES_MAX;
-use serde_json::{Value, json};
 
 use super::api::{Api, bytes};
+use crate::requests::{Base64, CommandClose, CommandId, CommandInput, CommandOutput, Request};
 
 #[derive(Clone)]
 pub(super) struct Process {
     api: Api,
-    vm: String,
-    id: String,
+    id: CommandId,
 }
 
 impl Process {
     /// One that has yet to be started.
     pub fn new(api: &Api, vm: &str) -> anyhow::Result<Process> {
-        Ok(Process { api: api.clone(), vm: vm.to_owned(), id: super::random_id()? })
+        Ok(Process { api: api.clone(), id: CommandId { vm: vm.to_owned(), id: super::random_id()? } })
     }
 
-    pub fn call(&self, operation: &str, mut input: Value) -> anyhow::Result<Value> {
-        (input["name"], input["id"]) = (json!(self.vm), json!(self.id));
-        Ok(self.api.retrying(operation, &input)?)
+    pub fn id(&self) -> CommandId {
+        self.id.clone()
     }
 
-    /// Calls in the background. Whoever reads the output notices any lasting failure.
-    pub fn notify(&self, operation: &'static str, input: Value) {
-        let process = self.clone();
-        std::thread::spawn(move || process.call(operation, input));
+    pub fn call<R: Request>(&self, request: &R) -> anyhow::Result<R::Output> {
+        Ok(self.api.retrying(request)?)
+    }
+
+    /// Calls in the background. The thread that reads the output notices any lasting failure.
+    pub fn notify(&self, request: impl Request + Send + 'static) {
+        let api = self.api.clone();
+        std::thread::spawn(move || api.retrying(&request).is_ok());
     }
 
     /// Sends all of `source`, or as much as the command takes.
@@ -43,38 +45,39 @@ impl Process {
             let (start, end) = (offset, offset + count as u64);
             while offset < end || count == 0 {
                 let data = BASE64.encode(&buffer[(offset - start) as usize..count]);
-                let input = json!({ "data": data, "encoding": "base64", "offset": offset, "end": count == 0 });
-                let answer = self.call("command.input", input)?;
-                if answer["closed"] == true {
+                let accepted =
+                    self.call(&CommandInput { process: self.id(), data, encoding: Base64, offset, end: count == 0 })?;
+                if accepted.closed {
                     return Ok(());
                 }
-                offset = answer["offset"].as_u64().unwrap_or(0).clamp(offset, end);
+                offset = accepted.offset.clamp(offset, end);
             }
         }
     }
 
     /// Passes on all output, and returns the exit code.
     pub fn drain(&self, stdout: &mut dyn Write, stderr: &mut dyn Write) -> anyhow::Result<u8> {
-        let mut input = json!({ "encoding": "base64" });
+        let mut request =
+            CommandOutput { process: self.id(), encoding: Base64, stdout_offset: None, stderr_offset: None };
         loop {
-            let answer = self.call("command.output", input.clone())?;
-            stderr.write_all(&bytes(&answer["stderr"])?)?;
-            stdout.write_all(&bytes(&answer["stdout"])?)?;
+            let output = self.call(&request)?;
+            stderr.write_all(&bytes(&output.stderr)?)?;
+            stdout.write_all(&bytes(&output.stdout)?)?;
             stdout.flush()?;
-            if let Some(code) = answer["exit_code"].as_i64() {
+            if let Some(code) = output.exit_code {
                 return Ok(u8::try_from(code).unwrap_or(u8::MAX));
             }
-            for field in ["stdout_offset", "stderr_offset"] {
-                input[field] = answer[field].clone();
-            }
+            request.stdout_offset = Some(output.stdout_offset);
+            request.stderr_offset = Some(output.stderr_offset);
         }
     }
 
     /// Kills it if it runs. If this fails or takes too long, it expires.
     pub fn close(&self) {
-        let (api, input) = (self.api.clone(), json!({ "name": self.vm, "id": self.id }));
+        let api = self.api.clone();
+        let close = CommandClose { process: self.id() };
         let (done, is_done) = std::sync::mpsc::sync_channel(1);
-        std::thread::spawn(move || done.send(api.once("command.close", &input).is_ok()));
+        std::thread::spawn(move || done.send(api.once(&close).is_ok()));
         let _ = is_done.recv_timeout(CLOSE_WITHIN);
     }
 }

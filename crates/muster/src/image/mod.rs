@@ -10,12 +10,14 @@ use std::path::Path;
 use base::ErrorCode;
 use frontends::render::{self, Format};
 use operations::Ports;
+use operations::outputs::{ImageStep, ImageView};
 use rpc::{OpError, Registry, Spec};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use self::progress::Progress;
 use self::source::Source;
 use crate::client::{Answer, Client};
+use crate::requests::{ImageImport, ImageInspect, ImagePull, Request, decode};
 use crate::terminal;
 
 /// Carries out `image pull` or `image import`; None for any other operation.
@@ -46,18 +48,17 @@ pub(crate) fn ensure(
     typed: &str,
     format: Format,
 ) -> Result<String, OpError> {
-    let importer =
-        Importer { client, registry, progress: Progress::new(spec(registry, "image.import"), format, false) };
+    let importer = Importer { client, registry, progress: Progress::new(ImageImport::spec(registry), format, false) };
     match Source::of(typed, Path::new(typed).exists()) {
         Source::Name => {}
         _ if metadata::valid_image_name(typed).is_ok() && importer.available(typed)?.is_some() => {}
-        Source::Reference => drop(importer.pull(json!({ "reference": typed }))?),
+        Source::Reference => drop(importer.pull(ImagePull { reference: typed }.input())?),
         Source::Path => {
             let path = Path::new(typed).canonicalize().map_err(|error| unreadable(typed, &error))?;
             let name = source::name_for(&path);
             let fingerprint = images::fingerprint(&path).map_err(|error| unreadable(typed, &error))?;
-            if importer.available(&name)?.is_none_or(|image| image["fingerprint"] != fingerprint) {
-                importer.import(json!({ "name": name, "path": typed, "fingerprint": fingerprint }))?;
+            if importer.available(&name)?.is_none_or(|image| image.fingerprint.as_ref() != Some(&fingerprint)) {
+                importer.import(ImageImport { name: &name, path: typed, fingerprint: &fingerprint }.input())?;
             }
             return Ok(name);
         }
@@ -87,16 +88,17 @@ struct Importer<'a> {
 
 impl Importer<'_> {
     /// The image of that name, if some node has its file.
-    fn available(&self, name: &str) -> Result<Option<Value>, OpError> {
-        match self.client.value(spec(self.registry, "image.inspect"), &json!({ "name": name })) {
+    fn available(&self, name: &str) -> Result<Option<ImageView>, OpError> {
+        match self.client.request(self.registry, &ImageInspect { name }) {
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
-            image => Ok(Some(image?).filter(|image| image["nodes"][0].is_string())),
+            details => Ok(Some(details?.image).filter(|image| !image.nodes.is_empty())),
         }
     }
 
     fn pull(self, mut input: Value) -> Result<Value, OpError> {
         let problems = credentials::add(&mut input)?;
-        self.follow("image.pull", &input).map_err(|error| match error.code {
+        let spec = ImagePull::spec(self.registry);
+        self.follow(spec, &input).map_err(|error| match error.code {
             ErrorCode::PermissionDenied | ErrorCode::NotFound if !problems.is_empty() => {
                 error.hint(problems.join("; "))
             }
@@ -109,31 +111,30 @@ impl Importer<'_> {
         metadata::valid_image_name(input["name"].as_str().unwrap_or_default())
             .map_err(|reason| OpError::field("name", format!("is refused: {reason}")))?;
         if input["upload"].is_null() {
-            let (path, spec) = (input["path"].as_str().unwrap_or_default(), spec(self.registry, "image.upload"));
-            input["upload"] = upload::send(self.client, spec, path, &mut self.progress)?.into();
+            let path = input["path"].as_str().unwrap_or_default();
+            input["upload"] = upload::send(self.client, self.registry, path, &mut self.progress)?.into();
         }
-        self.follow("image.import", &input)
+        let spec = ImageImport::spec(self.registry);
+        self.follow(spec, &input)
     }
 
     /// Shows the steps of an import, and returns the last.
-    fn follow(mut self, operation: &str, input: &Value) -> Result<Value, OpError> {
-        if let Answer::Items(steps) = self.client.call(spec(self.registry, operation), input)? {
-            for step in steps {
-                let step = step?;
-                if step["image"].is_object() {
-                    self.progress.finish(step["warning"].as_str());
-                    return Ok(step);
+    fn follow(mut self, spec: &Spec, input: &Value) -> Result<Value, OpError> {
+        if let Answer::Items(items) = self.client.call(spec, input)? {
+            for item in items {
+                // Programs get the item as the node sent it.
+                let item = item?;
+                let step: ImageStep = decode(spec, &item)?;
+                if step.image.is_some() {
+                    self.progress.finish(step.warning.as_deref());
+                    return Ok(item);
                 }
-                self.progress.show(&step);
+                self.progress.show(&step.step, &item);
             }
         }
         Err(OpError::new(ErrorCode::Unreachable, "the node stopped before the import was complete")
             .hint("run it again"))
     }
-}
-
-fn spec<'a>(registry: &'a Registry<Ports>, name: &str) -> &'a Spec {
-    registry.get(name).expect("the operations on images are registered").spec()
 }
 
 fn unreadable(path: &str, error: &std::io::Error) -> OpError {

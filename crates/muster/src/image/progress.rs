@@ -14,28 +14,29 @@ pub(super) struct Progress<'a> {
     format: Format,
     /// The import is what the user asked for, not a step towards something else.
     explicit: bool,
-    step: Value,
+    step: Option<String>,
     /// Of the line on the terminal.
     columns: usize,
 }
 
 impl Progress<'_> {
     pub fn new(spec: &Spec, format: Format, explicit: bool) -> Progress<'_> {
-        Progress { spec, format, explicit, step: Value::Null, columns: 0 }
+        Progress { spec, format, explicit, step: None, columns: 0 }
     }
 
-    pub fn show(&mut self, item: &Value) {
+    /// `step` is the name of the step that `item` reports on.
+    pub fn show(&mut self, step: &str, item: &Value) {
         let text = render::output(self.spec, item, self.format);
         match self.format {
             Format::Human if std::io::stderr().is_terminal() => self.overwrite(&text),
-            Format::Human if self.explicit && self.step != item["step"] => {
-                terminal::complain(&rpc::human::text(&item["step"]))
+            Format::Human if self.explicit && self.step.as_deref() != Some(step) => {
+                terminal::complain(&rpc::human::one_line(step))
             }
             // If stdout fails, printing the result reports it.
             Format::Json | Format::Yaml if self.explicit => drop(terminal::print(text)),
             _ => {}
         }
-        self.step = item["step"].clone();
+        self.step = Some(step.to_owned());
     }
 
     pub fn finish(mut self, warning: Option<&str>) {

@@ -8,19 +8,28 @@ use std::time::{Duration, Instant};
 use base::ErrorCode;
 use data_encoding::{BASE64, HEXLOWER};
 use images::limits::IMAGE_BYTES_MAX;
-use rpc::{OpError, Spec};
+use operations::Ports;
+use rpc::{OpError, Registry};
 use serde_json::json;
 
 use super::progress::Progress;
 use crate::client::Client;
+use crate::requests::ImageUpload;
 
+/// The name under which the progress is shown.
+const STEP: &str = "uploading";
 const PART_BYTES: usize = 1 << 20;
 /// How long a part that does not arrive is sent again.
 const RETRY_MAX: Duration = Duration::from_secs(10);
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 /// Returns the id of the upload.
-pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Progress<'_>) -> Result<String, OpError> {
+pub(super) fn send(
+    client: &Client,
+    registry: &Registry<Ports>,
+    path: &str,
+    progress: &mut Progress<'_>,
+) -> Result<String, OpError> {
     let mut random = [0; 16];
     getrandom::fill(&mut random).map_err(|error| {
         OpError::new(ErrorCode::Internal, format!("the operating system gives no random bytes: {error}"))
@@ -36,17 +45,17 @@ pub(super) fn send(client: &Client, spec: &Spec, path: &str, progress: &mut Prog
             ));
         }
         if shown.elapsed() >= PROGRESS_EVERY {
-            progress.show(&json!({ "step": "uploading", "done_bytes": offset, "total_bytes": total }));
+            progress.show(STEP, &json!({ "step": STEP, "done_bytes": offset, "total_bytes": total }));
             shown = Instant::now();
         }
         // Raw disks are mostly zeros, and so are gaps. The last part is short, and gives the length.
         if offset > 0 && part.len() == PART_BYTES && images::is_zero(part) {
             return Ok(());
         }
-        let input = json!({ "upload": id, "offset": offset, "data": BASE64.encode(part) });
+        let request = ImageUpload { upload: &id, offset, data: BASE64.encode(part) };
         let mut first_failure = None;
         loop {
-            match client.value(spec, &input) {
+            match client.request(registry, &request) {
                 Err(error) if offset > 0 && is_passing(&error) => {
                     let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
                     std::thread::sleep(rpc::retry::pause(failing_for, RETRY_MAX, None).ok_or(error)?);

@@ -4,11 +4,12 @@ mod prompt;
 mod sso;
 pub(crate) mod store;
 
-use anyhow::Context;
+use anyhow::ensure;
 use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::Format;
 use operations::Ports;
+use operations::outputs::IssuedLogin;
 use rpc::{OpError, Registry};
 use serde_json::{Value, json};
 use tls::{Fingerprint, Trust};
@@ -18,6 +19,7 @@ pub(crate) use self::prompt::piped_secret;
 use self::store::Login;
 use crate::client::route::{self, Channel, Route};
 use crate::client::{Client, handshake};
+use crate::requests::{AccessLogin, AccessLogout, AccessRedeem, AccessWhoami};
 use crate::{remote, terminal};
 
 pub(crate) fn login(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
@@ -26,16 +28,16 @@ pub(crate) fn login(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Re
     // An invitation works only once, so find out first whether the login can be stored.
     store::update(|_| ())?;
     // Without options, it selects a login that still works.
-    let works =
-        |login: &Login| call(&client(Route::of_login(login), args), registry, "access.whoami", json!({})).is_ok();
+    let works = |login: &Login| client(Route::of_login(login), args).request(registry, &AccessWhoami {}).is_ok();
     let login = match known {
         Some(login) if !args.contains_id("method") && !args.contains_id("fingerprint") && works(&login) => login,
         known => {
             let trust = verify(&address, known.as_ref(), args)?;
             let route = Route { channel: Channel::Tls(trust.clone()), ..Route::anonymous(&address) };
-            let answer = obtain(route, registry, args)?;
-            let text = |field: &str| answer[field].as_str().with_context(|| format!("{address} sent no {field}"));
-            let login = Login::new(&address, &trust, text("user")?, text("token")?);
+            let IssuedLogin { user, token, .. } = obtain(route, registry, args)?;
+            ensure!(!user.is_empty(), "{address} sent no user");
+            ensure!(!token.is_empty(), "{address} sent no token");
+            let login = Login::new(&address, &trust, &user, &token);
             if let Some(replaced) = known {
                 let _ = end(&replaced, registry, args);
             }
@@ -101,33 +103,27 @@ fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Tru
     })
 }
 
-/// The node's answer with `token` and `user`.
-fn obtain(route: Route, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<Value> {
+/// Logs in by the method that the command line names.
+fn obtain(route: Route, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
     if args.get_flag("sso") {
-        let client = client(route, args);
-        return sso::obtain(&|operation, input| call(&client, registry, operation, input), args);
+        return sso::obtain(&client(route, args), registry, args);
     }
     if let Some(invitation) = args.get_one::<String>("invitation") {
         let invitation = if invitation == "-" { prompt::secret("invitation")? } else { invitation.clone() };
-        return Ok(call(&client(route, args), registry, "access.redeem", json!({ "invitation": invitation }))?);
+        return Ok(client(route, args).request(registry, &AccessRedeem { invitation: &invitation })?);
     }
     let user = args.get_one::<String>("user").cloned().map_or_else(prompt::user, Ok)?;
     let basic = data_encoding::BASE64.encode(format!("{user}:{}", prompt::secret("password")?).as_bytes());
     let route = Route { authorization: Some(format!("Basic {basic}")), ..route };
-    Ok(call(&client(route, args), registry, "access.login", json!({}))?)
+    Ok(client(route, args).request(registry, &AccessLogin {})?)
 }
 
-fn end(login: &Login, registry: &Registry<Ports>, args: &ArgMatches) -> Result<Value, OpError> {
-    call(&client(Route::of_login(login), args), registry, "access.logout", json!({}))
+fn end(login: &Login, registry: &Registry<Ports>, args: &ArgMatches) -> Result<(), OpError> {
+    client(Route::of_login(login), args).request(registry, &AccessLogout {}).map(drop)
 }
 
 fn client(route: Route, args: &ArgMatches) -> Client {
     Client::along(route).with_deadline(args.get_one("deadline").copied())
-}
-
-fn call(client: &Client, registry: &Registry<Ports>, operation: &str, input: Value) -> Result<Value, OpError> {
-    let missing = || OpError::new(ErrorCode::Internal, format!("there is no operation {operation}"));
-    client.value(registry.get(operation).ok_or_else(missing)?.spec(), &input)
 }
 
 fn report(args: &ArgMatches, value: Value, text: &str) -> anyhow::Result<()> {

@@ -10,14 +10,18 @@ use auth::sso::{TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
 use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::Format;
-use rpc::{OpError, human};
-use serde_json::{Value, json};
+use operations::Ports;
+use operations::outputs::{IssuedLogin, StartedLogin};
+use rpc::{OpError, Registry, human};
+use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::client::Client;
 use crate::client::route::variable;
+use crate::requests::{SsoFinishDevice, SsoFinishRedirect, SsoStart};
 use crate::{remote, terminal};
 
 /// How long the user may take at the issuer.
@@ -30,31 +34,27 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
 const CONNECTIONS_MAX: usize = 64;
 
-type Call<'a> = &'a dyn Fn(&str, Value) -> Result<Value, OpError>;
 type Query = BTreeMap<String, String>;
 
-/// The node's answer with `token` and `user`.
-pub(super) fn obtain(call: Call<'_>, args: &ArgMatches) -> anyhow::Result<Value> {
+pub(super) fn obtain(client: &Client, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
     if args.get_flag("device") {
-        return by_device(call, remote::format(args));
+        return by_device(client, registry, remote::format(args));
     }
     let port = args.get_one("callback-port").copied().unwrap_or(TERMINAL_CALLBACK_PORT);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(by_redirect(call, port, remote::format(args)))
+    runtime.block_on(by_redirect(client, registry, port, remote::format(args)))
 }
 
-fn by_device(call: Call<'_>, format: Format) -> anyhow::Result<Value> {
-    let (started, began) = (call("sso.start", json!({}))?, Instant::now());
-    invite(
-        &started,
-        format,
-        &format!("On any device, open this page and confirm the code {}", human::text(&started["user_code"])),
-    );
-    let mut pause = Duration::from_secs(started["interval_s"].as_u64().unwrap_or_default().clamp(1, 60));
+fn by_device(client: &Client, registry: &Registry<Ports>, format: Format) -> anyhow::Result<IssuedLogin> {
+    let started = client.request(registry, &SsoStart { redirect_uri: None })?;
+    let began = Instant::now();
+    let code = human::optional(started.user_code.as_ref(), "");
+    invite(&started, format, &format!("On any device, open this page and confirm the code {code}"));
+    let mut pause = Duration::from_secs(started.interval_s.unwrap_or_default().clamp(1, 60));
     let mut answered = Instant::now();
     while began.elapsed() < PATIENCE {
         std::thread::sleep(pause);
-        match call("sso.finish", json!({ "secret": started["secret"] })) {
+        match client.request(registry, &SsoFinishDevice { secret: &started.secret }) {
             Err(error) if error.code == ErrorCode::NotFound => {}
             // The code stays valid while the issuer is briefly away.
             Err(error) if error.code == ErrorCode::Unreachable && answered.elapsed() < OUTAGE_MAX => continue,
@@ -66,23 +66,28 @@ fn by_device(call: Call<'_>, format: Format) -> anyhow::Result<Value> {
     bail!(TOO_LATE)
 }
 
-async fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Result<Value> {
+async fn by_redirect(
+    client: &Client,
+    registry: &Registry<Ports>,
+    port: u16,
+    format: Format,
+) -> anyhow::Result<IssuedLogin> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|error| {
         OpError::new(ErrorCode::FailedPrecondition, format!("cannot wait for the browser on port {port}: {error}"))
             .hint("end the other login, or use --device or --callback-port")
     })?;
     let redirect_uri = terminal_redirect_uri(listener.local_addr()?.port());
-    let started = call("sso.start", json!({ "redirect_uri": redirect_uri }))?;
+    let started = client.request(registry, &SsoStart { redirect_uri: Some(&redirect_uri) })?;
     invite(&started, format, "Log in with a browser on this machine (over SSH, use --device instead)");
-    let [url, state] = ["url", "state"].map(|field| started[field].as_str().unwrap_or_default());
-    open_browser(url);
+    open_browser(&started.url);
+    let state = started.state.as_deref().unwrap_or_default();
     let (browser, query) = timeout(PATIENCE, callback(&listener, state)).await.ok().context(TOO_LATE)??;
-    let input =
-        json!({ "secret": started["secret"], "code": query.get("code"), "state": state, "redirect_uri": redirect_uri });
+    let code = query.get("code").map(String::as_str);
+    let finish = SsoFinishRedirect { secret: &started.secret, code, state, redirect_uri: &redirect_uri };
     let login = match query.get("error").map(|error| human::shorten(error, 40)) {
         Some(error) => Err(OpError::new(ErrorCode::Unauthenticated, format!("the issuer refused the login: {error}"))
             .hint(auth::sso::remedy(&error))),
-        None => call("sso.finish", input),
+        None => client.request(registry, &finish),
     };
     match &login {
         Ok(_) => answer(browser, "200 OK", "You are logged in to muster. You can close this tab.").await,
@@ -92,10 +97,10 @@ async fn by_redirect(call: Call<'_>, port: u16, format: Format) -> anyhow::Resul
 }
 
 /// On stderr, because stdout is for the result.
-fn invite(started: &Value, format: Format, text: &str) {
+fn invite(started: &StartedLogin, format: Format, text: &str) {
     terminal::complain(&match format {
-        Format::Json => json!({ "url": started["url"], "user_code": started["user_code"] }).to_string(),
-        _ => format!("{text}:\n\n  {}\n", human::text(&started["url"])),
+        Format::Json => json!({ "url": started.url, "user_code": started.user_code }).to_string(),
+        _ => format!("{text}:\n\n  {}\n", human::one_line(&started.url)),
     });
 }
 

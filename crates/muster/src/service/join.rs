@@ -6,13 +6,14 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use anyhow::{Context, bail, ensure};
 use clap::ArgMatches;
 use node::Config;
+use operations::outputs::ClusterStatus;
 use operations::{Ports, is_loopback};
-use rpc::Registry;
-use rpc::human::text;
-use serde_json::{Value, json};
+use rpc::{Registry, human};
+use serde_json::json;
 
 use super::settings::{FILE, Settings};
 use super::{Service, data, restart, unit};
+use crate::requests::GetClusterStatus;
 use crate::terminal;
 
 /// What shows that somebody has used a cluster: a list, and what it lists.
@@ -119,20 +120,20 @@ fn is_member(
         );
         return Ok(false);
     }
-    let status = restart::while_running(service, || service.call("cluster.status"))?;
-    if status["cluster"] == cluster.to_string() {
+    let status = restart::while_running(service, || service.call(&GetClusterStatus {}))?;
+    if status.cluster == cluster.to_string() {
         return Ok(true);
     }
-    if let Some(nodes @ 2..) = status["nodes"].as_array().map(Vec::len) {
+    if let nodes @ 2.. = status.nodes.len() {
         bail!(
             "this node is one of {nodes} in another cluster: run `muster node leave {}`, or `muster service stop` if that \
              cluster is gone. Then join with --set-aside",
-            text(&status["answered_by"])
+            human::one_line(&status.answered_by)
         );
     }
     let mut found = Vec::new();
     for (operation, what) in CONTENTS.into_iter().filter(|_| !set_aside) {
-        let list = service.call(operation)?;
+        let list = service.client()?.value(service.spec(operation), &json!({}))?;
         let mut rows = list.as_object().into_iter().flatten().filter_map(|(_, rows)| rows.as_array()).flatten();
         found.extend(rows.any(|row| row["name"] != metadata::EVENTS_TOPIC).then_some(what));
     }
@@ -165,10 +166,12 @@ fn address_towards(seeds: &[String]) -> anyhow::Result<IpAddr> {
     found.with_context(|| format!("there is no route to {}: check the network, or set --peer-listen", seeds.join(", ")))
 }
 
-fn announce(service: &Service<'_>, status: &Value, config: &Config) -> anyhow::Result<()> {
-    let (name, kafka, api, peer) =
-        (text(&status["answered_by"]), config.kafka_listen, config.api_listen, config.peer_listen);
-    let fields = json!({ "name": name, "cluster": status["cluster"], "kafka": kafka, "api": api, "peers": [peer] });
+fn announce(service: &Service<'_>, status: &ClusterStatus, config: &Config) -> anyhow::Result<()> {
+    let name = human::one_line(&status.answered_by);
+    let kafka = config.kafka_listen;
+    let api = config.api_listen;
+    let peer = config.peer_listen;
+    let fields = json!({ "name": name, "cluster": status.cluster, "kafka": kafka, "api": api, "peers": [peer] });
     let text = format!(
         "{name} is a member, and starts with this host\n  Kafka  {kafka}\n  API    {api}\n  Peers  {peer}\n\nIts settings are in {FILE}."
     );

@@ -14,14 +14,16 @@ use base::Millis;
 use clap::ArgMatches;
 use frontends::render::Format;
 use operations::Ports;
-use rpc::Registry;
-use serde_json::{Value, json};
+use operations::outputs::ClusterStatus;
+use rpc::{Registry, human};
+use serde_json::json;
 
 pub(crate) use self::join::{as_if_joining, join, takes_join};
 use self::settings::Settings;
 pub(crate) use self::unit::journal;
 use crate::client::Client;
 use crate::client::route::Route;
+use crate::requests::{GetClusterStatus, Request};
 use crate::{remote, terminal};
 
 /// Between two looks at a process that is starting or stopping.
@@ -54,7 +56,8 @@ pub(crate) fn config(args: &ArgMatches) -> anyhow::Result<node::Config> {
 
 fn status(service: &Service<'_>) -> anyhow::Result<()> {
     let pid = unit::main_pid()?.context("the node is not running: see `systemctl status muster`")?;
-    let (name, outdated) = (rpc::human::text(&service.ready()?["answered_by"]), unit::is_outdated(pid));
+    let name = human::one_line(&service.ready()?.answered_by);
+    let outdated = unit::is_outdated(pid);
     let release = if outdated {
         "still runs the previous release: see `journalctl -u muster-upgrade`"
     } else {
@@ -76,20 +79,22 @@ impl<'a> Service<'a> {
         Service { registry, format: remote::format(args), last_told: RefCell::default() }
     }
 
-    /// Calls the service's own process over its Unix socket, where root needs no login. The configuration file, the
+    /// Reaches the service's own process over its Unix socket, where root needs no login. The configuration file, the
     /// environment and stored logins may all name another node.
-    fn call(&self, operation: &str) -> anyhow::Result<Value> {
+    fn client(&self) -> anyhow::Result<Client> {
         let api = unit::main_pid()?.and_then(frontends::socket::api_of).context("the node does not answer yet")?;
-        let client = Client::along(Route::anonymous(&api.to_string())).with_deadline(Some(CALL_DEADLINE));
-        Ok(client.value(self.spec(operation), &json!({}))?)
+        Ok(Client::along(Route::anonymous(&api.to_string())).with_deadline(Some(CALL_DEADLINE)))
+    }
+
+    fn call<R: Request>(&self, request: &R) -> anyhow::Result<R::Output> {
+        Ok(self.client()?.request(self.registry, request)?)
     }
 
     /// The cluster's status, if the node is ready.
-    fn ready(&self) -> anyhow::Result<Value> {
-        let status = self.call("cluster.status")?;
-        let mut nodes = status["nodes"].as_array().into_iter().flatten();
-        let own = nodes.find(|node| node["name"] == status["answered_by"]).context("the node is joining")?;
-        ensure!(own["state"] == "ready", "{}", rpc::human::text(&own["reason"]));
+    fn ready(&self) -> anyhow::Result<ClusterStatus> {
+        let status = self.call(&GetClusterStatus {})?;
+        let own = status.nodes.iter().find(|node| node.name == status.answered_by).context("the node is joining")?;
+        ensure!(own.is_ready(), "{}", human::one_line(&own.reason));
         Ok(status)
     }
 

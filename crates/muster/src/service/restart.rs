@@ -4,11 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use clap::ArgMatches;
-use frontends::render::{self, Format};
-use serde_json::Value;
 
 use super::settings::{FILE, Settings};
 use super::{POLL, Service, unit};
+use crate::requests::{NodeCanRestart, NodeEndTurn, NodeList, NodeTakeTurn, Request};
 use crate::terminal::misuse;
 
 /// The longest pause between two requests for the turn. Each has all nodes list their replicas.
@@ -56,9 +55,9 @@ fn wait_for_turn(service: &Service<'_>, skip: impl Fn() -> anyhow::Result<bool>)
     let began = Instant::now();
     while !skip()? && unit::main_pid()?.is_some() {
         // Checking first keeps a long wait out of the audit trail.
-        match service.call("node.can-restart").and_then(|_| service.call("node.take-turn")) {
+        match service.call(&NodeCanRestart {}).and_then(|_| service.call(&NodeTakeTurn {})) {
             Ok(turn) => {
-                return service.tell("turn", &render::output(service.spec("node.take-turn"), &turn, Format::Human));
+                return service.tell("turn", &NodeTakeTurn::spec(service.registry).text(&turn));
             }
             Err(error) => service.tell("waiting", &format!("waiting: {error}"))?,
         }
@@ -70,7 +69,7 @@ fn wait_for_turn(service: &Service<'_>, skip: impl Fn() -> anyhow::Result<bool>)
 /// Restarts the node, and waits until it serves its API.
 pub(super) fn start(service: &Service<'_>) -> anyhow::Result<()> {
     unit::systemctl("restart")?;
-    while_running(service, || service.call("node.list")).map(drop)
+    while_running(service, || service.call(&NodeList {})).map(drop)
 }
 
 fn finish(service: &Service<'_>, args: &ArgMatches) -> anyhow::Result<()> {
@@ -79,15 +78,12 @@ fn finish(service: &Service<'_>, args: &ArgMatches) -> anyhow::Result<()> {
         return service.tell("restarted", "the node is restarted");
     }
     while_running(service, || service.ready())?;
-    while_running(service, || service.call("node.end-turn"))?;
+    while_running(service, || service.call(&NodeEndTurn {}))?;
     service.tell("ready", "the node is restarted and ready")
 }
 
 /// Repeats `attempt` until it succeeds, or the node's process ends.
-pub(super) fn while_running(
-    service: &Service<'_>,
-    attempt: impl Fn() -> anyhow::Result<Value>,
-) -> anyhow::Result<Value> {
+pub(super) fn while_running<T>(service: &Service<'_>, attempt: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let (pid, began) = (unit::main_pid()?, Instant::now());
     loop {
         match attempt() {
