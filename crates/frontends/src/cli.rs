@@ -276,10 +276,11 @@ pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
         let value = match (local::of(spec, name), kind(schema)) {
             (Some(how @ Local::Environment), _) => {
                 let of_files = local::read_env_files(&given(local::ENV_FILE));
-                let of_files = of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem))?;
-                local::value(how, &[of_files, texts].concat()).map_err(|problem| OpError::field(name, problem))?
+                let of_files = of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem.to_string()))?;
+                local::value(how, &[of_files, texts].concat())
+                    .map_err(|problem| OpError::field(name, problem.to_string()))?
             }
-            (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem))?,
+            (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem.to_string()))?,
             (None, "boolean") => matches!(matches.try_get_one(name), Ok(Some(true))).then_some(Value::Bool(true)),
             _ if texts.is_empty() => None,
             (None, "integer") => Some(coerce(name, schema, &counted(name, texts))?),

@@ -2,7 +2,7 @@
 //! except the backup store of an administrator.
 
 use std::fs::File;
-use std::io::{ErrorKind, stdin};
+use std::io::{self, ErrorKind, stdin};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 
@@ -17,6 +17,29 @@ use crate::limits::TEXT_FILE_BYTES_MAX;
 pub(crate) const ENV_FILE: &str = "env_file";
 /// No VM takes more, and a device may never end.
 const FILE_BYTES_MAX: u64 = 256 << 10;
+
+/// Why a flag's value cannot be taken from this machine. The text continues a sentence that begins with the flag.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LocalError {
+    #[error("cannot read {path}: {error}")]
+    Unreadable { path: String, error: io::Error },
+    #[error("cannot use {path}: it is larger than {} KiB", bytes_max >> 10)]
+    TooLarge { path: String, bytes_max: u64 },
+    #[error("cannot use {path}: {error}")]
+    NotText { path: String, error: io::Error },
+    #[error("cannot use {path}: it is empty")]
+    Empty { path: String },
+    #[error(
+        "cannot use {path}: line {line} is not NAME=VALUE, or lacks a closing quote; pass several lines with --env"
+    )]
+    MalformedVariable { path: String, line: usize },
+    #[error("names {name:?}, which is not set here; give NAME=VALUE")]
+    UnsetVariable { name: String },
+    #[error("must be LOCAL:PATH[:MODE], such as app.conf:/etc/app.conf, is {given:?}")]
+    MalformedFile { given: String },
+    #[error("needs a time zone, but TZ={name:?} is unknown")]
+    UnknownTimeZone { name: String },
+}
 
 pub(crate) fn of(spec: &Spec, field: &str) -> Option<Local> {
     spec.local.iter().find(|(name, _)| *name == field).map(|(_, how)| *how)
@@ -35,8 +58,8 @@ pub(crate) fn arguments(how: Local, arg: Arg) -> Vec<Arg> {
     }
 }
 
-/// The field's value, if anything was given. An error continues a sentence that begins with the flag.
-pub(crate) fn value(how: Local, given: &[String]) -> Result<Option<Value>, String> {
+/// The field's value, if anything was given.
+pub(crate) fn value(how: Local, given: &[String]) -> Result<Option<Value>, LocalError> {
     let items: Vec<Value> = match how {
         Local::Time => return given.first().map(|time| crate::local_time::complete(time).map(Value::from)).transpose(),
         Local::Text => return given.first().map(|path| lines(path).map(Value::from)).transpose(),
@@ -48,25 +71,20 @@ pub(crate) fn value(how: Local, given: &[String]) -> Result<Option<Value>, Strin
 }
 
 /// The variables of env files, as `--env` takes them.
-pub(crate) fn read_env_files(paths: &[String]) -> Result<Vec<String>, String> {
+pub(crate) fn read_env_files(paths: &[String]) -> Result<Vec<String>, LocalError> {
     let mut all = Vec::new();
     for path in paths {
-        let unreadable = |line| {
-            format!(
-                "cannot use {path}: line {line} is not NAME=VALUE, or lacks a closing quote; pass several lines with --env"
-            )
-        };
-        all.extend(variables(&lines(path)?).map_err(unreadable)?);
+        let malformed = |line| LocalError::MalformedVariable { path: path.clone(), line };
+        all.extend(variables(&lines(path)?).map_err(malformed)?);
     }
     Ok(all)
 }
 
-fn with_value(variable: &str) -> Result<Value, String> {
+fn with_value(variable: &str) -> Result<Value, LocalError> {
     if variable.contains('=') {
         return Ok(variable.into());
     }
-    let value =
-        std::env::var(variable).map_err(|_| format!("names {variable:?}, which is not set here; give NAME=VALUE"))?;
+    let value = std::env::var(variable).map_err(|_| LocalError::UnsetVariable { name: variable.into() })?;
     Ok(format!("{variable}={value}").into())
 }
 
@@ -101,9 +119,9 @@ fn is_comment(rest: &str) -> bool {
     rest.starts_with(char::is_whitespace) && rest.trim_start().starts_with('#')
 }
 
-fn file(given: &str) -> Result<Value, String> {
+fn file(given: &str) -> Result<Value, LocalError> {
     let Some((local, target)) = given.rsplit_once(":/") else {
-        return Err(format!("must be LOCAL:PATH[:MODE], such as app.conf:/etc/app.conf, is {given:?}"));
+        return Err(LocalError::MalformedFile { given: given.into() });
     };
     let (content, mode) = read(local, FILE_BYTES_MAX)?;
     // The file belongs to root in the guest, so a private mode would hide it from the program's user.
@@ -113,31 +131,31 @@ fn file(given: &str) -> Result<Value, String> {
     Ok(json!({ "path": format!("/{path}"), "mode": mode, "content": content, "encoding": "base64" }))
 }
 
-fn text(path: &str) -> Result<String, String> {
-    files::text(&read(path, TEXT_FILE_BYTES_MAX)?.0).map_err(|error| format!("cannot use {path}: {error}"))
+fn text(path: &str) -> Result<String, LocalError> {
+    files::text(&read(path, TEXT_FILE_BYTES_MAX)?.0).map_err(|error| LocalError::NotText { path: path.into(), error })
 }
 
 /// Text in which every line ends in LF.
-fn lines(path: &str) -> Result<String, String> {
+fn lines(path: &str) -> Result<String, LocalError> {
     Ok(text(path)?.replace('\r', "\n"))
 }
 
 /// Text without its last line ends. A CR inside stays: a passphrase must keep opening what it has encrypted.
-fn secret(path: &str) -> Result<String, String> {
+fn secret(path: &str) -> Result<String, LocalError> {
     match text(path)?.trim_end_matches(['\r', '\n']) {
-        "" => Err(format!("cannot use {path}: it is empty")),
+        "" => Err(LocalError::Empty { path: path.into() }),
         secret => Ok(secret.to_owned()),
     }
 }
 
 /// Content and mode. `-` is standard input.
-fn read(path: &str, bytes_max: u64) -> Result<(Vec<u8>, u32), String> {
+fn read(path: &str, bytes_max: u64) -> Result<(Vec<u8>, u32), LocalError> {
     let opened = if path == "-" { stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) };
     let read =
         opened.and_then(|file| Ok((files::read_at_most(&file, bytes_max)?, file.metadata()?.permissions().mode())));
     read.map_err(|error| match error.kind() {
-        ErrorKind::FileTooLarge => format!("cannot use {path}: it is larger than {} KiB", bytes_max >> 10),
-        _ => format!("cannot read {path}: {error}"),
+        ErrorKind::FileTooLarge => LocalError::TooLarge { path: path.into(), bytes_max },
+        _ => LocalError::Unreadable { path: path.into(), error },
     })
 }
 
@@ -164,7 +182,7 @@ mod tests {
             ("/:/a", "cannot read /"),
             ("/dev/zero:/a", "cannot use /dev/zero: it is larger than 256 KiB"),
         ] {
-            assert!(file(given).unwrap_err().starts_with(says), "{given}");
+            assert!(file(given).unwrap_err().to_string().starts_with(says), "{given}");
         }
         assert_eq!(file("/dev/null:/a:600").unwrap()["mode"], "600");
     }

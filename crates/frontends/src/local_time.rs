@@ -6,12 +6,14 @@ use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 
+use crate::local::LocalError;
+
 const ZONES: &str = "/usr/share/zoneinfo";
 
 /// A local time in RFC 3339. Any other text is returned as it is, for the operation to judge.
-pub(crate) fn complete(text: &str) -> Result<String, String> {
+pub(crate) fn complete(text: &str) -> Result<String, LocalError> {
     let zone = match std::env::var("TZ") {
-        Ok(name) => named_zone(&name).ok_or_else(|| format!("needs a time zone, but TZ={name:?} is unknown"))?,
+        Ok(name) => named_zone(&name).ok_or(LocalError::UnknownTimeZone { name })?,
         Err(_) => named_zone("/etc/localtime").unwrap_or(TimeZone::UTC),
     };
     Ok(resolve(text, &zone, Timestamp::now()).unwrap_or_else(|| text.to_owned()))
