@@ -139,7 +139,7 @@ impl Client {
         let host = if matches!(self.route.channel, Channel::SocketFile(_)) { "127.0.0.1" } else { &self.route.address };
         let target = Target::parse(&format!("http://{host}{}", call.target))?;
         let mut request = target.request(call.method).header("content-type", "application/json");
-        if let Some(authorization) = &self.route.authorization {
+        if let Some(authorization) = self.route.authorization.clone().or_else(|| target.basic_authorization()) {
             request = request.header("authorization", authorization);
         }
         if let Some(key) = key {

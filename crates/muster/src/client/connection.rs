@@ -116,6 +116,13 @@ impl Target {
             .header(ACCEPT, "*/*")
     }
 
+    /// The `Authorization` header for a URL with `user:password@`.
+    pub fn basic_authorization(&self) -> Option<String> {
+        let (login, _) = self.0.authority()?.as_str().rsplit_once('@')?;
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        Some(format!("Basic {}", data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes())))
+    }
+
     fn host(&self) -> &str {
         self.0.host().unwrap_or_default()
     }
@@ -358,6 +365,13 @@ mod tests {
 
     fn get(path: &str) -> Request<String> {
         Target::parse(&format!("http://node:7400{path}")).unwrap().request("GET").body(String::new()).unwrap()
+    }
+
+    #[test]
+    fn a_login_in_the_address_is_sent() {
+        let header = |url| Target::parse(url).unwrap().basic_authorization();
+        assert_eq!(header("http://ann:pw@node:7400/v1").as_deref(), Some("Basic YW5uOnB3"));
+        assert_eq!(header("http://node:7400/v1/keys/a@b"), None);
     }
 
     /// Has `server` answer a request with `answer`. Returns the response, and the first line of the request.
