@@ -39,7 +39,7 @@ pub(crate) async fn run(context: Context, volumes: Arc<dyn Volumes>) {
         let mut queue = queue.clone();
         async move { drop(queue.send((name, task)).await) }
     };
-    let carry_out = queued.for_each_concurrent(None, |(name, task)| worker.carry_out(name, task).map(drop));
+    let carry_out = queued.for_each_concurrent(None, |(name, task)| worker.carry_out(name, task).map(drop)).boxed();
     join(for_each_assigned(&context, |metadata| &metadata.volumes, own_task, enqueue), carry_out).await;
 }
 

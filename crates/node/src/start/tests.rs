@@ -1,10 +1,11 @@
 //! A core with everything around it, as a node lays it out.
 
-use std::path::Path;
+use std::time::Duration;
 
-use base::ErrorCode;
-use engine::Event;
+use base::{ErrorCode, Millis};
+use engine::{Event, Request, Target};
 use journal::{DiskDone, OpId};
+use transport::TransportConfig;
 
 use super::core_thread::Engine;
 use super::stop::TASKS_END;
@@ -55,7 +56,8 @@ async fn begun(dir: &Path, change: impl FnOnce(&mut CoreConfig)) -> Result<(Alon
 /// Lays out everything as a node does.
 pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
     let config = Config { peer_listen: SocketAddr::from(([127, 0, 0, 1], 0)), ..Config::embedded(dir) };
-    let Ground { data, supervisor, registry, handle, journals, requests, metadata } = Ground::lay(&config)?;
+    let NodeResources { data, supervisor, registry, handle, journals, requests, metadata } =
+        NodeResources::open(&config)?;
     formation::found_cluster(&data, &config)?;
     let identity = Identity::load_or_create(&data.identity())?;
     let address = NodeAddress { endpoint: identity.endpoint(), ..NodeAddress::default() };
