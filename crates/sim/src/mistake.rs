@@ -207,9 +207,14 @@ impl SimConfig {
         if let Mistake::Code(plant) = mistake
             && OF_BACKGROUND.contains(&plant)
         {
+            let faults = match plant {
+                // A node must take long to read its state after a start.
+                Plant::ImagesCollectedByOldState => vec![Fault::Kill, Fault::StuckDisk, Fault::SlowDisk],
+                _ => vec![Fault::Kill, Fault::Partition, Fault::Transfer],
+            };
             return SimConfig {
                 seconds: 10,
-                faults: FaultSet([Fault::Kill, Fault::Partition, Fault::Transfer].into()),
+                faults: FaultSet(faults.into_iter().collect()),
                 clients: Some(0),
                 background: true,
                 transactions: plant == Plant::BackupEndsAtOpenTransaction,

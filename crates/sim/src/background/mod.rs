@@ -32,6 +32,7 @@ use self::streams::LinkState;
 use self::tasks::Tasks;
 use crate::api::Answer;
 use crate::config::SimConfig;
+use crate::node::{Order, SimNode};
 use crate::queue::{Ev, NodeIx};
 use crate::requests::{Outcome, Owner, What};
 use crate::time::{Nanos, ms};
@@ -128,6 +129,8 @@ impl World {
         outside.calm = self.finale.began.is_some();
         outside.closing = self.finale.quiet;
         outside.processes = processes.values().map(|process| (process.handle.id(), process.handle.clone())).collect();
+        let departs = |node: &&SimNode| matches!(node.order, Some(Order::Leave { .. } | Order::Remove { .. }));
+        outside.departing = self.nodes.iter().filter(departs).map(SimNode::id).collect();
         outside.links.update(links);
         outside.advance_to(self.queue.now);
     }

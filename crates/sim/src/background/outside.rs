@@ -26,6 +26,8 @@ pub struct Outside {
     /// The cluster's state after the last committed command.
     pub state: Arc<Metadata>,
     pub processes: BTreeMap<NodeId, ProcessHandle>,
+    /// The nodes that an operator is about to remove.
+    pub departing: Vec<NodeId>,
     pub links: Links,
     pub hosts: BTreeMap<NodeId, Host>,
     pub store: StoreFiles,
@@ -57,6 +59,7 @@ impl Shared {
             closing: false,
             state: Arc::default(),
             processes: BTreeMap::new(),
+            departing: Vec::new(),
             links: Links::default(),
             hosts: BTreeMap::new(),
             store: StoreFiles::default(),
@@ -156,6 +159,9 @@ impl Outside {
         self.webhooks.committed(after);
         self.holders.committed(after);
         self.images.committed(after);
+        if before.volumes.contains_key(super::clients::VOLUME) && !after.volumes.contains_key(super::clients::VOLUME) {
+            self.backups.volume_deleted();
+        }
         if let Some(job) = &after.backups.job
             && before.backups.job.is_none()
         {

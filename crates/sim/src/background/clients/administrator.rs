@@ -59,6 +59,8 @@ fn commands(client: &Client, round: u64) -> Vec<Command> {
         Command::ConfigureCluster { changes: vec![("log.level".to_owned(), log_level)] },
         Command::CreateOffsetsTopic,
         Command::StartAudit,
+        Command::GrantLease { ttl_ms: 1_000 },
+        Command::ForgetPreviousVmSpec { vm: client.state().vms.keys().next().copied().unwrap_or_default() },
         Command::CreateAssignedTopic {
             name: "assigned".into(),
             topic_id: TopicId([0xa5; 16]),

@@ -14,7 +14,7 @@ pub async fn run(client: Client) {
         };
         set_full(&client, node, true);
         // Some of these are over before an alert is due.
-        client.pause(200, 6_000).await;
+        client.pause(200, 10_000).await;
         set_full(&client, node, false);
         client.pause(200, 2_000).await;
     }

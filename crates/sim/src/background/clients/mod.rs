@@ -16,6 +16,7 @@ use futures::channel::oneshot;
 use metadata::{Command, Metadata, NodeLifecycle};
 use workers::ports::Node;
 
+pub use self::writers::VOLUME;
 use super::outside::{Outside, Shared};
 use super::process::ProcessHandle;
 use super::tasks::Tasks;

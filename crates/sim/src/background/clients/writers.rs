@@ -61,11 +61,16 @@ async fn commit_offset(client: &Client, offset: i64) {
     }
 }
 
-/// Writes as a guest does, directly into the host's file.
+/// Keeps a volume on a node that stays, and writes as a guest does, directly into the host's file.
 pub async fn write_volume(client: Client) {
     while !client.is_closing() {
         let state = client.state();
-        if let Some(volume) = state.volumes.get(VOLUME) {
+        // A node with volumes cannot leave.
+        let departing = client.with(|outside| outside.departing.clone());
+        if let Some(volume) = state.volumes.values().find(|it| departing.contains(&it.node) || state.volume_is_lost(it))
+        {
+            client.command(Command::ChangeVolume { name: volume.name.clone(), change: VolumeChange::Delete }).await;
+        } else if let Some(volume) = state.volumes.get(VOLUME) {
             client.with(|outside| {
                 let number = outside.backups.volume_writes + 1;
                 let file = outside.host(volume.node).volumes.get_mut(&(volume.id, None));

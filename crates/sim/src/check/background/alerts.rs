@@ -16,8 +16,8 @@ pub struct Alerts {
     raised: BTreeMap<AlertKey, String>,
     /// How often the disk of each node has filled.
     fillings: BTreeMap<NodeId, u64>,
-    /// How often that was announced. A node that is renamed has another alert.
-    announcements: BTreeMap<(NodeId, AlertKey), u64>,
+    /// That number when it was last announced. A node that is renamed has another alert.
+    announced_fillings: BTreeMap<(NodeId, AlertKey), u64>,
 }
 
 impl Alerts {
@@ -44,10 +44,8 @@ impl Alerts {
                 let reporter = state.alerts.get(&key).and_then(|record| record.alert.reported_by);
                 let Some(node) = reporter.filter(|_| key.kind == DISK) else { return Ok(()) };
                 let fillings = self.fillings.get(&node).copied().unwrap_or(0);
-                let announcements = self.announcements.entry((node, key)).or_default();
-                *announcements += 1;
-                if *announcements > fillings {
-                    return Err(format!("the disk of node {node} filled {fillings} times, and raised one alert more"));
+                if self.announced_fillings.insert((node, key), fillings).unwrap_or(0) == fillings {
+                    return Err(format!("the disk of node {node} raises an alert again, and has not filled again"));
                 }
                 Ok(())
             }

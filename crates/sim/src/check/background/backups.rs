@@ -75,6 +75,14 @@ impl Backups {
         }
     }
 
+    /// The clients' volume is created anew, so a backup that is under way may get either one.
+    pub fn volume_deleted(&mut self) {
+        self.volume_writes = 0;
+        for promise in self.promises.values_mut() {
+            promise.volume_writes = 0;
+        }
+    }
+
     pub fn began(&mut self, at: Wall) {
         let ends = self.logs.iter().map(|(group, log)| (*group, log.end)).collect();
         let promise = Promise { ends, group_offset: self.group_offset, volume_writes: self.volume_writes };
