@@ -466,7 +466,7 @@ impl FrameFiller {
                     self.push_all(all);
                     true
                 }
-                Item::Round(_) if !self.builder.is_empty() => return true,
+                Item::Round(_) if !self.is_empty() => return true,
                 Item::Round(round) => {
                     let whole = FRAME_HEAD_BYTES + round.bytes() <= limits::ROUND_BYTES_MAX;
                     let front = round.front_bytes();
@@ -494,7 +494,7 @@ impl FrameFiller {
                 }
             };
             if !taken {
-                let full = self.builder.is_empty();
+                let full = self.is_empty();
                 assert!(!(full && self.open.fresh), "a checkpoint's position does not fit into a segment");
                 return !full;
             }
@@ -505,6 +505,11 @@ impl FrameFiller {
             }
         }
         true
+    }
+
+    /// A round without records adds nothing to the builder, but the frame has to be written to report that round.
+    fn is_empty(&self) -> bool {
+        self.builder.is_empty() && self.effects.is_empty()
     }
 
     fn fits(&self, bytes: usize) -> bool {
