@@ -285,7 +285,10 @@ impl World {
             FetchPlan::Wait | FetchPlan::OutOfRange => Vec::new(),
             FetchPlan::ReadLog { low, high, bytes_max, seek, .. } => {
                 let request = Request::ReadLog(ReadLog { group: read.group, low, high, bytes_max, seek });
-                return self.ask(owner, node, Target::Here, request, What::ReadLog(read.group), TIMEOUT);
+                // Compaction rewrites batches, and has a checker of its own.
+                let what =
+                    if self.compacted_group() == Some(read.group) { What::Other } else { What::ReadLog(read.group) };
+                return self.ask(owner, node, Target::Here, request, what, TIMEOUT);
             }
             _ => return self.tell(node, Event::Answered { ticket, outcome: Err(failed()) }),
         };

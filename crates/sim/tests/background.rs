@@ -72,6 +72,7 @@ fn background_work_runs_the_same_for_the_same_seed() {
 
 /// Release 0.2.0 had both of these mistakes.
 #[test]
+#[ignore = "part of make plants"]
 fn backups_that_lack_records_are_caught() {
     for plant in [Plant::BackupSkipsBatchAtEnd, Plant::BackupEndsAtOpenTransaction] {
         let hunt = plants::hunt(&SimConfig::with_mistake(Mistake::Code(plant), 1), 20, jobs());

@@ -3,7 +3,7 @@
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
-use super::{ByNode, Going, change, left};
+use super::{ByNode, NodeRemovalStatus, change, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, find_node, latest};
 
@@ -30,12 +30,12 @@ pub(crate) fn operation() -> Operation<Ports> {
     .text(text)
 }
 
-async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
+async fn run(call: Call<Ports>, input: ByNode) -> Result<NodeRemovalStatus, OpError> {
     let node = find_node(&*latest(&call).await?, &input.node)?;
     change(&call, node, Command::DrainNode { node, drain: true }).await
 }
 
-fn text(node: Going) -> String {
+fn text(node: NodeRemovalStatus) -> String {
     let name = human::one_line(&node.name);
     let mut text = format!("{name} is draining: {}; follow its progress with `muster node list`", left(&node));
     for reason in &node.unmovable {

@@ -6,7 +6,7 @@ use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Sc
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Going, change, check_topics, find_going, goes_already, is_alive, left};
+use super::{NodeRemovalStatus, change, check_topics, find_going, goes_already, is_alive, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
 
@@ -39,7 +39,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .text(text)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let metadata = latest(&call).await?;
     let node = find_going(&metadata, &input.node)?;
     if metadata.nodes.contains_key(&node) && !goes_already(&metadata, node) {
@@ -55,7 +55,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
     change(&call, node, Command::RemoveNode { node, dead: false, successor: None }).await
 }
 
-fn text(node: Going) -> String {
+fn text(node: NodeRemovalStatus) -> String {
     let name = human::one_line(&node.name);
     if node.lifecycle == "gone" {
         return format!("{name} has left the cluster");

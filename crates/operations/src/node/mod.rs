@@ -48,7 +48,7 @@ pub(crate) struct ByNode {
 
 /// A node and what is still on it.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Going {
+pub(crate) struct NodeRemovalStatus {
     pub id: u64,
     pub name: String,
     /// `active`, `draining`, `lost`, `leaving`, `removing` or `gone`.
@@ -64,13 +64,13 @@ pub(crate) struct Going {
 }
 
 /// A node as the tables have it.
-pub(crate) fn going(metadata: &Metadata, node: NodeId) -> Going {
+pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let lifecycle = metadata.nodes.get(&node).map_or("gone", |record| record.lifecycle.as_str());
     let departed = metadata.departed.get(&node).map(|departed| departed.name.clone());
     let (replicas, vms) = load(metadata, node);
     let name = departed.unwrap_or_else(|| node_name(metadata, node));
     let volumes = metadata.volumes_on(node).map(|volume| volume.name.clone()).collect();
-    Going {
+    NodeRemovalStatus {
         id: node.0,
         name,
         lifecycle: lifecycle.into(),
@@ -148,7 +148,7 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
 }
 
 /// Applies a command about a node, and returns what is left on it.
-async fn change(call: &Call<Ports>, node: NodeId, order: Command) -> Result<Going, OpError> {
+async fn change(call: &Call<Ports>, node: NodeId, order: Command) -> Result<NodeRemovalStatus, OpError> {
     let (_, metadata) = command(call, order).await?;
     Ok(going(&metadata, node))
 }
@@ -210,6 +210,6 @@ fn find_going(metadata: &Metadata, wanted: &str) -> Result<NodeId, OpError> {
     })
 }
 
-fn left(node: &Going) -> String {
+fn left(node: &NodeRemovalStatus) -> String {
     format!("{} and {} are still on it", count(node.replicas, "replica"), count(node.vms, "VM"))
 }

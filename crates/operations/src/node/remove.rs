@@ -6,7 +6,7 @@ use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Sc
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Going, change, find_going, is_alive, is_removing, left};
+use super::{NodeRemovalStatus, change, find_going, is_alive, is_removing, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, latest};
 
@@ -42,7 +42,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .text(text)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let metadata = latest(&call).await?;
     let node = find_going(&metadata, &input.node)?;
     let asks = metadata.nodes.contains_key(&node) && !is_removing(&metadata, node) && !input.force;
@@ -57,7 +57,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
     change(&call, node, Command::RemoveNode { node, dead: true, successor: None }).await
 }
 
-fn text(node: Going) -> String {
+fn text(node: NodeRemovalStatus) -> String {
     let name = human::one_line(&node.name);
     let mut text = if node.lifecycle == "gone" {
         format!("{name} is removed")

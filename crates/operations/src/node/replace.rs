@@ -6,7 +6,7 @@ use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Sc
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Going, change, find_going, going, is_alive, left};
+use super::{NodeRemovalStatus, change, find_going, going, is_alive, left};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, find_node, latest};
 
@@ -45,7 +45,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     .text(text)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let metadata = latest(&call).await?;
     let (node, with) = (find_going(&metadata, &input.node)?, find_node(&metadata, &input.with)?);
     if !metadata.nodes.contains_key(&node) {
@@ -60,7 +60,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Going, OpError> {
     change(&call, node, Command::RemoveNode { node, dead, successor: Some(with) }).await
 }
 
-fn text(node: Going) -> String {
+fn text(node: NodeRemovalStatus) -> String {
     let name = human::one_line(&node.name);
     if node.lifecycle == "gone" {
         return format!("{name} is already gone, with nothing left to move");

@@ -3,7 +3,7 @@
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
 
-use super::{ByNode, Going, change};
+use super::{ByNode, NodeRemovalStatus, change};
 use crate::Ports;
 use crate::common::{WRITE_ERRORS, find_node, latest};
 
@@ -21,11 +21,11 @@ pub(crate) fn operation() -> Operation<Ports> {
         .text(text)
 }
 
-async fn run(call: Call<Ports>, input: ByNode) -> Result<Going, OpError> {
+async fn run(call: Call<Ports>, input: ByNode) -> Result<NodeRemovalStatus, OpError> {
     let node = find_node(&*latest(&call).await?, &input.node)?;
     change(&call, node, Command::DrainNode { node, drain: false }).await
 }
 
-fn text(node: Going) -> String {
+fn text(node: NodeRemovalStatus) -> String {
     format!("{} is {}", human::one_line(&node.name), human::one_line(&node.lifecycle))
 }

@@ -7,7 +7,7 @@ use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Going, find_going, going, kept_by};
+use super::{NodeRemovalStatus, find_going, going, kept_by};
 use crate::Ports;
 use crate::common::{NodeAnswer, WRITE_ERRORS, count, latest};
 use crate::moves::{self, Progress, State};
@@ -44,7 +44,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Progress>, OpError
 }
 
 fn look(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId) -> Result<State, OpError> {
-    let Going { name, lifecycle, replicas, vms, .. } = going(metadata, node);
+    let NodeRemovalStatus { name, lifecycle, replicas, vms, .. } = going(metadata, node);
     match metadata.nodes.get(&node).map(|record| record.lifecycle) {
         None => Ok(State::Done(format!("{name} has left the cluster"))),
         Some(NodeLifecycle::Draining) => Ok(draining(metadata, asked, node, &name)),
