@@ -152,7 +152,9 @@ const OF_FAILOVER: [Plant; 9] = [
 ];
 
 /// Mistakes that only runs with background work can show.
-const OF_BACKGROUND: [Plant; 12] = [
+const OF_BACKGROUND: [Plant; 14] = [
+    Plant::BackupTakesOffsetsLast,
+    Plant::RestoreForgetsKeys,
     Plant::BackupSkipsBatchAtEnd,
     Plant::BackupEndsAtOpenTransaction,
     Plant::BackupReusesOldSnapshot,

@@ -34,7 +34,10 @@ pub fn run(cfg: &SimConfig) -> Outcome {
     drop(take_marks());
     let _planted = Planted::new(cfg.plant);
     let mut world = World::new(cfg.clone());
-    let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        world.run();
+        world.restore_onto_new_cluster();
+    }));
     if let Err(cause) = ended {
         let text = cause
             .downcast_ref::<String>()

@@ -1,6 +1,7 @@
 //! Backups, webhooks, alerts, images, volumes and Erlang attachments, with every fault.
 
 use base::simulation::Plant;
+use sim::check::background::{alerts, backups, holders, images, webhooks};
 use sim::{COMMANDS, FaultSet, Mistake, SimConfig, Stats, commit, plants, replay_command, run, sweep};
 
 fn config(seed: u64) -> SimConfig {
@@ -23,7 +24,8 @@ fn check(cfg: &SimConfig, seeds: u64) -> Stats {
 /// Fails unless the runs gave each checker something to judge.
 fn assert_checkers_were_used(stats: &Stats) {
     for what in [
-        "partitions compared",
+        "topics compared",
+        "clusters compared",
         "offsets compared",
         "volumes compared",
         "events delivered",
@@ -70,13 +72,28 @@ fn background_work_runs_the_same_for_the_same_seed() {
     assert!(one == again, "the traces differ: {:?}", one.lines().zip(again.lines()).find(|(a, b)| a != b));
 }
 
-/// Release 0.2.0 had both of these mistakes.
+/// Release 0.2.0 had the first two mistakes.
 #[test]
 #[ignore = "part of make plants"]
-fn backups_that_lack_records_are_caught() {
-    for plant in [Plant::BackupSkipsBatchAtEnd, Plant::BackupEndsAtOpenTransaction] {
-        let hunt = plants::hunt(&SimConfig::with_mistake(Mistake::Code(plant), 1), 20, jobs());
-        let (_, violation) = hunt.found.as_ref().unwrap_or_else(|| panic!("{hunt}"));
-        assert_eq!(violation.invariant, sim::check::background::backups::EQUAL, "{hunt}");
+fn each_mistake_is_caught_by_its_own_checker() {
+    use Plant::*;
+    let backup_mistakes = [
+        BackupSkipsBatchAtEnd,
+        BackupEndsAtOpenTransaction,
+        BackupTakesOffsetsLast,
+        BackupReusesOldSnapshot,
+        RestoreForgetsKeys,
+    ];
+    for (invariant, mistakes) in [
+        (backups::EQUAL, &backup_mistakes[..]),
+        (webhooks::IN_ORDER, &[WebhookResumesAtEnd, WebhookTimeoutCounts]),
+        (alerts::ONCE, &[AlertRaisedAgain, SilentNodeClearsAlert]),
+        (images::KEPT, &[ImagesCollectedByOldState, ImageCollectedDuringImport, ImagesOfVmsNotNeeded]),
+        (holders::ONE_HOLDER, &[HolderNotFenced, FormerHolderStaysConnected]),
+    ] {
+        for mistake in mistakes {
+            let hunt = plants::hunt(&SimConfig::with_mistake(Mistake::Code(*mistake), 1), 300, jobs());
+            assert_eq!(hunt.found.as_ref().map(|(_, violation)| violation.invariant), Some(invariant), "{hunt}");
+        }
     }
 }

@@ -57,8 +57,8 @@ impl Workers {
     pub fn new(context: &Context, services: &Services, ports: &Ports, alert_delay: Millis) -> Workers {
         transfer::serve(context, services, &ports.files);
         let attachments = Attachments::serve(context, services, ports);
-        let backups = backups::Backups::serve(context, services, ports);
         let images = Images::serve(context, services, ports);
+        let backups = backups::Backups::serve(context, services, ports, &images);
         let tasks = vec![
             ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
             ("backups", backups.run().boxed()),

@@ -267,6 +267,10 @@ super::table! {
             "A backup skips the batch behind its end, takes the next one for a gap of compaction, and goes on.",
         BackupEndsAtOpenTransaction "backup-ends-at-open-transaction"
             "A backup leaves out the committed records behind an open transaction.",
+        BackupTakesOffsetsLast "backup-takes-offsets-last"
+            "A backup reads the offsets of consumer groups after the records.",
+        RestoreForgetsKeys "restore-forgets-keys"
+            "A restore of a whole cluster leaves out its keys.",
         BackupReusesOldSnapshot "backup-reuses-old-snapshot"
             "A backup saves a volume from the snapshot that an earlier backup left behind.",
         WebhookResumesAtEnd "webhook-resumes-at-end"

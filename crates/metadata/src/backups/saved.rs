@@ -6,6 +6,7 @@
 use auth::{AccessMode, Sealed};
 use base::ErrorCode;
 use base::limits::RECOVERY_IDS_SKIPPED;
+use base::simulation::{Plant, planted};
 
 use crate::access::TokenHolder;
 use crate::apply::{Context, refuse};
@@ -196,7 +197,9 @@ impl Metadata {
         // The old cluster kept running after the backup. Its revisions (fencing tokens) and ids must not be reused.
         self.revision_base = self.revision_base.max(saved_revision + RESTORE_REVISIONS_SKIPPED);
         self.next.lease = self.next.lease.max(next_lease + RECOVERY_IDS_SKIPPED);
-        self.kv = kv;
+        if !planted(Plant::RestoreForgetsKeys) {
+            self.kv = kv;
+        }
         self.kv.forget_history(self.revision());
         self.schemas = schemas;
         self.schemas.skip_ids();

@@ -6,12 +6,14 @@
 //! | streams between nodes, which stall and break with the simulated network | `streams.rs` |
 //! | faulty stores, receivers, host files and Erlang clusters | `twins/` |
 //! | users who ask for backups, images, webhooks and the like | `clients/` |
+//! | the restore of a whole cluster, after the run | `new_cluster.rs` |
 //! | checkers | [`crate::check::background`] |
 //!
 //! Every [`STEP`], the world shows each running process its time and state, polls the tasks that were woken, and passes their
 //! requests to its core.
 
 mod clients;
+mod new_cluster;
 mod outside;
 mod process;
 mod streams;

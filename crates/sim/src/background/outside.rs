@@ -32,6 +32,7 @@ pub struct Outside {
     pub hosts: BTreeMap<NodeId, Host>,
     pub store: StoreFiles,
     pub erlang: ErlangNodes,
+    pub last_backup: Option<LastBackup>,
 
     pub alerts: Alerts,
     pub backups: Backups,
@@ -43,6 +44,15 @@ pub struct Outside {
     pub awaited: BTreeMap<&'static str, String>,
     pub counts: Vec<&'static str>,
     timers: BTreeMap<Nanos, Vec<oneshot::Sender<()>>>,
+}
+
+/// The backup that was made after the faults had stopped.
+pub struct LastBackup {
+    pub name: String,
+    pub created_ms: i64,
+    /// The cluster's state before and after it was made.
+    pub before: Arc<Metadata>,
+    pub after: Arc<Metadata>,
 }
 
 /// Clones share one [`Outside`].
@@ -64,6 +74,7 @@ impl Shared {
             hosts: BTreeMap::new(),
             store: StoreFiles::default(),
             erlang: ErlangNodes::default(),
+            last_backup: None,
             alerts: Alerts::default(),
             backups: Backups::default(),
             holders: Holders::default(),
@@ -160,7 +171,7 @@ impl Outside {
         self.holders.committed(after);
         self.images.committed(after);
         if before.volumes.contains_key(super::clients::VOLUME) && !after.volumes.contains_key(super::clients::VOLUME) {
-            self.backups.volume_deleted();
+            self.backups.volume_deleted(after.backups.job.as_ref().map(|job| job.began));
         }
         if let Some(job) = &after.backups.job
             && before.backups.job.is_none()

@@ -81,6 +81,7 @@ impl Leases {
 #[derive(Clone, Debug, Default)]
 pub struct Watcher {
     told: u64,
+    revision_base: u64,
     keys: BTreeMap<String, u64>,
     /// Changes that were read.
     pub read: u64,
@@ -91,7 +92,7 @@ impl Watcher {
     #[must_use]
     pub fn from(state: &Metadata) -> Watcher {
         let keys = state.kv.range("", None).map(|(key, it)| (key.to_owned(), it.modified)).collect();
-        Watcher { told: state.applied, keys, read: 0 }
+        Watcher { told: state.revision(), revision_base: state.revision_base, keys, read: 0 }
     }
 
     /// Reads on in a node's state.
@@ -99,7 +100,11 @@ impl Watcher {
     /// # Errors
     /// What was read does not make the keys that the state holds.
     pub fn reads(&mut self, state: &Metadata) -> Result<(), String> {
-        if state.applied < self.told {
+        // A restore replaces all keys, so a watcher has to list them again.
+        if state.revision_base > self.revision_base {
+            *self = Watcher { read: self.read, ..Watcher::from(state) };
+        }
+        if state.revision() < self.told {
             return Ok(()); // A node that is behind: it has nothing to tell yet.
         }
         let changes: Vec<KeyChange> = match state.kv.changes_after(self.told) {
@@ -107,8 +112,8 @@ impl Watcher {
             Err(kept) => return Err(format!("the changes since {} are gone: only those since {kept}", self.told)),
         };
         for change in changes {
-            if change.revision <= self.told || change.revision > state.applied {
-                return Err(format!("told up to {}, and then of {change:?} at {}", self.told, state.applied));
+            if change.revision <= self.told || change.revision > state.revision() {
+                return Err(format!("told up to {}, and then of {change:?} at {}", self.told, state.revision()));
             }
             self.read += 1;
             match change.what {
@@ -117,7 +122,7 @@ impl Watcher {
                 KeyChanged::Deleted | KeyChanged::Expired => self.keys.remove(&change.key),
             };
         }
-        self.told = state.applied;
+        self.told = state.revision();
         let held: BTreeMap<String, u64> =
             state.kv.range("", None).map(|(key, it)| (key.to_owned(), it.modified)).collect();
         if held != self.keys {

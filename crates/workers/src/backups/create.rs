@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use backup::limits::STORE_REQUESTS_MAX;
 use backup::{Repository, Retention, Summary, Writer};
+use base::simulation::{Plant, planted};
 use base::{ErrorCode, Millis};
 use compute::ImageRef;
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -14,7 +15,7 @@ use operations::{BackupOptions, BackupStep, StoreAccess};
 use stream::topic::Compaction;
 
 use super::contents::{Contents, SavedFile, SavedPartition, SavedTopic};
-use super::files::save_file;
+use super::files::{is_in_use, save_file};
 use super::progress::Progress;
 use super::requests::view;
 use super::{Backups, gaps, verify};
@@ -202,6 +203,9 @@ impl Backups {
                     return Err(failure.during(&format!("save topic {name}")));
                 }
             };
+            if planted(Plant::BackupTakesOffsetsLast) {
+                offsets = self.group_offsets(&metadata).await?;
+            }
             let groups = offsets.remove(&record.topic_id).unwrap_or_default();
             let saved = SavedTopic { record: record.clone(), partitions, groups, compacted: compacted.then_some(true) };
             note_omissions(&saved, progress);
@@ -249,11 +253,8 @@ impl Backups {
                 }
                 Err(failure) => {
                     let sentence = format!("image {name} is not saved: {failure}");
-                    let now = self.latest().await?;
                     // It may have been deleted meanwhile, or be kept only for a rollback.
-                    let named = now.images.values().map(|record| &record.image);
-                    let booted = now.vms.values().filter_map(|vm| vm.spec.imported_image());
-                    if named.chain(booted).any(|image| image.digest == digest) {
+                    if is_in_use(&*self.latest().await?, digest) {
                         progress.flaw(sentence);
                     } else {
                         progress.note(sentence);

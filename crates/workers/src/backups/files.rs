@@ -4,6 +4,7 @@ use backup::limits::STORE_REQUESTS_MAX;
 use backup::{ChunkId, Repository, Writer};
 use base::NodeId;
 use futures::{StreamExt, TryStreamExt, stream};
+use metadata::Metadata;
 
 use super::Backups;
 use super::contents::SavedFile;
@@ -11,6 +12,13 @@ use super::progress::Progress;
 use crate::Result;
 use crate::ports::Block;
 use crate::transfer::{self, Destination, Download, Source};
+
+/// Whether a name refers to the image, or a VM boots it.
+pub(super) fn is_in_use(metadata: &Metadata, digest: &str) -> bool {
+    let named = metadata.images.values().map(|record| &record.image);
+    let booted = metadata.vms.values().filter_map(|vm| vm.spec.imported_image());
+    named.chain(booted).any(|image| image.digest == digest)
+}
 
 /// Stores each block as a chunk.
 pub(super) async fn save_file(download: Download, writer: &Writer, progress: &Progress) -> Result<SavedFile> {

@@ -28,7 +28,7 @@ use operations::{HostCall, RunBackup};
 
 use crate::ports::Ports;
 use crate::retry::Retry;
-use crate::{Context, Failure, Result, Services};
+use crate::{Context, Failure, Images, Result, Services};
 
 /// How long work waits for a leader, or for a node that does not answer.
 const PATIENCE: Millis = Millis(60_000);
@@ -40,17 +40,19 @@ pub(crate) struct Backups {
     context: Context,
     services: Services,
     ports: Ports,
+    images: Arc<Images>,
     /// This process's jobs hold it for reading from before they begin until they have ended. If the cluster knows a job of
     /// this node while nothing holds the lock, that job is dead.
     working: tokio::sync::RwLock<()>,
 }
 
 impl Backups {
-    pub fn serve(context: &Context, services: &Services, ports: &Ports) -> Arc<Backups> {
+    pub fn serve(context: &Context, services: &Services, ports: &Ports, images: &Arc<Images>) -> Arc<Backups> {
         let backups = Arc::new(Backups {
             context: context.clone(),
             services: services.clone(),
             ports: ports.clone(),
+            images: images.clone(),
             working: tokio::sync::RwLock::default(),
         });
         services.serve_with(&backups, RunBackup::SERVICE, |backups, _, stream| backups.answer(stream));

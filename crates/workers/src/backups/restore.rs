@@ -11,6 +11,7 @@ use operations::{BackupStep, RestoreOptions, Restored};
 use stream::topic::{Retention, is_throttle};
 
 use super::contents::Contents;
+use super::files::is_in_use;
 use super::groups::RestoredTopic;
 use super::plan::{Plan, Planner};
 use super::progress::Progress;
@@ -182,9 +183,13 @@ impl Restore<'_> {
         let context = &self.backups.context;
         let node = context.me();
         for (image, file) in self.plan.images.values() {
-            if context.metadata().image_holders(&image.digest).any(|holder| context.is_up(holder)) {
+            // The holders of an image that only this restore needs may be about to remove their files.
+            let metadata = context.metadata();
+            if is_in_use(&metadata, &image.digest) && metadata.image_holders(&image.digest).any(|it| context.is_up(it))
+            {
                 continue;
             }
+            self.backups.images.await_collection().await;
             self.progress.begin("restoring images");
             let destination = Destination::Image((*image).clone());
             let restored = self.backups.restore_file(self.repository, file, node, destination, self.progress).await;

@@ -93,8 +93,7 @@ impl Images {
 
     async fn keep(self: Arc<Self>, image: ImageRef) -> Result<()> {
         self.latest().await?;
-        // A collection under way may have decided on an older state, in which an earlier copy was not needed.
-        drop(self.collection.read().await);
+        self.await_collection().await;
         self.fetch(&image).await?;
         self.record(ImageChange::Report { digest: image.digest, node: self.context.me(), present: true }).await
     }

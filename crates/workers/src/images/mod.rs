@@ -58,6 +58,11 @@ impl Images {
         Ok(image)
     }
 
+    /// Waits for a collection that is under way. That one may have decided on an older state, in which a file was not needed.
+    pub(crate) async fn await_collection(&self) {
+        drop(self.collection.read().await);
+    }
+
     async fn latest(&self) -> Result<Arc<Metadata>> {
         self.context.latest(REQUEST_DEADLINE_DEFAULT).await
     }

@@ -7,7 +7,7 @@ use compute::{VmOptions, VmSpec};
 use engine::Reply;
 use metadata::schemas::{Change, Level, Settings};
 use metadata::{
-    AccessChange, AuthorityChange, AuthorityRecord, Command, CommandResult, QuotaEntity, QuotaKind, QuotaName,
+    AccessChange, AuthorityChange, AuthorityRecord, Command, CommandResult, KeyLife, QuotaEntity, QuotaKind, QuotaName,
     SsoChange,
 };
 
@@ -59,6 +59,7 @@ fn commands(client: &Client, round: u64) -> Vec<Command> {
         Command::ConfigureCluster { changes: vec![("log.level".to_owned(), log_level)] },
         Command::CreateOffsetsTopic,
         Command::StartAudit,
+        Command::PutKey { key: format!("settings/{round}"), value: "on".into(), expect: None, life: KeyLife::Lasting },
         Command::GrantLease { ttl_ms: 1_000 },
         Command::ForgetPreviousVmSpec { vm: client.state().vms.keys().next().copied().unwrap_or_default() },
         Command::CreateAssignedTopic {

@@ -22,12 +22,15 @@ pub async fn run(client: Client) {
     let is_raised = move |outside: &Outside| {
         outside.state.alerts.values().any(|it| it.alert.key.kind == DISK && it.alert.reported_by == Some(node))
     };
+    let uncleared =
+        |outside: &mut Outside| is_raised(outside).then(|| format!("the alert of node {node} is not cleared"));
+    let unraised =
+        |outside: &mut Outside| (!is_raised(outside)).then(|| format!("the disk of node {node} raises no alert"));
+    client.eventually(ONCE, uncleared).await;
     set_full(&client, node, true);
-    client
-        .eventually(ONCE, |it| (!is_raised(it)).then(|| format!("the full disk of node {node} raises no alert")))
-        .await;
+    client.eventually(ONCE, unraised).await;
     set_full(&client, node, false);
-    client.eventually(ONCE, |it| is_raised(it).then(|| format!("the alert of node {node} is not cleared"))).await;
+    client.eventually(ONCE, uncleared).await;
     client.count("alerts awaited");
 }
 

@@ -6,14 +6,17 @@ use coordinator::{GroupsReply, GroupsRequest};
 use engine::{Reply, Request, RequestError};
 use futures::future::{Either, select};
 use futures::{FutureExt, StreamExt};
-use metadata::{BackupChange, BackupSchedule, Command, CoordinatorKind};
+use metadata::{BackupChange, BackupSchedule, Command, CoordinatorKind, ImageChange, TopicRecord};
 use operations::{
     BackupAction, BackupOptions, BackupRequest, BackupStep, Hosts, RestoreOptions, Restored, RunBackup, StoreAccess,
 };
 
 use super::{Client, images, writers};
+use crate::background::outside::{LastBackup, Shared};
 use crate::background::twins::{SparseFile, sealed};
 use crate::check::background::backups::EQUAL;
+use crate::check::background::images::KEPT;
+use crate::check::background::{Backups, tables};
 
 /// The second one exists in runs with transactions.
 pub const TOPICS: [&str; 2] = [writers::TOPIC, crate::applications::TOPIC];
@@ -134,22 +137,27 @@ impl Operator {
         let _ = match (self.client.below(10), name) {
             (0, name) => self.call(BackupAction::Verify(name)).await.map(drop),
             (1, Some(name)) => self.call(BackupAction::Delete(name)).await.map(drop),
-            (2, name) => self.restore_vm(name).await,
-            (3..6, name) => self.restore_volume(name).await,
+            (2..4, name) => self.restore_vm(name).await,
+            (4..7, name) => self.restore_volume(name).await,
             (_, name) => self.restore_topics(name).await,
         };
     }
 
     async fn last_round(&mut self) -> Result<(), RequestError> {
+        let before = self.client.state();
+        let has_volume = self.client.with(|outside| {
+            let volume = before.volumes.get(writers::VOLUME).filter(|volume| volume.succeeded.is_some());
+            volume.is_some() && before.volumes.values().all(|volume| outside.processes.contains_key(&volume.node))
+        });
         let backup =
             self.create(self.client.with(|outside| outside.store.has_rotted)).await?.backup.unwrap_or_default();
+        let after = self.client.state();
         self.restore_topics(Some(backup.name.clone())).await?;
-        if backup.volumes > 0 && self.client.state().volumes.contains_key(writers::VOLUME) {
-            match self.restore_volume(Some(backup.name)).await {
-                Err(error) if error.code == ErrorCode::NotFound => {}
-                restored => restored?,
-            }
+        if has_volume {
+            self.restore_volume(Some(backup.name.clone())).await?;
         }
+        self.client.lock().last_backup =
+            Some(LastBackup { name: backup.name, created_ms: backup.created_ms, before, after });
         Ok(())
     }
 
@@ -167,61 +175,96 @@ impl Operator {
             let Some(original) = self.client.state().topics.get(topic).cloned() else { continue };
             let (name, created_ms) = self.restore(backup.clone(), Restored::Topic(topic.to_owned())).await?;
             let restored = self.client.state().topics[&name].clone();
+            self.client.count("topics compared");
             self.client.with(|outside| {
-                for (original, restored) in original.partitions.iter().zip(&restored.partitions) {
-                    let verdict = outside.backups.compare(created_ms, *original, *restored);
-                    if verdict.as_ref().is_ok_and(|records| *records > 0) {
-                        outside.counts.push("partitions compared");
-                    }
-                    outside.check(EQUAL, verdict.map(drop));
-                }
+                let verdict = outside.backups.compare_topic(created_ms, &original, &outside.backups, &restored);
+                outside.check(EQUAL, verdict);
             });
             if topic == writers::TOPIC {
-                self.compare_offset(&name, created_ms).await;
+                self.compare_offset(&restored, created_ms).await?;
             }
             self.client.command(Command::DeleteTopic { name }).await;
         }
         Ok(())
     }
 
-    async fn compare_offset(&self, topic: &str, created_ms: i64) {
+    async fn compare_offset(&self, topic: &TopicRecord, created_ms: i64) -> Result<(), RequestError> {
         let state = self.client.state();
-        let Some(group) = state.coordinator(CoordinatorKind::ConsumerGroups, writers::GROUP) else { return };
+        let group = state.coordinator(CoordinatorKind::ConsumerGroups, writers::GROUP).ok_or_else(broke_off)?;
         let request = GroupsRequest::Offsets { group: writers::GROUP.into(), topics: None };
         let reply = self.client.ask(group, Request::Groups { group, request }).await;
-        let Some(Reply::Groups(GroupsReply::Offsets(offsets))) = reply else { return };
-        let offset = offsets.get(topic).and_then(|topic| topic.partitions.get(&0)).map_or(0, |it| it.offset);
+        let Some(Reply::Groups(GroupsReply::Offsets(offsets))) = reply else { return Err(broke_off()) };
+        let offset = offsets.get(&topic.name).and_then(|topic| topic.partitions.get(&0)).map_or(0, |it| it.offset);
         self.client.count("offsets compared");
         self.client.with(|outside| {
-            let promised = outside.backups.promise(created_ms).map_or(0, |promise| promise.group_offset);
-            if offset < promised {
-                outside.check(EQUAL, Err(format!("the group is at offset {offset} of {topic}, and was at {promised}")));
-            }
+            let verdict = outside.backups.compare_offset(created_ms, offset, topic.partitions[0]);
+            outside.check(EQUAL, verdict);
         });
+        Ok(())
     }
 
     async fn restore_volume(&mut self, backup: Option<String>) -> Result<(), RequestError> {
         let (name, created_ms) = self.restore(backup, Restored::Volume(writers::VOLUME.to_owned())).await?;
-        let Some(volume) = self.client.state().volumes.get(&name).cloned() else { return Ok(()) };
+        // It is deleted at once if its node is about to leave.
+        let volume =
+            self.client.state().volumes.get(&name).filter(|it| it.task.is_none()).cloned().ok_or_else(broke_off)?;
         self.client.count("volumes compared");
         self.client.with(|outside| {
-            let found = outside.host(volume.node).volumes.get(&(volume.id, None)).and_then(SparseFile::number);
-            let promised = outside.backups.promise(created_ms).map_or(0, |promise| promise.volume_writes);
-            if found.is_none_or(|found| found < promised) {
-                outside
-                    .check(EQUAL, Err(format!("volume {name} has write {found:?}, and the original had {promised}")));
-            }
+            let writes = outside.host(volume.node).volumes.get(&(volume.id, None)).and_then(SparseFile::number);
+            let verdict = outside.backups.compare_volume(created_ms, writes);
+            outside.check(EQUAL, verdict);
         });
         self.client.command(Command::ChangeVolume { name, change: VolumeChange::Delete }).await;
         Ok(())
     }
 
+    /// Deletes a VM and the name of its image, and restores the VM while nodes remove the image's files.
     async fn restore_vm(&mut self, backup: Option<String>) -> Result<(), RequestError> {
-        let original = self.client.state().vm_names.keys().find(|name| name.starts_with(images::VM)).cloned();
+        let original = self.client.state().vms.values().find(|vm| vm.name.starts_with(images::VM)).cloned();
         let Some(original) = original else { return Ok(()) };
-        let (name, _) = self.restore(backup, Restored::Vm(original)).await?;
+        let digest = original.spec.imported_image().expect("these VMs boot imported images").digest.clone();
+        self.client.command(Command::ChangeImages { change: ImageChange::Delete { name: original.spec.image } }).await;
+        self.client.command(Command::DeleteVm { name: original.name.clone() }).await;
+        self.client.pause(0, 1_000).await;
+        let (name, _) = self.restore(backup, Restored::Vm(original.name)).await?;
+        self.client.pause(100, 300).await;
         self.client.count("VMs restored");
+        self.client.with(|outside| {
+            let has_file = outside.hosts.values().any(|host| host.images.contains_key(&digest));
+            if !has_file && !outside.images.damaged.contains(&digest) {
+                outside.check(KEPT, Err(format!("VM {name} is restored, and no node has {digest}")));
+            }
+        });
         self.client.command(Command::DeleteVm { name }).await;
         Ok(())
     }
+}
+
+/// The only client of a new cluster. `original` has seen the cluster that made the backup.
+pub async fn restore_cluster(outside: Shared, backup: LastBackup, original: Backups) {
+    let operator = Operator { client: Client(outside), restores: 0 };
+    let client = &operator.client;
+    let options = RestoreOptions {
+        backup: Some(backup.name.clone()),
+        what: Restored::Cluster,
+        new_name: None,
+        without_groups: false,
+    };
+    // A restore may take effect although its caller hears nothing.
+    while !client.state().topics.contains_key(writers::TOPIC) {
+        client.pause(200, 500).await;
+        if let Err(error) = operator.call(BackupAction::Restore(options.clone())).await {
+            client.with(|outside| outside.awaited.insert(POSSIBLE, error.message));
+        }
+    }
+    let restored = client.state();
+    client.count("clusters compared");
+    client.with(|outside| {
+        outside.check(EQUAL, tables::compare(&backup.before, &backup.after, &restored));
+        for topic in TOPICS.into_iter().filter_map(|name| backup.before.topics.get(name)) {
+            let verdict =
+                original.compare_topic(backup.created_ms, topic, &outside.backups, &restored.topics[&topic.name]);
+            outside.check(EQUAL, verdict);
+        }
+    });
 }

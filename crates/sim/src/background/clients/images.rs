@@ -34,9 +34,12 @@ pub async fn run(client: Client) {
             }
             (Some((_, record)), 3) if client.fault("image files damaged", 300) => {
                 let node = client.some_member().unwrap_or_default();
-                if let Some(file) = client.lock().host(node).images.get_mut(&record.image.digest) {
-                    file.damage();
-                }
+                client.with(|outside| {
+                    if let Some(file) = outside.host(node).images.get_mut(&record.image.digest) {
+                        file.damage();
+                        outside.images.damaged.insert(record.image.digest.clone());
+                    }
+                });
             }
             (Some(_), _) => {
                 if let Some(delete) = delete_vm(&state).filter(|_| client.chance(50)) {

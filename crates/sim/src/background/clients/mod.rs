@@ -16,6 +16,7 @@ use futures::channel::oneshot;
 use metadata::{Command, Metadata, NodeLifecycle};
 use workers::ports::Node;
 
+pub use self::backups::restore_cluster;
 pub use self::writers::VOLUME;
 use super::outside::{Outside, Shared};
 use super::process::ProcessHandle;
@@ -38,6 +39,8 @@ pub fn start(outside: &Shared, tasks: &mut Tasks) {
         tasks.spawn(Box::pin(async move {
             if client.await_version().await {
                 run.await;
+            } else {
+                client.count("clients idle at an old cluster version");
             }
         }));
     }

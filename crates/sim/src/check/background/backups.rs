@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use base::{GroupId, Wall};
+use metadata::TopicRecord;
 use stream::Update;
 
 use crate::applications::batches::{self, Content};
@@ -23,10 +24,10 @@ pub struct Backups {
 }
 
 /// The state when a backup began.
-pub struct Promise {
+struct Promise {
     ends: BTreeMap<GroupId, i64>,
-    pub group_offset: i64,
-    pub volume_writes: u64,
+    group_offset: i64,
+    volume_writes: u64,
 }
 
 #[derive(Default)]
@@ -75,10 +76,10 @@ impl Backups {
         }
     }
 
-    /// The clients' volume is created anew, so a backup that is under way may get either one.
-    pub fn volume_deleted(&mut self) {
+    /// The clients' volume is created anew, so a backup that is running since `job_began` may get either one.
+    pub fn volume_deleted(&mut self, job_began: Option<Wall>) {
         self.volume_writes = 0;
-        for promise in self.promises.values_mut() {
+        if let Some(promise) = job_began.and_then(|began| self.promises.get_mut(&began.0)) {
             promise.volume_writes = 0;
         }
     }
@@ -89,20 +90,68 @@ impl Backups {
         self.promises.entry(at.0).or_insert(promise);
     }
 
-    /// # Errors
-    /// If no job began at that time.
-    pub fn promise(&self, created_ms: i64) -> Result<&Promise, String> {
+    fn promise(&self, created_ms: i64) -> Result<&Promise, String> {
         self.promises.get(&created_ms).ok_or_else(|| format!("a backup is dated {created_ms}, when none began"))
     }
 
-    /// Compares a restored partition with its original. Returns the number of its records.
+    /// Compares a restored topic with its original. `copies` has seen the cluster with the restored topic.
     ///
     /// # Errors
     /// If they differ.
-    pub fn compare(&self, created_ms: i64, original: GroupId, restored: GroupId) -> Result<usize, String> {
+    pub fn compare_topic(
+        &self,
+        created_ms: i64,
+        original: &TopicRecord,
+        copies: &Backups,
+        restored: &TopicRecord,
+    ) -> Result<(), String> {
+        if original.partitions.len() != restored.partitions.len() {
+            return Err(format!("{} is restored with {} partitions", original.name, restored.partitions.len()));
+        }
+        for (original, restored) in original.partitions.iter().zip(&restored.partitions) {
+            self.compare_partition(created_ms, *original, copies, *restored)?;
+        }
+        Ok(())
+    }
+
+    /// Judges the restored offset of the clients' group. The group commits an offset after writing the record there, as a
+    /// pipeline commits after its output, so a restore must have that record.
+    ///
+    /// # Errors
+    /// If the group would repeat more than it had to, or skip something.
+    pub fn compare_offset(&self, created_ms: i64, offset: i64, restored: GroupId) -> Result<(), String> {
+        let promised = self.promise(created_ms)?.group_offset;
+        if offset < promised {
+            return Err(format!("the consumer group is restored at offset {offset}, and was at {promised}"));
+        }
+        if offset > 0 && !self.logs.get(&restored).is_some_and(|log| log.records.contains_key(&offset)) {
+            return Err(format!("the consumer group is restored at offset {offset}, without the record there"));
+        }
+        Ok(())
+    }
+
+    /// Judges the number of the last write in a restored volume. It is `None` if the file is damaged or missing.
+    ///
+    /// # Errors
+    /// If a write is lost.
+    pub fn compare_volume(&self, created_ms: i64, writes: Option<u64>) -> Result<(), String> {
+        let promised = self.promise(created_ms)?.volume_writes;
+        if writes.is_none_or(|writes| writes < promised) {
+            return Err(format!("the restored volume has write {writes:?}, and the original had {promised}"));
+        }
+        Ok(())
+    }
+
+    fn compare_partition(
+        &self,
+        created_ms: i64,
+        original: GroupId,
+        copies: &Backups,
+        restored: GroupId,
+    ) -> Result<(), String> {
         let empty = Log::default();
         let source = self.logs.get(&original).unwrap_or(&empty);
-        let copy = self.logs.get(&restored).unwrap_or(&empty);
+        let copy = copies.logs.get(&restored).unwrap_or(&empty);
         let promised_end = self.promise(created_ms)?.ends.get(&original).copied().unwrap_or(0);
         for (offset, record) in &copy.records {
             if !source.records.get(offset).is_some_and(|it| it.value == record.value && it.committed_at.is_some()) {
@@ -121,6 +170,6 @@ impl Backups {
                 ));
             }
         }
-        Ok(copy.records.len())
+        Ok(())
     }
 }

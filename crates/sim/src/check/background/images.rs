@@ -10,8 +10,11 @@ pub const KEPT: &str = "an image in use is never deleted";
 #[derive(Default)]
 pub struct Images {
     in_use: BTreeSet<String>,
-    /// Digests that went out of use. A restore can bring one back while a node is about to remove its file.
+    /// Digests that went out of use. A node may still remove its file after a restore has brought one back, so the
+    /// client that restores checks those.
     released: BTreeSet<String>,
+    /// Digests of which a fault has damaged a file. All their copies may be gone.
+    pub damaged: BTreeSet<String>,
 }
 
 impl Images {

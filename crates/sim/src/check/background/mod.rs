@@ -5,6 +5,7 @@ pub mod alerts;
 pub mod backups;
 pub mod holders;
 pub mod images;
+pub mod tables;
 pub mod webhooks;
 
 pub use alerts::Alerts;

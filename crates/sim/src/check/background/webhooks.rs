@@ -16,7 +16,7 @@ pub struct Webhooks {
 }
 
 struct Receiver {
-    /// The sequence of the event that announces its webhook. It always gets that one.
+    /// The sequence of its first event. If that announces its webhook, it always gets it.
     first: u64,
     /// It wants only the events whose names begin so.
     subject: String,
@@ -42,7 +42,7 @@ impl Webhooks {
     pub fn first_missing(&self, url: &str) -> Option<u64> {
         let receiver = self.receivers.get(url)?;
         let is_wanted = |sequence: u64, event: &Value| {
-            sequence == receiver.first
+            sequence == receiver.first && event["event"] == "webhook.created"
                 || event["event"].as_str().is_some_and(|name| name.starts_with(&receiver.subject))
         };
         self.events
