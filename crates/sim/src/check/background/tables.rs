@@ -20,7 +20,8 @@ fn rows(state: &Metadata) -> BTreeMap<String, String> {
     for (entity, quotas) in &state.quotas {
         rows.insert(format!("quotas of {entity:?}"), format!("{quotas:?}"));
     }
-    for (name, topic) in state.topics.iter().filter(|(name, _)| state.own_topic(name).is_none()) {
+    let is_reserved = |name: &str| ["muster.", "vm.", "__"].iter().any(|prefix| name.starts_with(prefix));
+    for (name, topic) in state.topics.iter().filter(|(name, _)| !is_reserved(name)) {
         rows.insert(format!("topic {name}"), format!("{} partitions", topic.partitions.len()));
     }
     for authority in &state.authorities {
