@@ -98,6 +98,23 @@ pub fn decode(data: &[u8]) -> Result<Decoded, String> {
 /// # Errors
 /// What is wrong with it.
 pub fn decode_with_gap(data: &[u8]) -> Result<Decoded, String> {
+    let mut decoded = decode_header(data)?;
+    let mut at = Reader { data: &data[HEADER - 4..] };
+    let count = i32::from_be_bytes(at.take("count")?);
+    for index in 0..count {
+        decoded.values.push(at.record(i64::from(index))?);
+    }
+    if !at.data.is_empty() {
+        return Err(format!("{} bytes after the last record", at.data.len()));
+    }
+    Ok(decoded)
+}
+
+/// Checks the header and the checksum of a batch, and reads no records. It accepts compacted batches too.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn decode_header(data: &[u8]) -> Result<Decoded, String> {
     let mut at = Reader { data };
     let base_offset = i64::from_be_bytes(at.take("base offset")?);
     let length = i32::from_be_bytes(at.take("length")?);
@@ -123,14 +140,7 @@ pub fn decode_with_gap(data: &[u8]) -> Result<Decoded, String> {
     if count > last_delta + 1 {
         return Err(format!("{count} records, last offset delta {last_delta}"));
     }
-    let mut values = Vec::new();
-    for index in 0..count {
-        values.push(at.record(i64::from(index))?);
-    }
-    if !at.data.is_empty() {
-        return Err(format!("{} bytes after the last record", at.data.len()));
-    }
-    Ok(Decoded { base_offset, last_offset: base_offset + i64::from(last_delta), leader_epoch, values })
+    Ok(Decoded { base_offset, last_offset: base_offset + i64::from(last_delta), leader_epoch, values: Vec::new() })
 }
 
 struct Reader<'a> {

@@ -49,7 +49,7 @@ struct Log {
     /// The last value of each producer that keeps order.
     last_values: BTreeMap<u64, u64>,
     unique: bool,
-    /// A restore has written it.
+    /// A restore has filled it. Only the checker of backups reads the records of batches with gaps.
     has_gaps: bool,
     /// Values of requests that were refused: nothing was written, said the answer.
     refused: BTreeSet<u64>,
@@ -394,8 +394,11 @@ impl Log {
         if base != self.end {
             return Err(format!("a batch at offset {base} lies inside another one (the log ends at {})", self.end));
         }
-        let decode = if self.has_gaps { records::decode_with_gap } else { records::decode };
-        let decoded = decode(&batch.data).map_err(|why| format!("the batch at offset {base}: {why}"))?;
+        let mut decoded = records::decode(&batch.data);
+        if self.has_gaps {
+            decoded = decoded.or_else(|_| records::decode_header(&batch.data));
+        }
+        let decoded = decoded.map_err(|why| format!("the batch at offset {base}: {why}"))?;
         let said = (base, batch.last_offset, batch.leader_epoch);
         if (decoded.base_offset, decoded.last_offset, decoded.leader_epoch) != said {
             return Err(format!("the batch at offset {base} says of itself {decoded:?}, the node says {said:?}"));

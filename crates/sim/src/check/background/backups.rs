@@ -50,7 +50,7 @@ impl Backups {
         let log = self.logs.entry(group).or_default();
         log.start = log.start.max(update.log_start_offset);
         for committed in &update.committed {
-            // The checker of partitions reports batches that cannot be read.
+            // Restored compacted topics cannot be read, and are not compared. In any other topic, the records count as missing.
             let Ok(batch) = batches::decode(&committed.data) else { continue };
             if batch.base_offset < log.end {
                 continue;
