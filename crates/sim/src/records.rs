@@ -83,7 +83,7 @@ pub struct Decoded {
 /// Reads one whole batch and checks it.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes the first defect of the batch.
 pub fn decode(data: &[u8]) -> Result<Decoded, String> {
     let decoded = decode_with_gap(data)?;
     let last_delta = decoded.last_offset - decoded.base_offset;
@@ -96,7 +96,7 @@ pub fn decode(data: &[u8]) -> Result<Decoded, String> {
 /// The same for a batch that may cover offsets behind its last record, as a restore writes it.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes the first defect of the batch.
 pub fn decode_with_gap(data: &[u8]) -> Result<Decoded, String> {
     let mut decoded = decode_header(data)?;
     let mut at = Reader { data: &data[HEADER - 4..] };
@@ -113,7 +113,7 @@ pub fn decode_with_gap(data: &[u8]) -> Result<Decoded, String> {
 /// Checks the header and the checksum of a batch, and reads no records. It accepts compacted batches too.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes the first defect of the batch.
 pub fn decode_header(data: &[u8]) -> Result<Decoded, String> {
     let mut at = Reader { data };
     let base_offset = i64::from_be_bytes(at.take("base offset")?);

@@ -12,7 +12,7 @@ use workers::{Failure, Result};
 use crate::background::outside::Shared;
 use crate::check::background::images;
 
-/// A machine's files and health. A machine that is set up anew is another host.
+/// A machine's files and health. A reinstalled machine joins as a new node, and so is a new host.
 #[derive(Default)]
 pub struct Host {
     pub images: BTreeMap<String, SparseFile>,

@@ -76,7 +76,7 @@ impl Backups {
         }
     }
 
-    /// The clients' volume is created anew, so a backup that is running since `job_began` may get either one.
+    /// The clients replace their deleted volume. The backup that began at `job_began` may save the old or the new one.
     pub fn volume_deleted(&mut self, job_began: Option<Wall>) {
         self.volume_writes = 0;
         if let Some(promise) = job_began.and_then(|began| self.promises.get_mut(&began.0)) {
