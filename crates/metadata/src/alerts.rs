@@ -5,7 +5,7 @@ use base::{NodeId, Wall};
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
-use crate::apply::Context;
+use crate::apply::{Applied, Context};
 use crate::{CommandResult, Metadata};
 
 /// What tells one alert from another.
@@ -20,8 +20,9 @@ pub struct AlertKey {
 }
 
 /// How urgent an alert is.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Encode, Decode, strum::IntoStaticStr)]
 #[cbor(index_only)]
+#[strum(serialize_all = "lowercase")]
 pub enum AlertSeverity {
     #[default]
     #[n(0)]
@@ -34,10 +35,7 @@ impl AlertSeverity {
     /// As people and programs see it.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            AlertSeverity::Warning => "warning",
-            AlertSeverity::Critical => "critical",
-        }
+        self.into()
     }
 }
 
@@ -86,7 +84,7 @@ impl Metadata {
             || planted(Plant::AlertRaisedAgain)
     }
 
-    pub(crate) fn change_alert(&mut self, context: Context, change: &AlertChange) -> CommandResult {
+    pub(crate) fn change_alert(&mut self, context: Context, change: &AlertChange) -> Applied {
         match change {
             AlertChange::Raise(alert) if self.is_new_alert(alert) => {
                 let Alert { key, severity, summary, remedy, .. } = &**alert;
@@ -109,6 +107,6 @@ impl Metadata {
                 }
             }
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

@@ -17,8 +17,33 @@ pub(crate) struct Context<'a> {
     pub silent: &'a [NodeId],
 }
 
-pub(crate) fn refuse(code: ErrorCode, message: impl Into<String>) -> CommandResult {
-    CommandResult::Refused { code, message: message.into() }
+/// Why a command is refused. Code and text become part of the replicated state, as [`CommandResult::Refused`].
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, derive_more::From)]
+#[error("{message}")]
+pub struct Refusal {
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+/// The outcome of a command. `Ok` never holds [`CommandResult::Refused`].
+pub(crate) type Applied = Result<CommandResult, Refusal>;
+
+impl From<Refusal> for CommandResult {
+    fn from(refusal: Refusal) -> CommandResult {
+        CommandResult::Refused { code: refusal.code, message: refusal.message }
+    }
+}
+
+pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal { code, message: message.into() })
+}
+
+pub(crate) fn invalid(reason: impl ToString) -> Refusal {
+    Refusal { code: ErrorCode::InvalidArgument, message: reason.to_string() }
+}
+
+pub(crate) fn not_found(message: String) -> Refusal {
+    Refusal { code: ErrorCode::NotFound, message }
 }
 
 impl Metadata {
@@ -34,7 +59,7 @@ impl Metadata {
 
         let result = self.apply_in_session(Context { index, now: envelope.wall, silent: &envelope.silent }, envelope);
 
-        assert!(self.next.is_at_least(ids_before), "ids are never reused");
+        assert_eq!(self.next.first_below(ids_before), None, "ids are never reused");
         assert!(self.cluster_version >= version_before, "the cluster version never falls");
         assert!(self.revision_base >= revision_base_before, "revisions are fencing tokens, and never go back");
         assert!(self.outbox_next >= outbox_next_before, "the sequences of events are never reused");
@@ -44,15 +69,17 @@ impl Metadata {
     fn apply_in_session(&mut self, context: Context, envelope: &CommandEnvelope) -> CommandResult {
         // No leader proposes a command before its version is active, so this refusal is only a safeguard.
         if let Some(reason) = self.too_early(envelope.version.max(envelope.command.since())) {
-            return refuse(ErrorCode::UnsupportedVersion, reason);
+            return CommandResult::Refused { code: ErrorCode::UnsupportedVersion, message: reason };
         }
         let Some(origin) = envelope.origin else {
-            return self.dispatch(context, &envelope.command);
+            return self.dispatch(context, &envelope.command).unwrap_or_else(CommandResult::from);
         };
-        if let Err(known) = self.begin_in_session(origin) {
-            return known;
+        match self.begin_in_session(origin) {
+            Ok(None) => {}
+            Ok(Some(known)) => return known,
+            Err(refusal) => return refusal.into(),
         }
-        let result = self.dispatch(context, &envelope.command);
+        let result = self.dispatch(context, &envelope.command).unwrap_or_else(CommandResult::from);
         self.end_in_session(origin, result.clone());
         result
     }
@@ -62,7 +89,7 @@ impl Metadata {
         self.applied = index;
     }
 
-    pub(crate) fn dispatch(&mut self, context: Context, command: &Command) -> CommandResult {
+    pub(crate) fn dispatch(&mut self, context: Context, command: &Command) -> Applied {
         match command {
             Command::OpenSession { node, incarnation } => self.open_session(*node, *incarnation),
             Command::AdmitNode { token_id, secret, member } => self.admit_node(context, *token_id, secret, member),
@@ -74,9 +101,7 @@ impl Metadata {
             Command::ChangeAccess { change } => self.change_access(context, change),
             Command::RevokeToken { token_id } => self.revoke_token(*token_id),
             Command::CreateTopic { name, topic_id, partitions, replication_factor, config } => {
-                if let Err(reason) = self.check_new_name(name) {
-                    return refuse(ErrorCode::InvalidArgument, reason);
-                }
+                self.check_new_name(name).map_err(invalid)?;
                 self.create_topic(context, name, *topic_id, *partitions, *replication_factor, config)
             }
             Command::ConfigureTopic { name, changes, replace } => {
@@ -90,7 +115,7 @@ impl Metadata {
             Command::StartAudit => self.start_audit(context),
             Command::DeleteTopic { name } => self.delete_topic(context, name),
             Command::CreateAssignedTopic { name, topic_id, assignments, config } => {
-                self.create_assigned_topic(context, (name, *topic_id), assignments, config)
+                self.create_assigned_topic(context, name, *topic_id, assignments, config)
             }
             Command::GrowAssignedTopic { name, partitions, assignments } => {
                 self.grow_assigned_topic(context, name, *partitions, assignments)
@@ -129,11 +154,14 @@ impl Metadata {
                 self.set_scram_credentials(context, user, set, remove)
             }
             Command::SetQuotas { entity, changes } => self.set_quotas(entity, changes),
-            Command::TrimOutbox { through } => self.trim_outbox(*through),
+            Command::TrimOutbox { through } => {
+                self.trim_outbox(*through);
+                Ok(CommandResult::Done)
+            }
             Command::PutKey { key, value, expect, life } => self.put_key(context, key, value, expect.as_ref(), *life),
             Command::DeleteKeys { key, prefix: false, expect } => self.delete_key(context, key, expect.as_ref()),
             Command::DeleteKeys { key, prefix: true, .. } => self.delete_prefix(context, key),
-            Command::ChangeSchemas { seen, change } => self.schemas.apply(*seen, change),
+            Command::ChangeSchemas { seen, change } => self.schemas.try_apply(*seen, change),
             Command::ChangeImages { change } => self.change_images(change),
             Command::ChangeVolume { name, change } => self.change_volume(context, name, change),
             Command::FinishVolumeTask { name, task, failure } => self.finish_volume_task(context, name, *task, failure),

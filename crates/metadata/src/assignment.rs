@@ -7,7 +7,7 @@ use base::{ErrorCode, GroupId, NodeId, TopicId};
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, invalid, not_found, refuse};
 use crate::{CommandResult, Metadata, PartitionRecord, ReplicaPlan, ReplicaRecord};
 
 /// Where the replicas of a partition belong.
@@ -54,7 +54,7 @@ impl PartitionRecord {
         target.iter().copied().chain(others).collect()
     }
 
-    fn replica_on(&self, node: NodeId) -> Option<&ReplicaRecord> {
+    pub(crate) fn replica_on(&self, node: NodeId) -> Option<&ReplicaRecord> {
         self.replicas.iter().find(|replica| replica.node == node)
     }
 
@@ -169,15 +169,15 @@ impl Metadata {
         ReplicaPlan { voters: meanwhile.max(target - blocked), keep, spare, missing, blocked }
     }
 
-    pub(crate) fn reassign(&mut self, context: Context, group: GroupId, wanted: &Reassignment) -> CommandResult {
+    pub(crate) fn reassign(&mut self, context: Context, group: GroupId, wanted: &Reassignment) -> Applied {
         let Some(mut partition) = self.partitions.get(&group).filter(|it| it.coordinates.is_none()).cloned() else {
             return refuse(ErrorCode::NotFound, "the partition was deleted");
         };
         partition.assignment = match (wanted, &partition.assignment) {
-            (Reassignment::To(nodes), _) => match self.check_assignment(Some(&partition), nodes) {
-                Ok(()) => Some(partition.assigned_to(nodes.clone())),
-                Err(error) => return refuse(ErrorCode::InvalidArgument, error.to_string()),
-            },
+            (Reassignment::To(nodes), _) => {
+                self.check_assignment(Some(&partition), nodes).map_err(invalid)?;
+                Some(partition.assigned_to(nodes.clone()))
+            }
             (Reassignment::Cancel, Some(Assignment { previous: Some(nodes), was_automatic, .. })) => {
                 Some(Assignment { nodes: nodes.clone(), previous: None, was_automatic: *was_automatic })
             }
@@ -193,7 +193,7 @@ impl Metadata {
         self.publish(context, topic, event);
         self.partitions.insert(group, partition);
         self.settle_assignment(group);
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     /// What a node can hold has changed, so reassignments may have nothing left to wait for.
@@ -235,23 +235,18 @@ impl Metadata {
     pub(crate) fn create_assigned_topic(
         &mut self,
         context: Context,
-        (name, topic_id): (&str, TopicId),
+        name: &str,
+        topic_id: TopicId,
         assignments: &[Vec<NodeId>],
         config: &[(String, String)],
-    ) -> CommandResult {
+    ) -> Applied {
         let factor = assignments.first().map_or(0, Vec::len);
-        if let Err(reason) = self.check_new_name(name) {
-            return refuse(ErrorCode::InvalidArgument, reason);
-        }
-        if let Err(error) = self.check_assignments(assignments, factor) {
-            return refuse(ErrorCode::InvalidArgument, error.to_string());
-        }
+        self.check_new_name(name).map_err(invalid)?;
+        self.check_assignments(assignments, factor).map_err(invalid)?;
         let partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);
-        let result = self.create_topic(context, name, topic_id, partitions, u16::try_from(factor).ok(), config);
-        if matches!(result, CommandResult::TopicCreated { .. }) {
-            self.place_newest(context, name, assignments);
-        }
-        result
+        let result = self.create_topic(context, name, topic_id, partitions, u16::try_from(factor).ok(), config)?;
+        self.place_newest(context, name, assignments);
+        Ok(result)
     }
 
     pub(crate) fn grow_assigned_topic(
@@ -260,21 +255,15 @@ impl Metadata {
         name: &str,
         partitions: u32,
         assignments: &[Vec<NodeId>],
-    ) -> CommandResult {
-        let Some(topic) = self.topics.get(name) else {
-            return refuse(ErrorCode::NotFound, format!("topic {name} was deleted"));
-        };
+    ) -> Applied {
+        let topic = self.topics.get(name).ok_or_else(|| not_found(format!("topic {name} was deleted")))?;
         if topic.partitions.len() + assignments.len() != partitions as usize {
             return refuse(ErrorCode::InvalidArgument, format!("the partition count of {name} has changed"));
         }
-        if let Err(error) = assignments.iter().try_for_each(|nodes| self.check_assignment(None, nodes)) {
-            return refuse(ErrorCode::InvalidArgument, error.to_string());
-        }
-        let result = self.grow_topic(context, name, partitions, topic.replication_factor);
-        if result == CommandResult::Done {
-            self.place_newest(context, name, assignments);
-        }
-        result
+        assignments.iter().try_for_each(|nodes| self.check_assignment(None, nodes)).map_err(invalid)?;
+        self.grow_topic(context, name, partitions, topic.replication_factor)?;
+        self.place_newest(context, name, assignments);
+        Ok(CommandResult::Done)
     }
 
     /// Gives the partitions that this command has created their assigned replicas. Silent nodes get theirs later, so that

@@ -5,7 +5,7 @@
 use auth::{AccessMode, AuditPartition};
 use base::{ErrorCode, GroupId};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, refuse};
 use crate::{CommandResult, Metadata, OwnTopic, free_topic_name};
 
 /// The topic that changes and refusals are written to.
@@ -58,14 +58,16 @@ impl Metadata {
         })
     }
 
-    pub(crate) fn start_audit(&mut self, context: Context) -> CommandResult {
-        if let Err(reason) = self.check_audit_name() {
-            return refuse(ErrorCode::FailedPrecondition, reason);
+    pub(crate) fn require_audit_name(&self) -> Result<(), Refusal> {
+        self.check_audit_name().or_else(|reason| refuse(ErrorCode::FailedPrecondition, reason))
+    }
+
+    pub(crate) fn start_audit(&mut self, context: Context) -> Applied {
+        self.require_audit_name()?;
+        if !self.audit_started {
+            self.audit_started = true;
+            self.ensure_own_topic(context, AUDIT_TOPIC, AuditPartition::ALL.len() as u32);
         }
-        if !std::mem::replace(&mut self.audit_started, true) {
-            let (id, partitions) = (self.derived_topic_id(context.index), AuditPartition::ALL.len() as u32);
-            self.create_topic(context, AUDIT_TOPIC, id, partitions, None, &[]);
-        }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

@@ -4,7 +4,7 @@ use auth::Sealed;
 use base::{ErrorCode, Wall};
 use minicbor::{Decode, Encode};
 
-use crate::apply::refuse;
+use crate::apply::{Applied, refuse};
 use crate::{CommandResult, Metadata};
 
 /// A certificate authority.
@@ -34,7 +34,7 @@ pub enum AuthorityChange {
 }
 
 impl Metadata {
-    pub(crate) fn change_authority(&mut self, change: &AuthorityChange) -> CommandResult {
+    pub(crate) fn change_authority(&mut self, change: &AuthorityChange) -> Applied {
         let refused = |message| refuse(ErrorCode::FailedPrecondition, message);
         match (change, self.authorities.len()) {
             (AuthorityChange::Create(new), 0) | (AuthorityChange::Prepare(new), 1) => {
@@ -48,7 +48,7 @@ impl Metadata {
             }
             (AuthorityChange::Finish, _) => return refused("there is no new authority: run `muster tls rotate` first"),
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
             (Prepare(record(5)), false, &[2, 4]),
             (Finish, true, &[4]),
         ] {
-            assert_eq!(metadata.change_authority(&change) == CommandResult::Done, done, "{change:?}");
+            assert_eq!(metadata.change_authority(&change) == Ok(CommandResult::Done), done, "{change:?}");
             assert_eq!(metadata.authorities.iter().map(|it| it.created.0).collect::<Vec<_>>(), after);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::{ErrorCode, NodeId};
 use stream::topic::ThrottleSide;
 
-use crate::apply::refuse;
+use crate::apply::{Applied, refuse};
 use crate::{CommandResult, Metadata, PartitionRecord};
 
 /// Values by Kafka's names for them.
@@ -25,11 +25,7 @@ impl Metadata {
         side.lists(&self.topics.get(&partition.topic)?.config, partition.partition, node).then_some(rate)
     }
 
-    pub(crate) fn configure_broker(
-        &mut self,
-        node: Option<NodeId>,
-        changes: &[(String, Option<u64>)],
-    ) -> CommandResult {
+    pub(crate) fn configure_broker(&mut self, node: Option<NodeId>, changes: &[(String, Option<u64>)]) -> Applied {
         if let Some(node) = node.filter(|node| !self.nodes.contains_key(node)) {
             return refuse(ErrorCode::InvalidArgument, format!("node {node} is not a member"));
         }
@@ -43,6 +39,6 @@ impl Metadata {
         if !settings.is_empty() {
             self.broker_settings.insert(node, settings);
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

@@ -8,12 +8,12 @@ mod table;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use base::{ErrorCode, GroupId};
+use base::GroupId;
 use serde_json::json;
 use stream::topic::{self, Setting};
 
 pub use self::table::*;
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, invalid};
 use crate::{CommandResult, Metadata, TopicRecord};
 
 fn needs_more_nodes(key: &str, value: &str, nodes: u64) -> bool {
@@ -119,14 +119,8 @@ impl Metadata {
         Ok(())
     }
 
-    pub(crate) fn configure_cluster(
-        &mut self,
-        context: Context,
-        changes: &[(String, Option<String>)],
-    ) -> CommandResult {
-        if let Err(reason) = self.check_cluster_changes(changes) {
-            return refuse(ErrorCode::InvalidArgument, reason);
-        }
+    pub(crate) fn configure_cluster(&mut self, context: Context, changes: &[(String, Option<String>)]) -> Applied {
+        self.check_cluster_changes(changes).map_err(invalid)?;
         let mut changed = BTreeMap::new();
         for (key, value) in changes {
             let before = match value {
@@ -140,7 +134,7 @@ impl Metadata {
         if !changed.is_empty() {
             self.publish(context, "cluster", json!({ "event": "cluster.configured", "config": changed }));
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }
 

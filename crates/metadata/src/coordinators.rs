@@ -1,11 +1,10 @@
 //! Where consumer groups and transactions are coordinated: partitions of no topic, each with the state of some of them.
 
-use base::ErrorCode;
-use base::GroupId;
 use base::limits::{ELASTIC_REPLICATION_FACTOR, TOPIC_PARTITIONS_MAX};
+use base::{ErrorCode, GroupId};
 use minicbor::{Decode, Encode};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, refuse};
 use crate::{CommandResult, Metadata};
 
 /// What a group of replicas coordinates.
@@ -40,14 +39,9 @@ impl Metadata {
         groups.get(hash % groups.len().max(1)).copied()
     }
 
-    pub(crate) fn create_coordinators(
-        &mut self,
-        context: Context,
-        kind: CoordinatorKind,
-        partitions: u32,
-    ) -> CommandResult {
+    pub(crate) fn create_coordinators(&mut self, context: Context, kind: CoordinatorKind, partitions: u32) -> Applied {
         if self.coordinators.contains_key(&kind) {
-            return CommandResult::Done;
+            return Ok(CommandResult::Done);
         }
         if !(1..=TOPIC_PARTITIONS_MAX).contains(&partitions) {
             return refuse(ErrorCode::InvalidArgument, format!("{partitions} partitions of coordinators"));
@@ -56,6 +50,6 @@ impl Metadata {
         let partition = |number| self.create_partition(context, (kind.as_str(), Some(kind)), number, factor);
         let groups = (0..partitions).map(partition).collect();
         self.coordinators.insert(kind, groups);
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use base::NodeId;
+use itertools::Itertools;
 
-use crate::{Metadata, NodeLifecycle, NodeRecord, PartitionRecord};
+use crate::{Metadata, NodeRecord, PartitionRecord};
 
 /// The label that names a node's failure domain: a rack, a room, a site; whatever loses power or network as a whole.
 pub const ZONE_LABEL: &str = "zone";
@@ -36,10 +37,8 @@ impl NodeRecord {
 /// better over the domains. So whoever comes first stays in, and what is spread well is not changed.
 #[must_use]
 pub fn spread<T: Copy, D: Ord + Copy>(candidates: &[(T, D)], count: usize) -> Vec<T> {
-    let (mut chosen, mut others) = (candidates.to_vec(), Vec::new());
-    if candidates.len() > count {
-        others = chosen.split_off(count);
-    }
+    let mut chosen = candidates.to_vec();
+    let mut others = chosen.split_off(count.min(candidates.len()));
     loop {
         let mut load: BTreeMap<D, usize> = BTreeMap::new();
         chosen.iter().for_each(|(_, domain)| *load.entry(*domain).or_default() += 1);
@@ -62,9 +61,7 @@ pub fn spread<T: Copy, D: Ord + Copy>(candidates: &[(T, D)], count: usize) -> Ve
 pub fn crowding<D: Ord>(domains: impl IntoIterator<Item = D>) -> Vec<usize> {
     let mut load: BTreeMap<D, usize> = BTreeMap::new();
     domains.into_iter().for_each(|domain| *load.entry(domain).or_default() += 1);
-    let mut counts: Vec<usize> = load.into_values().collect();
-    counts.sort_unstable_by(|one, other| other.cmp(one));
-    counts
+    load.into_values().sorted().rev().collect()
 }
 
 impl Metadata {
@@ -86,9 +83,8 @@ impl Metadata {
     #[must_use]
     pub fn spreads_better_on(&self, partition: &PartitionRecord, node: NodeId) -> bool {
         let replicas = &partition.replicas;
-        let takes = self.nodes.get(&node).is_some_and(|record| record.lifecycle == NodeLifecycle::Active);
         let settled = replicas.iter().all(|r| r.voter && !r.retired && self.holds(r.node));
-        if !takes || !settled || replicas.len() != self.replica_target(partition) {
+        if !self.takes_replicas(node) || !settled || replicas.len() != self.replica_target(partition) {
             return false;
         }
         if partition.assignment.is_some() || replicas.iter().any(|r| r.node == node) {

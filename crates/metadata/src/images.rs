@@ -9,7 +9,7 @@ use base::{ErrorCode, NodeId, Wall, hash64};
 use compute::{ImageRef, VmRecord};
 use minicbor::{Decode, Encode};
 
-use crate::apply::refuse;
+use crate::apply::{Applied, invalid, not_found, refuse};
 use crate::{CommandResult, Metadata, NodeLifecycle, NodeRecord};
 
 /// The image that every node builds for itself.
@@ -104,15 +104,11 @@ pub fn valid_image_name(name: &str) -> Result<(), ImageNameError> {
 }
 
 impl Metadata {
-    pub(crate) fn change_images(&mut self, change: &ImageChange) -> CommandResult {
+    pub(crate) fn change_images(&mut self, change: &ImageChange) -> Applied {
         match change {
-            ImageChange::Put { node, .. } | ImageChange::Report { node, .. } if !self.nodes.contains_key(node) => {
-                return refuse(ErrorCode::NotFound, format!("node {node} is not a member"));
-            }
             ImageChange::Put { name, record, node } => {
-                if let Err(error) = valid_image_name(name) {
-                    return refuse(ErrorCode::InvalidArgument, error.to_string());
-                }
+                self.find_node(*node)?;
+                valid_image_name(name).map_err(invalid)?;
                 if self.images.len() >= IMAGES_MAX && !self.images.contains_key(name) {
                     let message = format!("the cluster has {IMAGES_MAX} images, its maximum; delete some");
                     return refuse(ErrorCode::FailedPrecondition, message);
@@ -121,13 +117,14 @@ impl Metadata {
                 self.images.insert(name.clone(), ImageRecord::clone(record));
             }
             ImageChange::Delete { name } => {
-                if self.images.remove(name).is_none() {
-                    return refuse(ErrorCode::NotFound, format!("there is no image {name:?}"));
-                }
+                self.images.remove(name).ok_or_else(|| not_found(format!("there is no image {name:?}")))?;
             }
-            ImageChange::Report { digest, node, present } => self.set_image_copy(digest, *node, *present),
+            ImageChange::Report { digest, node, present } => {
+                self.find_node(*node)?;
+                self.set_image_copy(digest, *node, *present);
+            }
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     fn set_image_copy(&mut self, digest: &str, node: NodeId, present: bool) {

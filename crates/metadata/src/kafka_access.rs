@@ -6,7 +6,7 @@ use auth::limits::ACLS_MAX;
 use auth::scram::{ScramCredential, ScramMechanism};
 use base::ErrorCode;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, invalid, refuse};
 use crate::{AUDIT_TOPIC, CommandResult, Metadata, UserChange, topic_right};
 
 /// What one Kafka client may do at one moment.
@@ -58,22 +58,20 @@ impl Metadata {
         KafkaRights { login: subject.map(|subject| (subject, self.acls.clone())), audit_started: self.audit_started }
     }
 
-    pub(crate) fn create_acls(&mut self, new: &[Acl]) -> CommandResult {
-        if let Err(error) = new.iter().try_for_each(Acl::check) {
-            return refuse(ErrorCode::InvalidArgument, error.to_string());
-        }
+    pub(crate) fn create_acls(&mut self, new: &[Acl]) -> Applied {
+        new.iter().try_for_each(Acl::check).map_err(invalid)?;
         let mut acls = self.acls.clone();
         new.iter().for_each(|acl| acls.insert(acl));
         if acls.count() > ACLS_MAX {
             return refuse(ErrorCode::TooLarge, format!("there can be at most {ACLS_MAX} ACLs: use prefixes or roles"));
         }
         self.acls = acls;
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
-    pub(crate) fn delete_acls(&mut self, acls: &[Acl]) -> CommandResult {
+    pub(crate) fn delete_acls(&mut self, acls: &[Acl]) -> Applied {
         acls.iter().for_each(|acl| self.acls.remove(acl));
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     pub(crate) fn set_scram_credentials(
@@ -82,7 +80,7 @@ impl Metadata {
         name: &str,
         set: &[ScramCredential],
         remove: &[ScramMechanism],
-    ) -> CommandResult {
+    ) -> Applied {
         let user = self.access.users.get(name);
         let mut password = user.map(|user| user.password.clone()).unwrap_or_default();
         if let Some(missing) = remove.iter().find(|mechanism| password.get(**mechanism).is_none()) {
@@ -90,10 +88,10 @@ impl Metadata {
         }
         remove.iter().for_each(|mechanism| password.remove(*mechanism));
         set.iter().for_each(|credential| password.set(credential.clone()));
-        let changed = match user {
-            Some(_) => self.access.change_user(context.now, name, &UserChange::SetPassword(password, None)),
-            None => self.access.create_user(context, name, &[], &password),
-        };
-        changed.map_or_else(|(code, message)| refuse(code, message), |()| CommandResult::Done)
+        match user {
+            Some(_) => self.access.change_user(context.now, name, &UserChange::SetPassword(password, None))?,
+            None => self.access.create_user(context, name, &[], &password)?,
+        }
+        Ok(CommandResult::Done)
     }
 }

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use minicbor::{Decode, Encode};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, invalid, not_found, refuse};
 use crate::limits::{
     KV_BYTES_MAX, KV_HISTORY_CHANGES_MAX, KV_KEY_BYTES_MAX, KV_KEYS_AT_ONCE_MAX, KV_RECORD_BYTES, LEASE_TTL_MAX,
     LEASE_TTL_MIN, LEASES_MAX,
@@ -195,7 +195,7 @@ impl KvStore {
         self.leased.get(&lease).into_iter().flatten()
     }
 
-    fn check(&self, key: &str, expect: Option<&KeyExpect>) -> Result<(), CommandResult> {
+    fn check(&self, key: &str, expect: Option<&KeyExpect>) -> Result<(), Refusal> {
         let Some(expect) = expect else { return Ok(()) };
         let known = self.key(key);
         let fits = match (expect, known) {
@@ -216,7 +216,7 @@ impl KvStore {
             KeyExpect::Revision(revision) => format!("was expected at revision {revision}"),
             KeyExpect::Value(_) => "was expected with another value".to_owned(),
         };
-        Err(refuse(ErrorCode::FailedPrecondition, format!("key {key:?} {is}, and {wanted}")))
+        refuse(ErrorCode::FailedPrecondition, format!("key {key:?} {is}, and {wanted}"))
     }
 
     /// Binds a key to a lease, or looses it; a lease made for the key alone ends with the bond.
@@ -249,12 +249,16 @@ impl KvStore {
         }
     }
 
+    fn push_history(&mut self, change: KeyChange) {
+        let before = self.history.get_max().filter(|((at, _), _)| *at == change.revision);
+        let count = before.map_or(0, |((_, count), _)| count + 1);
+        self.history_bytes += change.bytes();
+        self.history.insert((change.revision, count), change);
+    }
+
     /// Puts a change into the history, and takes out what it has no room for.
     fn note(&mut self, revision: u64, key: &str, what: KeyChanged) {
-        let before = self.history.get_max().filter(|((at, _), _)| *at == revision).map(|((_, count), _)| *count);
-        let change = KeyChange { revision, key: key.to_owned(), what };
-        self.history_bytes += change.bytes();
-        self.history.insert((revision, before.map_or(0, |count| count + 1)), change);
+        self.push_history(KeyChange { revision, key: key.to_owned(), what });
         while self.history.len() > KV_HISTORY_CHANGES_MAX || self.history_bytes > KV_HISTORY_BYTES_MAX {
             let Some((at, oldest)) = self.history.get_min().map(|(at, oldest)| (*at, oldest.bytes())) else { break };
             // What is left of a revision of which something is gone does not help anybody.
@@ -290,11 +294,9 @@ impl Metadata {
         value: &Bytes,
         expect: Option<&KeyExpect>,
         life: KeyLife,
-    ) -> CommandResult {
+    ) -> Applied {
         let revision = self.revision_base + context.index;
-        if let Err(refusal) = self.may_put(key, value, expect) {
-            return refusal;
-        }
+        self.may_put(key, value, expect)?;
         let lease = match life {
             KeyLife::Lasting => None,
             KeyLife::Bound(lease) if !self.kv.leases.contains_key(&lease) => {
@@ -306,10 +308,7 @@ impl Metadata {
                 return refuse(ErrorCode::TooLarge, format!("lease {lease} holds {KV_KEYS_AT_ONCE_MAX} keys"));
             }
             KeyLife::Bound(lease) => Some(lease),
-            KeyLife::Ttl(ttl_ms) => match self.new_lease(context, ttl_ms, true) {
-                Ok(lease) => Some(lease),
-                Err(refusal) => return refusal,
-            },
+            KeyLife::Ttl(ttl_ms) => Some(self.new_lease(context, ttl_ms, true)?),
         };
         let known = self.kv.key(key);
         let (created, version, before) = match known {
@@ -321,35 +320,33 @@ impl Metadata {
         let record = KeyRecord { value: value.clone(), created, modified: revision, version, lease };
         self.kv.keys.insert(key.into(), Arc::new(record.clone()));
         self.kv.note(revision, key, KeyChanged::Put(record));
-        CommandResult::KeyPut { revision, version, lease }
+        Ok(CommandResult::KeyPut { revision, version, lease })
     }
 
-    fn may_put(&self, key: &str, value: &Bytes, expect: Option<&KeyExpect>) -> Result<(), CommandResult> {
-        valid_key(key).map_err(|error| refuse(ErrorCode::InvalidArgument, error.to_string()))?;
+    fn may_put(&self, key: &str, value: &Bytes, expect: Option<&KeyExpect>) -> Result<(), Refusal> {
+        valid_key(key).map_err(invalid)?;
         if value.len() > KV_VALUE_BYTES_MAX {
             let message = format!("a value has at most {KV_VALUE_BYTES_MAX} bytes, not {}", value.len());
-            return Err(refuse(ErrorCode::TooLarge, message));
+            return refuse(ErrorCode::TooLarge, message);
         }
         self.kv.check(key, expect)?;
         let before = self.kv.key(key).map_or(0, |known| size(key, &known.value));
         if self.kv.bytes - before + size(key, value) > KV_BYTES_MAX {
             let message = format!("the store holds {} of {KV_BYTES_MAX} bytes: delete keys first", self.kv.bytes);
-            return Err(refuse(ErrorCode::TooLarge, message));
+            return refuse(ErrorCode::TooLarge, message);
         }
         Ok(())
     }
 
-    pub(crate) fn delete_key(&mut self, context: Context, key: &str, expect: Option<&KeyExpect>) -> CommandResult {
+    pub(crate) fn delete_key(&mut self, context: Context, key: &str, expect: Option<&KeyExpect>) -> Applied {
         let revision = self.revision_base + context.index;
-        if let Err(refusal) = self.kv.check(key, expect) {
-            return refusal;
-        }
+        self.kv.check(key, expect)?;
         let count = u64::from(self.kv.keys.contains_key(key));
         self.kv.remove(revision, key, KeyChanged::Deleted);
-        CommandResult::KeysDeleted { revision, count }
+        Ok(CommandResult::KeysDeleted { revision, count })
     }
 
-    pub(crate) fn delete_prefix(&mut self, context: Context, prefix: &str) -> CommandResult {
+    pub(crate) fn delete_prefix(&mut self, context: Context, prefix: &str) -> Applied {
         let revision = self.revision_base + context.index;
         let keys: Vec<String> =
             self.kv.range(prefix, None).map(|(key, _)| key.to_owned()).take(KV_KEYS_AT_ONCE_MAX + 1).collect();
@@ -358,16 +355,16 @@ impl Metadata {
             return refuse(ErrorCode::TooLarge, message);
         }
         keys.iter().for_each(|key| self.kv.remove(revision, key, KeyChanged::Deleted));
-        CommandResult::KeysDeleted { revision, count: keys.len() as u64 }
+        Ok(CommandResult::KeysDeleted { revision, count: keys.len() as u64 })
     }
 
-    fn new_lease(&mut self, context: Context, ttl_ms: u64, own: bool) -> Result<LeaseId, CommandResult> {
+    fn new_lease(&mut self, context: Context, ttl_ms: u64, own: bool) -> Result<LeaseId, Refusal> {
         if !(LEASE_TTL_MIN.0..=LEASE_TTL_MAX.0).contains(&ttl_ms) {
             let message = format!("a lease lives {LEASE_TTL_MIN} to {LEASE_TTL_MAX}, not {ttl_ms} ms");
-            return Err(refuse(ErrorCode::InvalidArgument, message));
+            return refuse(ErrorCode::InvalidArgument, message);
         }
         if self.kv.leases.len() >= LEASES_MAX {
-            return Err(refuse(ErrorCode::Busy, format!("{LEASES_MAX} leases are held: revoke some")));
+            return refuse(ErrorCode::Busy, format!("{LEASES_MAX} leases are held: revoke some"));
         }
         self.next.lease += 1;
         let id = LeaseId(self.next.lease);
@@ -375,28 +372,22 @@ impl Metadata {
         Ok(id)
     }
 
-    pub(crate) fn grant_lease(&mut self, context: Context, ttl_ms: u64, owner: Option<String>) -> CommandResult {
-        match self.new_lease(context, ttl_ms, false) {
-            Ok(lease) => {
-                self.kv.leases[&lease].owner = owner;
-                CommandResult::LeaseGranted { lease }
-            }
-            Err(refusal) => refusal,
-        }
+    pub(crate) fn grant_lease(&mut self, context: Context, ttl_ms: u64, owner: Option<String>) -> Applied {
+        let lease = self.new_lease(context, ttl_ms, false)?;
+        self.kv.leases[&lease].owner = owner;
+        Ok(CommandResult::LeaseGranted { lease })
     }
 
-    pub(crate) fn end_lease(&mut self, context: Context, lease: LeaseId, expired: bool) -> CommandResult {
+    pub(crate) fn end_lease(&mut self, context: Context, lease: LeaseId, expired: bool) -> Applied {
         let revision = self.revision_base + context.index;
-        if self.kv.leases.remove(&lease).is_none() {
-            return refuse(ErrorCode::NotFound, no_lease(lease));
-        }
+        self.kv.leases.remove(&lease).ok_or_else(|| not_found(no_lease(lease)))?;
         if expired {
             mark(Mark::LeaseExpired);
         }
         let keys: Vec<String> = self.kv.keys_of(lease).cloned().collect();
         let what = if expired { KeyChanged::Expired } else { KeyChanged::Deleted };
         keys.iter().for_each(|key| self.kv.remove(revision, key, what.clone()));
-        CommandResult::KeysDeleted { revision, count: keys.len() as u64 }
+        Ok(CommandResult::KeysDeleted { revision, count: keys.len() as u64 })
     }
 }
 

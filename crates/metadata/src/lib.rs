@@ -54,6 +54,7 @@ mod webhooks;
 
 pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, topic_right};
 pub use alerts::{Alert, AlertChange, AlertKey, AlertRecord, AlertSeverity};
+pub use apply::Refusal;
 pub use assignment::{Assignment, AssignmentError, Reassignment};
 pub use audit::AUDIT_TOPIC;
 pub use authorities::{AuthorityChange, AuthorityRecord};

@@ -6,7 +6,7 @@ use base::{ClusterId, ErrorCode, NodeId, ReplicaId, Wall};
 use serde_json::json;
 use wire::Member;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, not_found, refuse};
 use crate::{CommandResult, EVENTS_TOPIC, Metadata, NodeLifecycle, NodeRecord};
 
 /// Whoever comes with a member's key and without its data. It may not take its place: it has forgotten how that voted.
@@ -30,7 +30,7 @@ impl Metadata {
         let node = metadata.insert_node(context, member);
         debug_assert_eq!(node, (NodeId(1), ReplicaId(1)));
         let created = metadata.create_topic(context, EVENTS_TOPIC, metadata.derived_topic_id(1), 1, None, &[]);
-        debug_assert!(matches!(created, CommandResult::TopicCreated { .. }), "{created:?}");
+        debug_assert!(created.is_ok(), "{created:?}");
         metadata
     }
 
@@ -38,6 +38,20 @@ impl Metadata {
     #[must_use]
     pub fn node_of(&self, endpoint: &base::EndpointId) -> Option<&NodeRecord> {
         self.nodes.values().find(|node| node.member.address.endpoint == *endpoint)
+    }
+
+    pub(crate) fn find_node(&self, node: NodeId) -> Result<&NodeRecord, Refusal> {
+        self.nodes.get(&node).ok_or_else(|| not_found(format!("node {node} is not a member")))
+    }
+
+    /// Refuses to place new `work`, such as "VMs", on a node that is not active.
+    pub(crate) fn check_active(&self, node: NodeId, work: &str) -> Result<(), Refusal> {
+        match self.find_node(node)?.lifecycle {
+            NodeLifecycle::Active => Ok(()),
+            other => {
+                refuse(ErrorCode::FailedPrecondition, format!("node {node} is {}: it gets no {work}", other.as_str()))
+            }
+        }
     }
 
     /// What a node is called that wants this name. It keeps the one that it has if another member is called so (an order by
@@ -62,33 +76,27 @@ impl Metadata {
         token_id: u64,
         secret: &[u8; 32],
         member: &Member,
-    ) -> CommandResult {
-        if let Some(refused) = self.misfit(member.versions) {
-            return refused;
-        }
+    ) -> Applied {
+        self.check_versions(member.versions)?;
         if let Some(known) = self.node_of(&member.address.endpoint).filter(|_| !planted(Plant::AdmittedTwice)) {
             if known.member.store != member.store && !planted(Plant::ImpostorsAdmitted) {
                 return refuse(ErrorCode::PermissionDenied, impostor(known));
             }
             // The first answer was lost: the same endpoint is the same node. No use of the token is taken.
             mark(Mark::NodeAdmittedTwice);
-            return CommandResult::NodeAdmitted { node: known.member.node, meta_replica: known.meta_replica };
+            return Ok(CommandResult::NodeAdmitted { node: known.member.node, meta_replica: known.meta_replica });
         }
         if self.nodes.len() >= NODES_MAX {
             return refuse(ErrorCode::FailedPrecondition, format!("the cluster has {NODES_MAX} nodes, its maximum"));
         }
-        if let Err(refused) = self.use_token(context.now, token_id, secret) {
-            return refused;
-        }
+        self.use_token(context.now, token_id, secret)?;
         let (node, meta_replica) = self.insert_node(context, member.clone());
         self.request_fencing(context);
-        CommandResult::NodeAdmitted { node, meta_replica }
+        Ok(CommandResult::NodeAdmitted { node, meta_replica })
     }
 
-    pub(crate) fn update_node(&mut self, context: Context, member: &Member) -> CommandResult {
-        let Some(record) = self.nodes.get(&member.node) else {
-            return refuse(ErrorCode::NotFound, format!("node {} is not a member", member.node));
-        };
+    pub(crate) fn update_node(&mut self, context: Context, member: &Member) -> Applied {
+        let record = self.find_node(member.node)?;
         if record.member.address.endpoint != member.address.endpoint {
             let message = format!("node {} has another identity: it must join anew", member.node);
             return refuse(ErrorCode::PermissionDenied, message);
@@ -99,16 +107,13 @@ impl Metadata {
         let name = self.name_of(member.node, &member.name).to_owned();
         let member = &Member { name, ..member.clone() };
         if record.member == *member {
-            return CommandResult::Done;
+            return Ok(CommandResult::Done);
         }
-        if let Some(refused) = self.misfit(member.versions) {
-            return refused;
-        }
-        let Some(record) = self.nodes.get_mut(&member.node) else { return CommandResult::Done };
-        record.member = member.clone();
+        self.check_versions(member.versions)?;
+        self.nodes[&member.node].member = member.clone();
         let event = json!({ "event": "node.updated", "node": member.node.0, "name": member.name });
         self.publish(context, &member.name, event);
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     fn insert_node(&mut self, context: Context, mut member: Member) -> (NodeId, ReplicaId) {

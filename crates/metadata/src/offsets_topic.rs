@@ -2,7 +2,7 @@
 //!
 //! It exists only after a client has asked for it. A topic that a user created under that name stays an ordinary one.
 
-use crate::apply::Context;
+use crate::apply::{Applied, Context};
 use crate::{CommandResult, Metadata, TopicRecord};
 
 /// Kafka's name of the topic.
@@ -16,9 +16,9 @@ impl Metadata {
         self.topics.get(OFFSETS_TOPIC).filter(|topic| topic.topic_id == topic_id)
     }
 
-    pub(crate) fn create_offsets_topic(&mut self, context: Context) -> CommandResult {
+    pub(crate) fn create_offsets_topic(&mut self, context: Context) -> Applied {
         if self.topics.contains_key(OFFSETS_TOPIC) {
-            return CommandResult::Done;
+            return Ok(CommandResult::Done);
         }
         let topic_id = self.derived_topic_id(context.index);
         self.offsets_topic_id = Some(topic_id);

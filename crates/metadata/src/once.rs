@@ -7,7 +7,7 @@ use base::{ErrorCode, Wall};
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, refuse};
 use crate::limits::ONCE_MAX;
 use crate::{Command, CommandResult, Metadata};
 
@@ -55,20 +55,18 @@ impl OnceTable {
 }
 
 impl Metadata {
-    pub(crate) fn apply_once(&mut self, context: Context, key: OnceKey, command: &Command) -> CommandResult {
+    pub(crate) fn apply_once(&mut self, context: Context, key: OnceKey, command: &Command) -> Applied {
         if matches!(command, Command::Once { .. }) {
             return refuse(ErrorCode::InvalidArgument, "a command that is carried out once holds another one");
         }
         self.once.forget_old(context.now);
         if let Some(known) = self.once.records.get(&key).filter(|_| !planted(Plant::OnceForgotten)) {
             mark(Mark::CommandOnceAgain);
-            return known.result.clone();
+            return Ok(known.result.clone());
         }
-        let result = self.dispatch(context, command);
         // What was refused changed nothing, and may be tried again.
-        if !matches!(result, CommandResult::Refused { .. }) {
-            self.once.insert(key, OnceRecord { index: context.index, at: context.now, result: result.clone() });
-        }
-        result
+        let result = self.dispatch(context, command)?;
+        self.once.insert(key, OnceRecord { index: context.index, at: context.now, result: result.clone() });
+        Ok(result)
     }
 }

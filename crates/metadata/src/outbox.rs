@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::apply::Context;
 use crate::events::is_documented;
 use crate::limits::OUTBOX_EVENTS_MAX;
-use crate::{CommandResult, Metadata, OutboxEvent};
+use crate::{Metadata, OutboxEvent};
 
 impl Metadata {
     /// Puts an event into the outbox. `key` becomes the record's key; `event` gets the time and the index added.
@@ -25,13 +25,12 @@ impl Metadata {
         self.outbox.insert(sequence, event);
     }
 
-    pub(crate) fn trim_outbox(&mut self, through: u64) -> CommandResult {
+    pub(crate) fn trim_outbox(&mut self, through: u64) {
         while let Some((sequence, _)) = self.outbox.get_min().cloned()
             && sequence <= through
         {
             self.outbox.remove(&sequence);
         }
-        CommandResult::Done
     }
 
     /// Renumbers the waiting events from `first` on, without gaps.

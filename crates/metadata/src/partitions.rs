@@ -5,7 +5,7 @@ use base::simulation::{Mark, mark};
 use base::{ErrorCode, GroupId, NodeId, ReplicaId};
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, not_found, refuse};
 use crate::domains::spread;
 use crate::{CommandResult, Metadata, NodeLifecycle, NodeRecord, PartitionRecord, ReplicaRecord};
 
@@ -34,13 +34,11 @@ impl Metadata {
     /// How many replicas the partition should have now.
     #[must_use]
     pub fn replica_target(&self, partition: &PartitionRecord) -> usize {
-        if let Some(assignment) = &partition.assignment {
-            return assignment.nodes.len().min(self.staying().count());
-        }
-        match self.topic_of(partition).and_then(|topic| topic.replication_factor) {
-            Some(factor) => usize::from(factor).min(self.staying().count()),
-            None => ELASTIC_REPLICATION_FACTOR.min(self.staying().count()),
-        }
+        let wanted = match &partition.assignment {
+            Some(assignment) => Some(assignment.nodes.len()),
+            None => self.topic_of(partition).and_then(|topic| topic.replication_factor).map(usize::from),
+        };
+        wanted.unwrap_or(ELASTIC_REPLICATION_FACTOR).min(self.staying().count())
     }
 
     /// How many voters a partition has.
@@ -87,10 +85,9 @@ impl Metadata {
             return 0;
         }
         let active = self.nodes.values().filter(|node| node.lifecycle == NodeLifecycle::Active);
-        let on = |node: NodeId| partition.replicas.iter().find(|replica| replica.node == node);
         let (mut free, mut retired) = (0, 0);
         for node in active.filter(|node| !reserved.contains(&node.member.node)) {
-            match on(node.member.node) {
+            match partition.replica_on(node.member.node) {
                 None => free += 1,
                 Some(replica) if replica.retired => retired += 1,
                 Some(_) => {}
@@ -99,18 +96,18 @@ impl Metadata {
         missing.saturating_sub(free).min(retired)
     }
 
-    pub(crate) fn add_replica(&mut self, group: GroupId, node: NodeId) -> CommandResult {
-        match self.nodes.get(&node).map(|node| node.lifecycle) {
-            None => return refuse(ErrorCode::NotFound, format!("node {node} is not a member")),
-            Some(NodeLifecycle::Active) => {}
-            Some(other) => {
-                let message = format!("node {node} is {}: it gets no replicas", other.as_str());
-                return refuse(ErrorCode::FailedPrecondition, message);
-            }
-        }
-        let Some(partition) = self.partitions.get(&group) else {
-            return refuse(ErrorCode::NotFound, format!("there is no group {group}"));
-        };
+    fn find_partition(&self, group: GroupId) -> Result<&PartitionRecord, Refusal> {
+        self.partitions.get(&group).ok_or_else(|| not_found(format!("there is no group {group}")))
+    }
+
+    fn replica_mut(&mut self, group: GroupId, replica: ReplicaId) -> Result<&mut ReplicaRecord, Refusal> {
+        let record = self.partitions.get_mut(&group).and_then(|p| p.replicas.iter_mut().find(|r| r.replica == replica));
+        record.ok_or_else(|| not_found(format!("group {group} has no replica {replica}")))
+    }
+
+    pub(crate) fn add_replica(&mut self, group: GroupId, node: NodeId) -> Applied {
+        self.check_active(node, "replicas")?;
+        let partition = self.find_partition(group)?;
         if partition.replicas.iter().any(|replica| replica.node == node) {
             return refuse(ErrorCode::AlreadyExists, format!("node {node} has a replica of group {group}"));
         }
@@ -121,49 +118,35 @@ impl Metadata {
             return refuse(ErrorCode::FailedPrecondition, format!("group {group} is assigned to other nodes"));
         }
         let replica = self.next_replica();
-        if let Some(partition) = self.partitions.get_mut(&group) {
-            partition.replicas.push(ReplicaRecord { replica, node, voter: false, retired: false });
-            partition.order_replicas();
-        }
-        CommandResult::ReplicaAdded { replica }
+        let partition = &mut self.partitions[&group];
+        partition.replicas.push(ReplicaRecord { replica, node, voter: false, retired: false });
+        partition.order_replicas();
+        Ok(CommandResult::ReplicaAdded { replica })
     }
 
-    pub(crate) fn replica_voter(&mut self, group: GroupId, replica: ReplicaId, voter: bool) -> CommandResult {
-        let record = self.partitions.get_mut(&group).and_then(|p| p.replicas.iter_mut().find(|r| r.replica == replica));
-        match record {
-            Some(record) => {
-                record.voter = voter;
-                self.settle_assignment(group);
-                CommandResult::Done
-            }
-            None => refuse(ErrorCode::NotFound, format!("group {group} has no replica {replica}")),
-        }
+    pub(crate) fn replica_voter(&mut self, group: GroupId, replica: ReplicaId, voter: bool) -> Applied {
+        self.replica_mut(group, replica)?.voter = voter;
+        self.settle_assignment(group);
+        Ok(CommandResult::Done)
     }
 
-    pub(crate) fn retire_replica(&mut self, group: GroupId, replica: ReplicaId) -> CommandResult {
-        let Some(partition) = self.partitions.get(&group) else {
-            return refuse(ErrorCode::NotFound, format!("there is no group {group}"));
-        };
+    pub(crate) fn retire_replica(&mut self, group: GroupId, replica: ReplicaId) -> Applied {
+        let partition = self.find_partition(group)?;
         if !self.replica_plan(partition).spare.contains(&replica) {
             let message = format!("replica {replica} of group {group} cannot be spared");
             return refuse(ErrorCode::FailedPrecondition, message);
         }
-        let record = self.partitions.get_mut(&group).and_then(|p| p.replicas.iter_mut().find(|r| r.replica == replica));
-        if let Some(record) = record {
-            record.retired = true;
-        }
-        CommandResult::Done
+        self.replica_mut(group, replica)?.retired = true;
+        Ok(CommandResult::Done)
     }
 
-    pub(crate) fn replace_replica(&mut self, context: Context, group: GroupId, replica: ReplicaId) -> CommandResult {
-        let Some(partition) = self.partitions.get(&group) else {
-            return refuse(ErrorCode::NotFound, format!("there is no group {group}"));
-        };
+    pub(crate) fn replace_replica(&mut self, context: Context, group: GroupId, replica: ReplicaId) -> Applied {
+        let partition = self.find_partition(group)?;
         let Some(damaged) = partition.replicas.iter().find(|r| r.replica == replica).copied() else {
             return refuse(ErrorCode::NotFound, format!("group {group} has no replica {replica}"));
         };
         if damaged.retired {
-            return CommandResult::Done;
+            return Ok(CommandResult::Done);
         }
         let has_all = |r: &ReplicaRecord| r.replica != replica && r.voter && !r.retired && self.holds(r.node);
         if !partition.replicas.iter().any(has_all) {
@@ -171,29 +154,25 @@ impl Metadata {
             return refuse(ErrorCode::FailedPrecondition, message);
         }
         let (topic, number) = (partition.topic.clone(), partition.partition);
-        if let Some(partition) = self.partitions.get_mut(&group) {
-            partition.replicas.iter_mut().filter(|r| r.replica == replica).for_each(|r| r.retired = true);
-        }
+        self.replica_mut(group, replica)?.retired = true;
         let node = self.nodes.get(&damaged.node).map(|node| node.member.name.clone());
         let event = json!({
             "event": "replica.damaged", "topic": topic, "partition": number, "node": damaged.node.0, "node_name": node,
         });
         self.publish(context, &topic, event);
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
-    pub(crate) fn remove_replica(&mut self, group: GroupId, replica: ReplicaId) -> CommandResult {
-        let Some(partition) = self.partitions.get_mut(&group) else {
-            return refuse(ErrorCode::NotFound, format!("there is no group {group}"));
-        };
+    pub(crate) fn remove_replica(&mut self, group: GroupId, replica: ReplicaId) -> Applied {
+        let partition = self.find_partition(group)?;
         // Once retired it is never taken into the group again, so this cannot come too late.
         if !partition.replicas.iter().any(|r| r.replica == replica && r.retired) {
             let message = format!("group {group} has no replica {replica} that was retired");
             return refuse(ErrorCode::FailedPrecondition, message);
         }
         mark(Mark::ReplicaLeft);
-        partition.replicas.retain(|r| r.replica != replica);
+        self.partitions[&group].replicas.retain(|r| r.replica != replica);
         self.settle_assignment(group);
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

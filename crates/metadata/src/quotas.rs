@@ -6,7 +6,7 @@ use base::ErrorCode;
 use base::limits::QUOTAS_MAX;
 use minicbor::{Decode, Encode};
 
-use crate::apply::refuse;
+use crate::apply::{Applied, invalid, refuse};
 use crate::limits::QUOTA_NAME_BYTES_MAX;
 use crate::{CommandResult, Metadata};
 
@@ -80,10 +80,8 @@ impl Metadata {
         })
     }
 
-    pub(crate) fn set_quotas(&mut self, entity: &QuotaEntity, changes: &[(QuotaKind, Option<u64>)]) -> CommandResult {
-        if let Err(reason) = entity.check() {
-            return refuse(ErrorCode::InvalidArgument, reason);
-        }
+    pub(crate) fn set_quotas(&mut self, entity: &QuotaEntity, changes: &[(QuotaKind, Option<u64>)]) -> Applied {
+        entity.check().map_err(invalid)?;
         let mut quotas = self.quotas.get(entity).cloned().unwrap_or_default();
         for (kind, rate) in changes {
             match rate {
@@ -101,7 +99,7 @@ impl Metadata {
                 format!("{QUOTAS_MAX} users and client ids have quotas already: delete some, or set a default");
             return refuse(ErrorCode::InvalidArgument, message);
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }
 
@@ -126,7 +124,7 @@ mod tests {
         let (mut state, kind) = (Metadata::default(), QuotaKind::ProducedBytes);
         for (rate, (user, client_id)) in (1..).zip(least_specific_first) {
             let entity = QuotaEntity { user, client_id };
-            assert_eq!(state.set_quotas(&entity, &[(kind, Some(rate))]), CommandResult::Done);
+            assert_eq!(state.set_quotas(&entity, &[(kind, Some(rate))]), Ok(CommandResult::Done));
             assert_eq!(state.quota("u", "c", kind), Some((entity, rate)));
         }
         assert_eq!(state.quota("other", "other", kind).map(|(_, rate)| rate), Some(4));

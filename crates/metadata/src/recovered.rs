@@ -10,9 +10,9 @@ use compute::{VmDesired, VmPhase, lifecycle};
 use serde_json::json;
 
 use crate::apply::Context;
-use crate::limits::{NODES_DEPARTED_MAX, RECOVERY_EPOCHS_SKIPPED, RECOVERY_NODES_SKIPPED};
+use crate::limits::{RECOVERY_EPOCHS_SKIPPED, RECOVERY_NODES_SKIPPED};
 use crate::state::NextIds;
-use crate::{DepartedNode, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
+use crate::{Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
 
 /// What the survivor brings.
 #[derive(Clone, Copy, Debug)]
@@ -107,19 +107,9 @@ impl Metadata {
     /// What this state may give out once more that `other` has given out, if anything.
     #[must_use]
     pub fn gives_out_again(&self, other: &Metadata) -> Option<&'static str> {
-        let (mine, theirs) = (&self.next, &other.next);
-        let all = [
-            ("ids of nodes", mine.node, theirs.node),
-            ("ids of replicas", mine.replica, theirs.replica),
-            ("ids of groups", mine.group, theirs.group),
-            ("ids of sessions", mine.session, theirs.session),
-            ("ids of VMs", mine.vm, theirs.vm),
-            ("ids of tokens", mine.token, theirs.token),
-            ("ids of leases", mine.lease, theirs.lease),
-            ("revisions", self.applied, other.applied),
-            ("numbers of events", self.outbox_first, other.outbox_next),
-        ];
-        all.iter().find(|(_, mine, theirs)| mine < theirs).map(|(kind, ..)| *kind)
+        let revisions = (self.applied < other.applied).then_some("revisions");
+        let events = (self.outbox_first < other.outbox_next).then_some("numbers of events");
+        self.next.first_below(other.next).or(revisions).or(events)
     }
 
     fn tell_of_recovery(&mut self, context: Context, survival: Survival<'_>, losses: &Losses) {
@@ -135,18 +125,8 @@ impl Metadata {
 
     fn recover_nodes(&mut self, context: Context, survival: Survival<'_>) {
         let meta_replica = self.next_replica();
-        let others: Vec<_> = self.nodes.values().filter(|it| it.member.node != survival.node).cloned().collect();
-        for record in others {
-            let (node, name) = (record.member.node, record.member.name);
-            self.nodes.remove(&node);
-            self.forget_image_copies(node);
-            self.departed
-                .insert(node, DepartedNode { node, name, endpoint: record.member.address.endpoint, at: context.now });
-        }
-        while self.departed.len() > NODES_DEPARTED_MAX
-            && let Some((oldest, _)) = self.departed.get_min().cloned()
-        {
-            self.departed.remove(&oldest);
+        for record in self.nodes.clone().values().filter(|it| it.member.node != survival.node) {
+            self.record_departure(context, &record.member);
         }
         let record = self.nodes.get_mut(&survival.node).expect("the survivor is a member");
         record.meta_replica = meta_replica;
@@ -163,8 +143,7 @@ impl Metadata {
             let record = ReplicaRecord { replica, node: survival.node, voter: true, retired: false };
             if survival.kept.contains(&old.group) {
                 replicas.insert(old.group, replica);
-                let group = old.group;
-                self.partitions.insert(group, PartitionRecord { replicas: vec![record], ..old });
+                self.partitions.insert(old.group, PartitionRecord { replicas: vec![record], ..old });
                 continue;
             }
             // Another group, that shares nothing with the one that is lost.
@@ -187,7 +166,7 @@ impl Metadata {
 
     fn recover_vms(&mut self, context: Context, survivor: NodeId) {
         for id in self.vms.keys().copied().collect::<Vec<_>>() {
-            self.change_vm_by_id(context, id, |vm| {
+            let _ = self.change_vm_by_id(context, id, |vm| {
                 let epoch = VmEpoch(vm.epoch.0 + RECOVERY_IDS_SKIPPED);
                 lifecycle::recovered(vm, survivor, epoch, context.now)
             });

@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 pub use records::{Change, Digest, Format, Level, Mode, Reference, Schema, Settings, Subject, Version};
 
 use crate::CommandResult;
-use crate::apply::refuse;
+use crate::apply::{Applied, refuse};
 use crate::limits::SCHEMA_REGISTRY_BYTES_MAX;
 
 /// Clients keep ids and versions in 31 bits.
@@ -75,6 +75,10 @@ impl Store {
 
     /// Applies a change that was checked at revision `seen`; `stale_epoch` if it has to be checked again.
     pub fn apply(&mut self, seen: u64, change: &Change) -> CommandResult {
+        self.try_apply(seen, change).unwrap_or_else(CommandResult::from)
+    }
+
+    pub(crate) fn try_apply(&mut self, seen: u64, change: &Change) -> Applied {
         let depends_on = match change {
             // Registrations under different subjects do not conflict, so that many applications can start at once.
             Change::Register { subject, id: None, .. } => {
@@ -106,7 +110,7 @@ impl Store {
             return refuse(ErrorCode::TooLarge, "the schema registry is full: delete versions permanently");
         }
         *self = next;
-        result
+        Ok(result)
     }
 
     fn register(&mut self, subject: &str, version: u32, id: Option<u32>, schema: &Schema) -> u32 {

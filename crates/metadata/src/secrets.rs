@@ -7,7 +7,7 @@ use base::{EndpointId, ErrorCode, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, not_found, refuse};
 use crate::limits::SECRETS_MAX;
 use crate::{CommandResult, Metadata};
 
@@ -64,7 +64,7 @@ pub fn no_secret(name: &str) -> String {
 }
 
 impl Metadata {
-    pub(crate) fn change_secrets(&mut self, context: Context, change: &SecretChange) -> CommandResult {
+    pub(crate) fn change_secrets(&mut self, context: Context, change: &SecretChange) -> Applied {
         match change {
             SecretChange::Put(name, value) => {
                 let version = self.secrets.get(name).map_or(1, |known| known.version + 1);
@@ -79,28 +79,25 @@ impl Metadata {
                     let message = format!("the secret {name} is in use by {kind} {user}; change or delete that first");
                     return refuse(ErrorCode::FailedPrecondition, message);
                 }
-                if self.secrets.remove(name).is_none() {
-                    return refuse(ErrorCode::NotFound, no_secret(name));
-                }
+                self.secrets.remove(name).ok_or_else(|| not_found(no_secret(name)))?;
             }
             SecretChange::AddKey(number, key) => _ = self.cluster_keys.entry(*number).or_insert_with(|| key.clone()),
             SecretChange::ShareKey(number, copies) => {
-                let Some(mut key) = self.cluster_keys.get(number).cloned() else {
+                let Some(key) = self.cluster_keys.get_mut(number) else {
                     return refuse(ErrorCode::NotFound, format!("the cluster has no key {number}"));
                 };
                 for (endpoint, copy) in copies {
                     key.copies.entry(*endpoint).or_insert_with(|| copy.clone());
                 }
-                self.cluster_keys.insert(*number, key);
             }
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     /// Refuses a reference to a secret that does not exist.
-    pub(crate) fn check_secrets<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> Result<(), CommandResult> {
+    pub(crate) fn check_secrets<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
         let missing = names.find(|name| !self.secrets.contains_key(*name));
-        missing.map_or(Ok(()), |name| Err(refuse(ErrorCode::NotFound, no_secret(name))))
+        missing.map_or(Ok(()), |name| refuse(ErrorCode::NotFound, no_secret(name)))
     }
 
     /// Kind and name of everything that refers to a secret.

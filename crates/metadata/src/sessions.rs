@@ -3,20 +3,20 @@
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, Incarnation, NodeId, SessionId};
 
-use crate::apply::refuse;
+use crate::apply::{Applied, Refusal, refuse};
 use crate::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
 use crate::{CommandOrigin, CommandResult, Metadata, SessionRecord};
 
 impl Metadata {
     /// One session per process of a node: the sessions of its earlier processes end here, so that their commands that
     /// are still under way are refused, never applied late.
-    pub(crate) fn open_session(&mut self, node: NodeId, incarnation: Incarnation) -> CommandResult {
+    pub(crate) fn open_session(&mut self, node: NodeId, incarnation: Incarnation) -> Applied {
         let of_node: Vec<_> =
             self.sessions.iter().filter(|(_, s)| s.node == node).map(|(id, s)| (*id, s.incarnation)).collect();
         for (id, known) in &of_node {
             if *known == incarnation {
                 mark(Mark::SessionOpenedTwice);
-                return CommandResult::SessionOpened { session: *id };
+                return Ok(CommandResult::SessionOpened { session: *id });
             }
             if *known > incarnation {
                 mark(Mark::SessionOfOlderProcess);
@@ -34,35 +34,34 @@ impl Metadata {
         let session = SessionId(self.next.session);
         let record = SessionRecord { node, incarnation, results: Default::default(), acknowledged: 0 };
         self.sessions.insert(session, record);
-        CommandResult::SessionOpened { session }
+        Ok(CommandResult::SessionOpened { session })
     }
 
-    /// `Err` with the answer if the command must not be applied (again).
-    pub(crate) fn begin_in_session(&mut self, origin: CommandOrigin) -> Result<(), CommandResult> {
+    /// Checks whether the command may be applied. Returns its earlier result if it was applied before.
+    pub(crate) fn begin_in_session(&mut self, origin: CommandOrigin) -> Result<Option<CommandResult>, Refusal> {
         let Some(session) = self.sessions.get_mut(&origin.session) else {
             mark(Mark::SessionUnknown);
-            return Err(refuse(ErrorCode::UnknownSession, format!("session {} is unknown or ended", origin.session)));
+            return refuse(ErrorCode::UnknownSession, format!("session {} is unknown or ended", origin.session));
         };
         if let Some(known) = session.results.get(&origin.sequence).filter(|_| !planted(Plant::CommandsRepeated)) {
             mark(Mark::CommandRepeated);
-            return Err(known.clone());
+            return Ok(Some(known.clone()));
         }
         if origin.sequence <= session.acknowledged {
             mark(Mark::CommandRepeatedTooLate);
             let message = format!("command {} of session {} was acknowledged", origin.sequence, origin.session);
-            return Err(refuse(ErrorCode::UnknownSession, message));
+            return refuse(ErrorCode::UnknownSession, message);
         }
         if origin.acknowledged > session.acknowledged {
             session.acknowledged = origin.acknowledged;
-            while let Some((sequence, _)) = session.results.get_min().filter(|(it, _)| *it <= origin.acknowledged) {
-                let sequence = *sequence;
+            while let Some(&(sequence, _)) = session.results.get_min().filter(|(it, _)| *it <= origin.acknowledged) {
                 session.results.remove(&sequence);
             }
         }
         if session.results.len() >= SESSION_RESULTS_MAX {
-            return Err(refuse(ErrorCode::Busy, format!("session {} holds too many results", origin.session)));
+            return refuse(ErrorCode::Busy, format!("session {} holds too many results", origin.session));
         }
-        Ok(())
+        Ok(None)
     }
 
     pub(crate) fn end_in_session(&mut self, origin: CommandOrigin, result: CommandResult) {
@@ -88,12 +87,7 @@ pub(crate) mod results {
         e: &mut Encoder<W>,
         context: &mut C,
     ) -> Result<(), EncodeError<W::Error>> {
-        e.map(results.len() as u64)?;
-        for (sequence, result) in results {
-            sequence.encode(e, context)?;
-            result.encode(e, context)?;
-        }
-        Ok(())
+        results.iter().collect::<BTreeMap<_, _>>().encode(e, context)
     }
 
     pub fn decode<C>(d: &mut Decoder<'_>, context: &mut C) -> Result<OrdMap<u64, CommandResult>, DecodeError> {

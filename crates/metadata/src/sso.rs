@@ -10,7 +10,7 @@ use base::{ErrorCode, Millis};
 use minicbor::{Decode, Encode};
 
 use crate::access::TokenHolder;
-use crate::apply::refuse;
+use crate::apply::{Applied, not_found, refuse};
 use crate::{CommandResult, Metadata};
 
 /// Begins every name from the issuer. Names of local users have no colon.
@@ -86,7 +86,7 @@ impl Metadata {
         self.sso.as_ref().ok_or("single sign-on is not set up: an administrator does that with `muster sso configure`")
     }
 
-    pub(crate) fn change_sso(&mut self, change: &SsoChange) -> CommandResult {
+    pub(crate) fn change_sso(&mut self, change: &SsoChange) -> Applied {
         let mut sso = match (self.require_sso(), change) {
             (Ok(sso), _) => Sso::clone(sso),
             (_, SsoChange::Configure(_) | SsoChange::Disable) => Sso::default(),
@@ -107,10 +107,8 @@ impl Metadata {
             SsoChange::Grant(group, grant) => {
                 sso.roles.entry(group.clone()).or_default().insert(grant.clone());
                 if sso.roles.values().flatten().count() > SSO_GRANTS_MAX {
-                    return refuse(
-                        ErrorCode::TooLarge,
-                        format!("groups can have at most {SSO_GRANTS_MAX} roles in all"),
-                    );
+                    let message = format!("groups can have at most {SSO_GRANTS_MAX} roles in all");
+                    return refuse(ErrorCode::TooLarge, message);
                 }
             }
             SsoChange::Revoke(group, grant) => {
@@ -123,14 +121,11 @@ impl Metadata {
                 let before = self.access.tokens.len();
                 self.access.remove_tokens(|_, token| token.holder.user() == Some(name));
                 if self.access.tokens.len() == before {
-                    return refuse(
-                        ErrorCode::NotFound,
-                        format!("{name:?} is not logged in: `muster sso show` lists who is"),
-                    );
+                    return Err(not_found(format!("{name:?} is not logged in: `muster sso show` lists who is")));
                 }
             }
         }
         self.sso = (*change != SsoChange::Disable).then(|| Arc::new(sso));
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

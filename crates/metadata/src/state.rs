@@ -98,16 +98,19 @@ pub(crate) struct NextIds {
 }
 
 impl NextIds {
-    /// Whether no counter is lower than in `earlier`.
-    pub(crate) fn is_at_least(self, earlier: NextIds) -> bool {
-        let NextIds { node, replica, group, session, vm, token, lease } = earlier;
-        self.node >= node
-            && self.replica >= replica
-            && self.group >= group
-            && self.session >= session
-            && self.vm >= vm
-            && self.token >= token
-            && self.lease >= lease
+    /// The name of the first counter that is lower than in `other`.
+    pub(crate) fn first_below(self, other: NextIds) -> Option<&'static str> {
+        let NextIds { node, replica, group, session, vm, token, lease } = other;
+        let counters = [
+            ("ids of nodes", self.node < node),
+            ("ids of replicas", self.replica < replica),
+            ("ids of groups", self.group < group),
+            ("ids of sessions", self.session < session),
+            ("ids of VMs", self.vm < vm),
+            ("ids of tokens", self.token < token),
+            ("ids of leases", self.lease < lease),
+        ];
+        counters.into_iter().find_map(|(name, is_lower)| is_lower.then_some(name))
     }
 }
 
@@ -138,8 +141,9 @@ pub struct NodeRecord {
 ///      └──▶ Lost                  └─ remove ─▶ Removing ────┘
 ///       silent for long
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Encode, Decode, strum::IntoStaticStr)]
 #[cbor(index_only)]
+#[strum(serialize_all = "lowercase")]
 pub enum NodeLifecycle {
     #[default]
     #[n(0)]
@@ -162,13 +166,7 @@ impl NodeLifecycle {
     /// As people and programs see it.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            NodeLifecycle::Active => "active",
-            NodeLifecycle::Draining => "draining",
-            NodeLifecycle::Lost => "lost",
-            NodeLifecycle::Leaving => "leaving",
-            NodeLifecycle::Removing => "removing",
-        }
+        self.into()
     }
 
     /// Whether it remains a member.

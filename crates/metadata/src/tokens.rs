@@ -4,7 +4,7 @@ use base::simulation::{Plant, planted};
 use base::{ErrorCode, Wall};
 use sha2::{Digest, Sha256};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, not_found, refuse};
 use crate::limits::JOIN_TOKENS_MAX;
 use crate::{CommandResult, Metadata, TokenRecord};
 
@@ -15,18 +15,11 @@ pub fn token_hash(secret: &[u8; 32]) -> [u8; 32] {
 }
 
 impl Metadata {
-    pub(crate) fn create_token(&mut self, context: Context, hash: [u8; 32], expires: Wall, uses: u32) -> CommandResult {
-        let dead: Vec<_> = self
-            .tokens
-            .iter()
-            .filter(|(_, t)| t.expires < context.now || t.uses_left == 0)
-            .map(|(id, _)| *id)
-            .collect();
+    pub(crate) fn create_token(&mut self, context: Context, hash: [u8; 32], expires: Wall, uses: u32) -> Applied {
         // Spent tokens are kept so that their use is told apart from a foreign token, until there are too many.
         if self.tokens.len() >= JOIN_TOKENS_MAX {
-            for id in &dead {
-                self.tokens.remove(id);
-            }
+            let is_valid = |token: &TokenRecord| token.expires >= context.now && token.uses_left > 0;
+            self.tokens = self.tokens.clone().into_iter().filter(|(_, token)| is_valid(token)).collect();
         }
         if self.tokens.len() >= JOIN_TOKENS_MAX {
             return refuse(ErrorCode::Busy, format!("{JOIN_TOKENS_MAX} join tokens are outstanding: revoke some"));
@@ -38,19 +31,17 @@ impl Metadata {
         let id = self.next.token;
         let record = TokenRecord { id, secret_hash: hash, expires, uses_left: uses, created: context.now };
         self.tokens.insert(id, record);
-        CommandResult::TokenCreated { token_id: id }
+        Ok(CommandResult::TokenCreated { token_id: id })
     }
 
-    pub(crate) fn revoke_token(&mut self, id: u64) -> CommandResult {
-        match self.tokens.remove(&id) {
-            Some(_) => CommandResult::Done,
-            None => refuse(ErrorCode::NotFound, format!("there is no join token {id}")),
-        }
+    pub(crate) fn revoke_token(&mut self, id: u64) -> Applied {
+        self.tokens.remove(&id).ok_or_else(|| not_found(format!("there is no join token {id}")))?;
+        Ok(CommandResult::Done)
     }
 
     /// Checks a token and takes one use of it.
-    pub(crate) fn use_token(&mut self, now: Wall, id: u64, secret: &[u8; 32]) -> Result<(), CommandResult> {
-        let deny = |message: String| Err(refuse(ErrorCode::PermissionDenied, message));
+    pub(crate) fn use_token(&mut self, now: Wall, id: u64, secret: &[u8; 32]) -> Result<(), Refusal> {
+        let deny = |message: String| refuse(ErrorCode::PermissionDenied, message);
         let again = "make a new one with `muster token create`";
         let hash = token_hash(secret);
         match self.tokens.get_mut(&id) {

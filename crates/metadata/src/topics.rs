@@ -8,13 +8,12 @@ use base::{ClusterVersion, ErrorCode, GroupId, NodeId, TopicId};
 use serde_json::json;
 use stream::topic::{self, RETENTION_BYTES, RETENTION_MS, TopicError};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, invalid, not_found, refuse};
 use crate::beam::SAMPLES_TOPIC_PREFIX;
 use crate::domains::spread;
 use crate::limits::{SAMPLE_RETENTION, SAMPLE_RETENTION_BYTES};
 use crate::{
-    AUDIT_TOPIC, CommandResult, CoordinatorKind, EVENTS_TOPIC, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord,
-    TopicRecord,
+    AUDIT_TOPIC, CommandResult, CoordinatorKind, EVENTS_TOPIC, Metadata, PartitionRecord, ReplicaRecord, TopicRecord,
 };
 
 /// Events are kept for 30 days, ...
@@ -175,16 +174,14 @@ impl Metadata {
         partitions: u32,
         replication_factor: Option<u16>,
         config: &[(String, String)],
-    ) -> CommandResult {
+    ) -> Applied {
         let nodes = self.staying().count();
         let asked = replication_factor.map_or(-1, i64::from);
-        let checked = topic::check_name(name)
-            .and_then(|()| topic::check_partitions(i64::from(partitions)))
-            .and_then(|partitions| Ok((partitions, topic::check_replication_factor(asked, nodes)?)));
-        let (partitions, factor) = match checked {
-            Ok((partitions, factor)) => (partitions, factor.map_or(ELASTIC_REPLICATION_FACTOR.min(nodes), usize::from)),
-            Err(broken) => return refuse(ErrorCode::InvalidArgument, as_released(&broken)),
-        };
+        let refusal = |broken: TopicError| invalid(as_released(&broken));
+        topic::check_name(name).map_err(refusal)?;
+        let partitions = topic::check_partitions(i64::from(partitions)).map_err(refusal)?;
+        let factor = topic::check_replication_factor(asked, nodes).map_err(refusal)?;
+        let factor = factor.map_or(ELASTIC_REPLICATION_FACTOR.min(nodes), usize::from);
         if self.topics.contains_key(name) {
             return refuse(ErrorCode::AlreadyExists, format!("topic {name} exists already"));
         }
@@ -202,7 +199,12 @@ impl Metadata {
         self.topics.insert(name.to_owned(), record);
         let event = json!({ "event": "topic.created", "topic": name, "partitions": partitions });
         self.publish(context, name, event);
-        CommandResult::TopicCreated { topic_id, groups }
+        Ok(CommandResult::TopicCreated { topic_id, groups })
+    }
+
+    /// Creates one of muster's own topics. An existing topic of that name is kept, and the command succeeds either way.
+    pub(crate) fn ensure_own_topic(&mut self, context: Context, name: &str, partitions: u32) {
+        let _ = self.create_topic(context, name, self.derived_topic_id(context.index), partitions, None, &[]);
     }
 
     pub(crate) fn grow_topic(
@@ -211,36 +213,32 @@ impl Metadata {
         name: &str,
         partitions: u32,
         replication_factor: Option<u16>,
-    ) -> CommandResult {
+    ) -> Applied {
         // With another factor it is a later topic of that name.
         let Some(mut topic) = self.topics.get(name).filter(|it| it.replication_factor == replication_factor).cloned()
         else {
             return refuse(ErrorCode::NotFound, format!("topic {name} was deleted"));
         };
-        if let Err(reason) = self.check_writable(name).and_then(|()| topic.check_growth(partitions)) {
-            return refuse(ErrorCode::InvalidArgument, reason);
-        }
+        self.check_writable(name).and_then(|()| topic.check_growth(partitions)).map_err(invalid)?;
         let factor = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(self.staying().count());
         for partition in (0..partitions).skip(topic.partitions.len()) {
             topic.partitions.push(self.create_partition(context, (name, None), partition, factor));
         }
         self.topics.insert(name.to_owned(), topic);
         self.publish(context, name, json!({ "event": "topic.grown", "topic": name, "partitions": partitions }));
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     /// From version 3 on records are deleted. Those of topics that exist by then are kept, as they were until then.
     pub(crate) fn bound_topics(&mut self) {
-        let bounded = |topic: &TopicRecord| {
-            let mut topic = topic.clone();
+        for (name, mut topic) in self.topics.clone() {
             match self.own_topic(&topic.name) {
                 Some(own) => topic.config = own.bounds(),
                 None if topic.config.iter().any(|(key, _)| key == RETENTION_MS) => {}
                 None => topic.config.push((RETENTION_MS.to_owned(), "-1".to_owned())),
             }
-            topic
-        };
-        self.topics = self.topics.iter().map(|(name, topic)| (name.clone(), bounded(topic))).collect();
+            self.topics.insert(name, topic);
+        }
     }
 
     pub(crate) fn configure_topic(
@@ -249,7 +247,7 @@ impl Metadata {
         name: &str,
         changes: &[(String, Option<String>)],
         replace: bool,
-    ) -> CommandResult {
+    ) -> Applied {
         let own = self.own_topic(name);
         if own == Some(OwnTopic::Offsets) && !changes.iter().all(|(key, _)| topic::is_throttle(key)) {
             return refuse(ErrorCode::InvalidArgument, format!("muster writes {name}: only throttles can be changed"));
@@ -263,9 +261,7 @@ impl Metadata {
         if let (Some(OwnTopic::Audit), Some((key, _))) = (own, changes.iter().find(shortens)) {
             return refuse(ErrorCode::InvalidArgument, format!("{key} of {name} must be at least {}", defaults[key]));
         }
-        let Some(topic) = self.topics.get_mut(name) else {
-            return refuse(ErrorCode::NotFound, format!("there is no topic {name}"));
-        };
+        let topic = self.topics.get_mut(name).ok_or_else(|| not_found(format!("there is no topic {name}")))?;
         let before: BTreeMap<_, _> = std::mem::take(&mut topic.config).into_iter().collect();
         let mut after = if replace { defaults.clone() } else { before.clone() };
         for (key, value) in changes {
@@ -281,10 +277,10 @@ impl Metadata {
         if !changed.is_empty() {
             self.publish(context, name, json!({ "event": "topic.configured", "topic": name, "config": changed }));
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
-    pub(crate) fn delete_topic(&mut self, context: Context, name: &str) -> CommandResult {
+    pub(crate) fn delete_topic(&mut self, context: Context, name: &str) -> Applied {
         let kept = match self.own_topic(name) {
             Some(OwnTopic::Events | OwnTopic::Audit) => Some(format!("{name} is built in and cannot be deleted")),
             Some(OwnTopic::Console { vm }) if self.vm_names.contains_key(vm) => {
@@ -299,14 +295,12 @@ impl Metadata {
         if let Some(reason) = kept {
             return refuse(ErrorCode::FailedPrecondition, reason);
         }
-        let Some(topic) = self.topics.remove(name) else {
-            return refuse(ErrorCode::NotFound, format!("there is no topic {name}"));
-        };
+        let topic = self.topics.remove(name).ok_or_else(|| not_found(format!("there is no topic {name}")))?;
         for group in &topic.partitions {
             self.partitions.remove(group);
         }
         self.publish(context, name, json!({ "event": "topic.deleted", "topic": name }));
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     pub(crate) fn create_partition(
@@ -347,7 +341,7 @@ impl Metadata {
         if load.is_empty() {
             load.extend(nodes().map(|node| (node, (0, 0))));
         }
-        let shunned = |node: &NodeId| self.nodes.get(node).is_none_or(|node| node.lifecycle != NodeLifecycle::Active);
+        let shunned = |node: &NodeId| !self.takes_replicas(*node);
         for partition in self.partitions.values() {
             for (place, replica) in partition.replicas.iter().enumerate() {
                 if let Some((all, first)) = load.get_mut(&replica.node) {

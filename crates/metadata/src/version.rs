@@ -2,10 +2,11 @@
 
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ClusterVersion, ErrorCode, VersionRange};
+use itertools::Itertools;
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, refuse};
 use crate::{CommandEnvelope, CommandResult, Metadata, NodeRecord};
 
 /// A command in the log that this node must not pass over and cannot carry out.
@@ -77,16 +78,16 @@ impl Metadata {
         Some(format!("this needs cluster version {since}, the cluster is at {active}: {wait}"))
     }
 
-    /// Why a node cannot be a member as it is.
-    pub(crate) fn misfit(&self, versions: VersionRange) -> Option<CommandResult> {
-        let objection = versions.objection(self.cluster_version)?;
+    /// Refuses a node that does not support the active cluster version.
+    pub(crate) fn check_versions(&self, versions: VersionRange) -> Result<(), Refusal> {
+        let Some(objection) = versions.objection(self.cluster_version) else { return Ok(()) };
         mark(Mark::VersionRefused);
-        Some(refuse(ErrorCode::UnsupportedVersion, objection))
+        refuse(ErrorCode::UnsupportedVersion, objection)
     }
 
-    pub(crate) fn set_cluster_version(&mut self, context: Context, version: ClusterVersion) -> CommandResult {
+    pub(crate) fn set_cluster_version(&mut self, context: Context, version: ClusterVersion) -> Applied {
         if version <= self.cluster_version {
-            return CommandResult::Done;
+            return Ok(CommandResult::Done);
         }
         let old = names(self.unable(version));
         if !old.is_empty() && !planted(Plant::VersionNotAwaited) {
@@ -103,10 +104,10 @@ impl Metadata {
         self.release_vm_leases(context);
         let event = json!({ "event": "cluster.version", "version": version.0, "from": from.0 });
         self.publish(context, "cluster", event);
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
-    pub(crate) fn hold_version(&mut self, context: Context, at: Option<ClusterVersion>) -> CommandResult {
+    pub(crate) fn hold_version(&mut self, context: Context, at: Option<ClusterVersion>) -> Applied {
         if let Some(at) = at.filter(|at| *at < self.cluster_version) {
             let active = self.cluster_version;
             let message =
@@ -118,12 +119,11 @@ impl Metadata {
             let event = json!({ "event": "cluster.version_hold", "at": at.map(|at| at.0) });
             self.publish(context, "cluster", event);
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }
 
 /// `n2 (can 1), n3 (can 1)`.
 fn names<'a>(nodes: impl Iterator<Item = &'a NodeRecord>) -> String {
-    let name = |node: &NodeRecord| format!("{} (can {})", node.member.name, node.member.versions);
-    nodes.map(name).collect::<Vec<_>>().join(", ")
+    nodes.map(|node| format!("{} (can {})", node.member.name, node.member.versions)).join(", ")
 }

@@ -3,30 +3,30 @@
 use base::ErrorCode;
 use compute::VmSpec;
 
-use crate::apply::refuse;
-use crate::{CommandResult, Metadata, no_lease};
+use crate::apply::{Refusal, refuse};
+use crate::{Metadata, no_lease};
 
 impl Metadata {
     /// Checks the settings with which a VM is created or updated.
-    pub(crate) fn check_references(&self, name: &str, spec: &VmSpec) -> Result<(), CommandResult> {
-        if let Some(node) = spec.node.filter(|node| !self.nodes.contains_key(node)) {
-            return Err(refuse(ErrorCode::NotFound, format!("node {node} is not a member")));
+    pub(crate) fn check_references(&self, name: &str, spec: &VmSpec) -> Result<(), Refusal> {
+        if let Some(node) = spec.node {
+            self.find_node(node)?;
         }
         // Nodes remove a file as soon as nothing refers to it.
         if let Some(image) = spec.options.as_ref().and_then(|options| options.image.as_ref())
             && !self.needed_images().contains_key(image.digest.as_str())
         {
             let message = format!("the image {} was just deleted or replaced", spec.image);
-            return Err(refuse(ErrorCode::NotFound, message));
+            return refuse(ErrorCode::NotFound, message);
         }
         if let Some(lease) = spec.owner().filter(|lease| !self.kv.leases.contains_key(lease)) {
-            return Err(refuse(ErrorCode::NotFound, no_lease(lease)));
+            return refuse(ErrorCode::NotFound, no_lease(lease));
         }
         if self.vm(name).is_some_and(|vm| changes_image_of_kept_root(&vm.spec, spec)) {
             let message = format!(
                 "VM {name} keeps its root disk, which fits no other image; add `--unset keep-root` to discard that disk"
             );
-            return Err(refuse(ErrorCode::FailedPrecondition, message));
+            return refuse(ErrorCode::FailedPrecondition, message);
         }
         self.check_secrets(spec.secrets())?;
         self.check_volumes(name, spec)

@@ -8,7 +8,7 @@ use compute::service::{self, Service};
 use compute::{StartId, VmDesired, VmPhase, VmRecord, VmReport, VmSpec, relocation};
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, invalid, not_found, refuse};
 use crate::{CommandResult, Metadata, NodeLifecycle, console_topic};
 
 /// Why a VM cannot have a name or a spec.
@@ -62,23 +62,19 @@ impl Metadata {
     }
 
     /// Creates a pending VM and its console topic.
-    pub(crate) fn create_vm(&mut self, context: Context, name: &str, spec: &VmSpec) -> CommandResult {
-        if let Err(error) = valid_vm_name(name).and_then(|()| valid_spec(spec)) {
-            return refuse(ErrorCode::InvalidArgument, error.to_string());
-        }
+    pub(crate) fn create_vm(&mut self, context: Context, name: &str, spec: &VmSpec) -> Applied {
+        valid_vm_name(name).and_then(|()| valid_spec(spec)).map_err(invalid)?;
         if self.vm_names.contains_key(name) {
             return refuse(ErrorCode::AlreadyExists, format!("VM {name} exists already"));
         }
         if self.vms.len() >= VMS_MAX {
             return refuse(ErrorCode::FailedPrecondition, format!("the cluster has {VMS_MAX} VMs, its maximum"));
         }
-        if let Err(refused) = self.check_references(name, spec) {
-            return refused;
-        }
+        self.check_references(name, spec)?;
         let topic = console_topic(name);
         if spec.options.is_some() {
             // The epochs of an earlier VM of the name would fence this one's lines.
-            self.delete_topic(context, &topic);
+            let _ = self.delete_topic(context, &topic);
         }
         self.disown_unclean_volumes(name);
         self.next.vm += 1;
@@ -103,18 +99,14 @@ impl Metadata {
         self.publish_vm(context, &record);
         self.vms.insert(id, record);
         self.vm_names.insert(name.to_owned(), id);
-        if !self.topics.contains_key(&topic) {
-            // If an earlier VM of this name has left its console topic behind, the new VM continues that topic.
-            self.create_topic(context, &topic, self.derived_topic_id(context.index), 1, None, &[]);
-        }
-        CommandResult::VmCreated { vm: id }
+        // If an earlier VM of this name has left its console topic behind, the new VM continues that topic.
+        self.ensure_own_topic(context, &topic, 1);
+        Ok(CommandResult::VmCreated { vm: id })
     }
 
-    pub(crate) fn start_vm(&mut self, context: Context, name: &str) -> CommandResult {
-        match self.check_volumes_at_start(name) {
-            Ok(()) => self.change_vm(context, name, |vm| lifecycle::start(vm, context.now)),
-            Err(refusal) => refusal,
-        }
+    pub(crate) fn start_vm(&mut self, context: Context, name: &str) -> Applied {
+        self.check_volumes_at_start(name)?;
+        self.change_vm(context, name, |vm| lifecycle::start(vm, context.now))
     }
 
     pub(crate) fn change_vm(
@@ -122,11 +114,9 @@ impl Metadata {
         context: Context,
         name: &str,
         change: impl FnOnce(&mut VmRecord) -> Outcome,
-    ) -> CommandResult {
-        match self.vm_names.get(name).copied() {
-            Some(id) => self.change_vm_by_id(context, id, change),
-            None => refuse(ErrorCode::NotFound, format!("there is no VM {name}")),
-        }
+    ) -> Applied {
+        let id = *self.vm_names.get(name).ok_or_else(|| not_found(format!("there is no VM {name}")))?;
+        self.change_vm_by_id(context, id, change)
     }
 
     pub(crate) fn assign_vm(
@@ -136,19 +126,12 @@ impl Metadata {
         node: NodeId,
         epoch: VmEpoch,
         placement: &str,
-    ) -> CommandResult {
-        match self.nodes.get(&node).map(|node| node.lifecycle) {
-            Some(NodeLifecycle::Active) => {}
-            Some(other) => {
-                let message = format!("node {node} is {}: it gets no VMs", other.as_str());
-                return refuse(ErrorCode::FailedPrecondition, message);
-            }
-            None => return refuse(ErrorCode::NotFound, format!("node {node} is not a member")),
-        }
+    ) -> Applied {
+        self.check_active(node, "VMs")?;
         self.change_vm_by_id(context, vm, |vm| lifecycle::assign(vm, node, epoch, placement.to_owned(), context.now))
     }
 
-    pub(crate) fn evict_vm(&mut self, context: Context, vm: VmId, epoch: VmEpoch) -> CommandResult {
+    pub(crate) fn evict_vm(&mut self, context: Context, vm: VmId, epoch: VmEpoch) -> Applied {
         let host = self.vms.get(&vm).and_then(|vm| vm.assignment).and_then(|at| self.nodes.get(&at.node));
         let Some((name, lifecycle)) = host.map(|node| (node.member.name.clone(), node.lifecycle)) else {
             return refuse(ErrorCode::FailedPrecondition, format!("VM {vm} is on no node"));
@@ -167,7 +150,7 @@ impl Metadata {
         })
     }
 
-    pub(crate) fn expire_vm(&mut self, context: Context, start: StartId) -> CommandResult {
+    pub(crate) fn expire_vm(&mut self, context: Context, start: StartId) -> Applied {
         let host = self.vms.get(&start.vm).and_then(|vm| self.nodes.get(&vm.assignment?.node));
         let reason = format!("its lease on {} expired", host.map_or("its node", |host| &host.member.name));
         self.change_vm_by_id(context, start.vm, |vm| service::expire(vm, start, &reason, context.now))
@@ -180,12 +163,10 @@ impl Metadata {
         revision: u64,
         spec: &VmSpec,
         stay_on: Option<NodeId>,
-    ) -> CommandResult {
-        if let Err(error) = valid_spec(spec) {
-            return refuse(ErrorCode::InvalidArgument, error.to_string());
-        }
-        if let Some(Err(refused)) = self.vms.get(&id).map(|vm| self.check_references(&vm.name, spec)) {
-            return refused;
+    ) -> Applied {
+        valid_spec(spec).map_err(invalid)?;
+        if let Some(vm) = self.vms.get(&id) {
+            self.check_references(&vm.name, spec)?;
         }
         let keeps_previous = self.cluster_version >= ClusterVersion::V4;
         self.change_vm_by_id(context, id, |vm| {
@@ -200,7 +181,7 @@ impl Metadata {
     pub(crate) fn request_fencing(&mut self, context: Context) {
         if self.nodes.len() == compute::LEASE_NODES_MIN {
             for id in self.vms.keys().copied().collect::<Vec<_>>() {
-                self.change_vm_by_id(context, id, |_| Outcome::Same);
+                let _ = self.change_vm_by_id(context, id, |_| Outcome::Same);
             }
         }
     }
@@ -209,7 +190,7 @@ impl Metadata {
     pub(crate) fn release_vm_leases(&mut self, context: Context) {
         let released = self.vms.values().filter(|vm| self.needs_no_lease(vm)).map(|vm| vm.id);
         for id in released.collect::<Vec<_>>() {
-            self.change_vm_by_id(context, id, |_| Outcome::Same);
+            let _ = self.change_vm_by_id(context, id, |_| Outcome::Same);
         }
     }
 
@@ -221,7 +202,7 @@ impl Metadata {
             && host.is_some_and(|host| host.lifecycle != NodeLifecycle::Removing)
     }
 
-    pub(crate) fn explain_vm(&mut self, context: Context, vm: VmId, reason: &str) -> CommandResult {
+    pub(crate) fn explain_vm(&mut self, context: Context, vm: VmId, reason: &str) -> Applied {
         self.change_vm_by_id(context, vm, |vm| {
             if vm.phase != VmPhase::Pending || vm.reason == reason {
                 return Outcome::Same;
@@ -231,7 +212,7 @@ impl Metadata {
         })
     }
 
-    pub(crate) fn report_vm(&mut self, context: Context, node: NodeId, report: &VmReport) -> CommandResult {
+    pub(crate) fn report_vm(&mut self, context: Context, node: NodeId, report: &VmReport) -> Applied {
         if self.cluster_version < ClusterVersion::V4 {
             return self.change_vm_by_id(context, report.vm, |vm| lifecycle::report(vm, node, report, context.now));
         }
@@ -240,12 +221,13 @@ impl Metadata {
             active.filter(|it| !it.member.capabilities.hypervisors.is_empty()).map(|it| it.member.node).collect();
         let name = self.member_name(node).to_owned();
         let before = self.vms.get(&report.vm).cloned();
-        let result = self
-            .change_vm_by_id(context, report.vm, |vm| relocation::report(vm, node, &name, report, &hosts, context.now));
-        if let (CommandResult::Done, Some(vm)) = (&result, before) {
+        self.change_vm_by_id(context, report.vm, |vm| {
+            relocation::report(vm, node, &name, report, &hosts, context.now)
+        })?;
+        if let Some(vm) = before {
             self.track_shutdown(context, &vm, &report.event);
         }
-        result
+        Ok(CommandResult::Done)
     }
 
     /// Changes a VM, and publishes the events that follow from the change.
@@ -254,7 +236,7 @@ impl Metadata {
         context: Context,
         id: VmId,
         change: impl FnOnce(&mut VmRecord) -> Outcome,
-    ) -> CommandResult {
+    ) -> Applied {
         let Some(vm) = self.vms.get(&id) else {
             mark(Mark::VmCommandTooLate);
             return refuse(ErrorCode::NotFound, format!("there is no VM with id {id}"));
@@ -293,11 +275,11 @@ impl Metadata {
                 self.vm_names.remove(&vm.name);
                 self.publish_vm_event(context, &vm, "deleted", "Deleted");
                 if vm.spec.owner().is_some() {
-                    self.delete_topic(context, &console_topic(&vm.name));
+                    let _ = self.delete_topic(context, &console_topic(&vm.name));
                 }
             }
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     fn publish_vm(&mut self, context: Context, vm: &VmRecord) {

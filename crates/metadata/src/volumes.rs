@@ -8,20 +8,18 @@ use compute::{
 };
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, Refusal, invalid, not_found, refuse};
 use crate::{CommandResult, Metadata, NodeLifecycle};
 
-type Checked<T = ()> = Result<T, CommandResult>;
+type Checked<T = ()> = Result<T, Refusal>;
 
 fn not_now<T>(message: String) -> Checked<T> {
-    Err(refuse(ErrorCode::FailedPrecondition, message))
+    refuse(ErrorCode::FailedPrecondition, message)
 }
 
 fn check_name(what: &str, name: &str) -> Checked {
     crate::valid_vm_name(name).map_err(|_| {
-        let message =
-            format!("\"{name}\" is not a {what} name: use up to 63 lower-case letters, digits and \"-\" inside");
-        refuse(ErrorCode::InvalidArgument, message)
+        invalid(format!("\"{name}\" is not a {what} name: use up to 63 lower-case letters, digits and \"-\" inside"))
     })
 }
 
@@ -30,12 +28,11 @@ fn check_size(mib: u64) -> Checked {
         return Ok(());
     }
     let message = format!("a volume has {} MiB to {} TiB, not {mib} MiB", VOLUME_MIB.start(), VOLUME_MIB.end() >> 20);
-    Err(refuse(ErrorCode::InvalidArgument, message))
+    refuse(ErrorCode::InvalidArgument, message)
 }
 
 fn find_snapshot<'a>(volume: &'a VolumeRecord, name: &str) -> Checked<&'a VolumeSnapshot> {
-    let missing = || refuse(ErrorCode::NotFound, format!("volume {} has no snapshot {name}", volume.name));
-    volume.snapshot(name).ok_or_else(missing)
+    volume.snapshot(name).ok_or_else(|| not_found(format!("volume {} has no snapshot {name}", volume.name)))
 }
 
 fn check_idle(volume: &VolumeRecord) -> Checked {
@@ -115,7 +112,7 @@ impl Metadata {
     }
 
     fn find_volume(&self, name: &str) -> Checked<&VolumeRecord> {
-        self.volumes.get(name).ok_or_else(|| refuse(ErrorCode::NotFound, format!("there is no volume {name}")))
+        self.volumes.get(name).ok_or_else(|| not_found(format!("there is no volume {name}")))
     }
 
     /// It has a file, which is not about to be replaced or removed.
@@ -130,24 +127,20 @@ impl Metadata {
         }
     }
 
-    pub(crate) fn change_volume(&mut self, context: Context, name: &str, change: &VolumeChange) -> CommandResult {
-        let checked = match change {
+    pub(crate) fn change_volume(&mut self, context: Context, name: &str, change: &VolumeChange) -> Applied {
+        let mut volume = match change {
             VolumeChange::Create { node, size_mib } => self.new_volume(context, name, *node, *size_mib),
             VolumeChange::Clone { source, snapshot } => self.new_clone(context, name, source, snapshot.as_deref()),
             _ => self.find_volume(name).and_then(|volume| self.check_change(volume, change).map(|()| volume.clone())),
-        };
-        let mut volume = match checked {
-            Ok(volume) => volume,
-            Err(refusal) => return refusal,
-        };
+        }?;
         let (task, lost) = (context.index, self.volume_is_lost(&volume));
         volume.task = Some(VolumeTask { id: task, change: change.clone() });
         self.volumes.insert(name.to_owned(), volume);
         if lost {
             // Only a deletion gets here, and no node will report it.
-            self.finish_volume_task(context, name, task, &None);
+            self.finish_volume_task(context, name, task, &None)?;
         }
-        CommandResult::VolumeTask { task }
+        Ok(CommandResult::VolumeTask { task })
     }
 
     pub(crate) fn new_volume(
@@ -160,7 +153,7 @@ impl Metadata {
         check_name("volume", name)?;
         check_size(size_mib)?;
         if self.volumes.contains_key(name) {
-            return Err(refuse(ErrorCode::AlreadyExists, format!("volume {name} exists already")));
+            return refuse(ErrorCode::AlreadyExists, format!("volume {name} exists already"));
         }
         if self.volumes.len() >= VOLUMES_MAX {
             return not_now(format!("the cluster has {VOLUMES_MAX} volumes, its maximum"));
@@ -169,14 +162,13 @@ impl Metadata {
             let node = self.member_name(node);
             return not_now(format!("{node} is not active: it gets no new volumes"));
         }
-        let (id, name, created, snapshots) = (context.index, name.to_owned(), context.now, Vec::new());
         Ok(VolumeRecord {
-            id,
-            name,
+            id: context.index,
+            name: name.to_owned(),
             node,
             size_mib,
-            created,
-            snapshots,
+            created: context.now,
+            snapshots: Vec::new(),
             task: None,
             failure: None,
             succeeded: None,
@@ -219,7 +211,7 @@ impl Metadata {
             }
             VolumeChange::Grow(mib) => check_size(*mib),
             VolumeChange::Snapshot(snapshot) if volume.snapshot(snapshot).is_some() => {
-                Err(refuse(ErrorCode::AlreadyExists, format!("volume {name} has a snapshot {snapshot} already")))
+                refuse(ErrorCode::AlreadyExists, format!("volume {name} has a snapshot {snapshot} already"))
             }
             VolumeChange::Snapshot(_) if volume.snapshots.len() >= VOLUME_SNAPSHOTS_MAX => {
                 not_now(format!("volume {name} has {VOLUME_SNAPSHOTS_MAX} snapshots, its maximum: delete one first"))
@@ -242,9 +234,11 @@ impl Metadata {
         name: &str,
         task: u64,
         failure: &Option<(ErrorCode, String)>,
-    ) -> CommandResult {
-        let Some(mut volume) = self.volumes.get(name).cloned() else { return CommandResult::Done };
-        let Some(current) = volume.task.take().filter(|current| current.id == task) else { return CommandResult::Done };
+    ) -> Applied {
+        let Some(mut volume) = self.volumes.get(name).cloned() else { return Ok(CommandResult::Done) };
+        let Some(current) = volume.task.take().filter(|current| current.id == task) else {
+            return Ok(CommandResult::Done);
+        };
         let mut event = match failure.clone() {
             Some((code, reason)) => {
                 volume.failure = Some(VolumeFailure { task, code, reason: reason.clone() });
@@ -259,7 +253,7 @@ impl Metadata {
         } else {
             self.volumes.insert(name.to_owned(), volume);
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }
 

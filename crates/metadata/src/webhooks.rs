@@ -5,7 +5,7 @@ use base::{ErrorCode, Wall};
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, refuse};
 use crate::limits::WEBHOOKS_MAX;
 use crate::{CommandResult, Metadata};
 
@@ -103,7 +103,7 @@ impl WebhookRecord {
 }
 
 impl Metadata {
-    pub(crate) fn change_webhook(&mut self, context: Context, name: &str, change: &WebhookChange) -> CommandResult {
+    pub(crate) fn change_webhook(&mut self, context: Context, name: &str, change: &WebhookChange) -> Applied {
         match (change, self.webhooks.get_mut(name)) {
             (WebhookChange::Create(target), None) => return self.create_webhook(context, name, target),
             (WebhookChange::Create(_), Some(_)) => {
@@ -120,13 +120,11 @@ impl Metadata {
                 }
             }
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
-    fn create_webhook(&mut self, context: Context, name: &str, target: &WebhookTarget) -> CommandResult {
-        if let Err(refusal) = self.check_secrets(target.secrets()) {
-            return refusal;
-        }
+    fn create_webhook(&mut self, context: Context, name: &str, target: &WebhookTarget) -> Applied {
+        self.check_secrets(target.secrets())?;
         if self.webhooks.len() >= WEBHOOKS_MAX {
             let message = format!("the cluster has {WEBHOOKS_MAX} webhooks, its maximum; delete some");
             return refuse(ErrorCode::FailedPrecondition, message);
@@ -135,6 +133,6 @@ impl Metadata {
         let hook = WebhookRecord { id, target: target.clone(), next, delivered: None, failure: None };
         self.webhooks.insert(name.to_owned(), hook);
         self.publish(context, name, json!({ "event": "webhook.created", "webhook": name }));
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

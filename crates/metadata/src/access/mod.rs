@@ -6,19 +6,16 @@ mod users;
 
 use auth::scram::ScramRecord;
 use auth::{AccessMode, Grant, TokenHash};
-use base::{ErrorCode, Wall};
+use base::Wall;
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context};
 use crate::{CommandResult, Metadata};
 
 pub use rights::topic_right;
 pub use tokens::{AccessToken, TokenHolder};
 pub use users::{UserChange, UserRecord};
-
-/// Why a change is refused.
-pub(crate) type Refusal = (ErrorCode, String);
 
 /// The state of access control.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -93,48 +90,36 @@ pub enum AccessChange {
 }
 
 impl Metadata {
-    pub(crate) fn change_access(&mut self, context: Context, change: &AccessChange) -> CommandResult {
+    pub(crate) fn change_access(&mut self, context: Context, change: &AccessChange) -> Applied {
         let enables = matches!(change, AccessChange::SetMode { mode, .. } if *mode != AccessMode::Off);
-        if enables && let Err(reason) = self.check_audit_name() {
-            return refuse(ErrorCode::FailedPrecondition, reason);
+        if enables {
+            self.require_audit_name()?;
         }
         let access = &mut self.access;
-        let changed = match change {
-            AccessChange::SetMode { mode, decoy_seed, admin } => access.set_mode(context, *mode, *decoy_seed, admin),
-            AccessChange::CreateUser { name, grants, password } => access.create_user(context, name, grants, password),
-            AccessChange::ChangeUser { name, change } => access.change_user(context.now, name, change),
-            AccessChange::DeleteUser { name } => access.delete_user(name).map(|()| self.acls.remove_user(name)),
+        match change {
+            AccessChange::SetMode { mode, decoy_seed, admin } => {
+                if let Some((name, password)) = admin {
+                    access.create_user(context, name, &[Grant::everywhere(auth::Role::Admin)], password)?;
+                }
+                access.mode = *mode;
+                access.decoy_seed.get_or_insert(*decoy_seed);
+            }
+            AccessChange::CreateUser { name, grants, password } => {
+                access.create_user(context, name, grants, password)?
+            }
+            AccessChange::ChangeUser { name, change } => access.change_user(context.now, name, change)?,
+            AccessChange::DeleteUser { name } => {
+                access.delete_user(name)?;
+                self.acls.remove_user(name);
+            }
             AccessChange::CreateToken { hash, holder, expires } => {
-                access.create_token(context.now, *hash, holder, *expires)
+                access.create_token(context.now, *hash, holder, *expires)?;
             }
-            AccessChange::RevokeToken { hash } => {
-                access.tokens.remove(hash);
-                Ok(())
-            }
+            AccessChange::RevokeToken { hash } => _ = access.tokens.remove(hash),
             AccessChange::Redeem { invitation, login, expires } => {
-                access.redeem(context.now, invitation, *login, *expires)
+                access.redeem(context.now, invitation, *login, *expires)?;
             }
-        };
-        if enables && changed.is_ok() {
-            self.start_audit(context);
         }
-        changed.map_or_else(|(code, message)| refuse(code, message), |()| CommandResult::Done)
-    }
-}
-
-impl Access {
-    fn set_mode(
-        &mut self,
-        context: Context,
-        mode: AccessMode,
-        decoy_seed: TokenHash,
-        admin: &Option<(String, ScramRecord)>,
-    ) -> Result<(), Refusal> {
-        if let Some((name, password)) = admin {
-            self.create_user(context, name, &[Grant::everywhere(auth::Role::Admin)], password)?;
-        }
-        self.mode = mode;
-        self.decoy_seed.get_or_insert(decoy_seed);
-        Ok(())
+        if enables { self.start_audit(context) } else { Ok(CommandResult::Done) }
     }
 }

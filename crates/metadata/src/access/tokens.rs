@@ -5,8 +5,9 @@ use auth::{Grant, TokenHash};
 use base::{ErrorCode, Wall};
 use minicbor::{Decode, Encode};
 
+use super::Access;
 use super::users::within;
-use super::{Access, Refusal};
+use crate::apply::{Refusal, invalid, refuse};
 
 /// A token, without its secret.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -109,10 +110,10 @@ impl Access {
     }
 
     fn check_api_token(&self, name: &str, grants: &[Grant]) -> Result<(), Refusal> {
-        auth::check_name(name).map_err(|error| (ErrorCode::InvalidArgument, error.to_string()))?;
+        auth::check_name(name).map_err(invalid)?;
         if self.api_token(name).is_some() {
             let message = format!("the API token {name} already exists: revoke it, or choose another name");
-            return Err((ErrorCode::AlreadyExists, message));
+            return refuse(ErrorCode::AlreadyExists, message);
         }
         within(grants.len(), GRANTS_MAX, "roles")?;
         let existing = self.tokens.values().filter(|token| token.holder.user().is_none()).count();

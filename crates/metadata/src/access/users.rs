@@ -6,8 +6,8 @@ use auth::{Grant, Identity};
 use base::{ErrorCode, Wall};
 use minicbor::{Decode, Encode};
 
-use super::{Access, Refusal};
-use crate::apply::Context;
+use super::Access;
+use crate::apply::{Context, Refusal, invalid, refuse};
 
 /// A user of the API and of Kafka.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -74,9 +74,9 @@ impl Access {
         grants: &[Grant],
         password: &ScramRecord,
     ) -> Result<(), Refusal> {
-        auth::check_name(name).map_err(|error| (ErrorCode::InvalidArgument, error.to_string()))?;
+        auth::check_name(name).map_err(invalid)?;
         if self.users.contains_key(name) {
-            return Err((ErrorCode::AlreadyExists, format!("the user {name} already exists")));
+            return refuse(ErrorCode::AlreadyExists, format!("the user {name} already exists"));
         }
         within(self.users.len() + 1, USERS_MAX, "users")?;
         within(grants.len(), GRANTS_MAX, "roles")?;
@@ -101,7 +101,7 @@ impl Access {
                 within(user.grants.len(), GRANTS_MAX, "roles")?;
             }
             UserChange::Revoke(grant) if !user.grants.contains(grant) => {
-                return Err((ErrorCode::NotFound, format!("{name} does not have the role {grant}")));
+                return refuse(ErrorCode::NotFound, format!("{name} does not have the role {grant}"));
             }
             UserChange::Revoke(grant) => user.grants.retain(|held| held != grant),
             UserChange::SetPassword(password, kept) => {
@@ -136,7 +136,7 @@ impl Access {
 
 pub(super) fn within(count: usize, max: usize, what: &str) -> Result<(), Refusal> {
     if count > max {
-        return Err((ErrorCode::TooLarge, format!("there can be at most {max} {what}: remove some first")));
+        return refuse(ErrorCode::TooLarge, format!("there can be at most {max} {what}: remove some first"));
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use serde_json::json;
 
 pub use self::restore::{RestorePart, Restoring};
 pub use self::saved::SealedFor;
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, refuse};
 use crate::limits::BACKUP_RETRY;
 use crate::{CommandResult, Metadata};
 
@@ -213,7 +213,7 @@ impl Metadata {
         self.backups.schedule.as_ref().is_some_and(|it| it.due <= now) || corrects && self.backups.is_misdated(now)
     }
 
-    pub(crate) fn change_backups(&mut self, context: Context, change: &BackupChange) -> CommandResult {
+    pub(crate) fn change_backups(&mut self, context: Context, change: &BackupChange) -> Applied {
         match change {
             BackupChange::Schedule(schedule) => {
                 let backups = Arc::make_mut(&mut self.backups);
@@ -222,14 +222,14 @@ impl Metadata {
                 backups.scheduled_at = is_dated.then_some(context.now);
                 backups.failed.take_if(|_| schedule.is_none());
                 backups.flaws.take_if(|_| schedule.is_none());
-                CommandResult::Done
+                Ok(CommandResult::Done)
             }
             BackupChange::Begin(kind, node) => self.begin_job(context, *kind, *node),
             BackupChange::End(job, outcome) => {
                 if let Some(job) = Arc::make_mut(&mut self.backups).job.take_if(|running| running.id == *job) {
                     self.end_job(context, job, outcome);
                 }
-                CommandResult::Done
+                Ok(CommandResult::Done)
             }
             BackupChange::Stage(job, _) | BackupChange::Publish { job, .. }
                 if self.backups.job.as_ref().is_none_or(|running| running.id != *job) =>
@@ -243,15 +243,12 @@ impl Metadata {
         }
     }
 
-    fn all_or_nothing(
-        &mut self,
-        change: impl FnOnce(&mut Metadata) -> Result<CommandResult, CommandResult>,
-    ) -> CommandResult {
+    fn all_or_nothing(&mut self, change: impl FnOnce(&mut Metadata) -> Applied) -> Applied {
         let mut next = self.clone();
-        change(&mut next).inspect(|_| *self = next).unwrap_or_else(|refusal| refusal)
+        change(&mut next).inspect(|_| *self = next)
     }
 
-    fn begin_job(&mut self, context: Context, kind: BackupJobKind, node: NodeId) -> CommandResult {
+    fn begin_job(&mut self, context: Context, kind: BackupJobKind, node: NodeId) -> Applied {
         if let Some(job) = &self.backups.job {
             let (what, node) = (job.kind.as_str(), self.member_name(job.node));
             let message = format!("a {what} is running on {node}; try again once `muster backup status` shows none");
@@ -262,7 +259,7 @@ impl Metadata {
         }
         let job = BackupJob { id: context.index, kind, node, began: context.now, restoring: Restoring::default() };
         Arc::make_mut(&mut self.backups).job = Some(job);
-        CommandResult::BackupStep { id: context.index }
+        Ok(CommandResult::BackupStep { id: context.index })
     }
 
     fn end_job(&mut self, context: Context, job: BackupJob, outcome: &BackupOutcome) {

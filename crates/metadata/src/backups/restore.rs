@@ -9,7 +9,7 @@ use compute::{ImageRef, VmSpec, VolumeChange, VolumeRecord, VolumeTask, lifecycl
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, invalid, refuse};
 use crate::{CommandResult, ImageRecord, Metadata, PartitionRecord, TopicRecord, free_topic_name};
 
 /// In front of the topic's name in a staged partition. No topic has a space in its name.
@@ -70,11 +70,7 @@ pub enum RestorePart {
     State(#[cbor(n(0), with = "wire::blob")] Bytes),
 }
 
-pub(super) fn accepted(result: CommandResult) -> Result<(), CommandResult> {
-    if matches!(result, CommandResult::Refused { .. }) { Err(result) } else { Ok(()) }
-}
-
-fn taken(what: &str, name: &str) -> CommandResult {
+fn taken(what: &str, name: &str) -> Applied {
     refuse(ErrorCode::AlreadyExists, format!("{what} {name} exists already; choose another name with `--as`"))
 }
 
@@ -103,27 +99,27 @@ impl Metadata {
         &mut Arc::make_mut(&mut self.backups).job.as_mut().expect("steps of ended jobs are refused").restoring
     }
 
-    pub(super) fn stage(&mut self, context: Context, part: &RestorePart) -> Result<CommandResult, CommandResult> {
+    pub(super) fn stage(&mut self, context: Context, part: &RestorePart) -> Applied {
         match part.clone() {
-            RestorePart::Topic { name, .. } if self.topics.contains_key(&name) => return Err(taken("topic", &name)),
+            RestorePart::Topic { name, .. } if self.topics.contains_key(&name) => return taken("topic", &name),
             RestorePart::Topic { name, topic_id, partitions, replication_factor, config } => {
-                free_topic_name(&name).map_err(|reason| refuse(ErrorCode::InvalidArgument, reason))?;
+                free_topic_name(&name).map_err(invalid)?;
                 // As any topic, but without its record and its event.
                 let mut created = self.clone();
-                accepted(created.create_topic(context, &name, topic_id, partitions, replication_factor, &config))?;
+                created.create_topic(context, &name, topic_id, partitions, replication_factor, &config)?;
                 let topic = created.topics.remove(&name).expect("it was just created");
                 (self.partitions, self.next) = (created.partitions, created.next);
                 self.name_partitions(&topic, &format!("{STAGED}{name}"));
                 self.staged().topics.push(topic);
             }
-            RestorePart::Volume { name, .. } if self.volumes.contains_key(&name) => return Err(taken("volume", &name)),
+            RestorePart::Volume { name, .. } if self.volumes.contains_key(&name) => return taken("volume", &name),
             RestorePart::Volume { name, node, size_mib } => {
                 let volume = self.new_volume(context, &name, node, size_mib)?;
                 self.staged().volumes.push(VolumeRecord { succeeded: Some(context.index), ..volume });
             }
             RestorePart::Image(image) => self.staged().images.push(*image),
             RestorePart::ImageName(name, record) => self.staged().image_names.push((name, *record)),
-            RestorePart::Vm(name, _) if self.vm_names.contains_key(&name) => return Err(taken("VM", &name)),
+            RestorePart::Vm(name, _) if self.vm_names.contains_key(&name) => return taken("VM", &name),
             RestorePart::Vm(name, spec) => self.staged().vms.push((name, spec)),
             RestorePart::State(bytes) => self.staged().state.push(bytes),
         }
@@ -139,38 +135,33 @@ impl Metadata {
     }
 
     /// Names are checked again: the cluster has been in service meanwhile.
-    pub(super) fn publish_restored(
-        &mut self,
-        context: Context,
-        backup: &str,
-        objects: u32,
-    ) -> Result<CommandResult, CommandResult> {
+    pub(super) fn publish_restored(&mut self, context: Context, backup: &str, objects: u32) -> Applied {
         let staged = self.staged().clone();
         let saved = (!staged.state.is_empty()).then(|| Metadata::decode(&staged.state.concat())).transpose();
-        let saved = saved.map_err(|_| refuse(ErrorCode::Corrupt, "the saved state of the cluster cannot be read"))?;
+        let saved = saved.or_else(|_| refuse(ErrorCode::Corrupt, "the saved state of the cluster cannot be read"))?;
         if staged.vms.len() + saved.as_ref().map_or(0, |saved| saved.attachments.len()) > objects as usize {
-            return Err(refuse(ErrorCode::InvalidArgument, "more is staged than the command says"));
+            return refuse(ErrorCode::InvalidArgument, "more is staged than the command says");
         }
         if let Some(saved) = saved {
-            self.in_use().map_or(Ok(()), |reason| Err(refuse(ErrorCode::FailedPrecondition, reason)))?;
+            self.in_use().map_or(Ok(()), |reason| refuse(ErrorCode::FailedPrecondition, reason))?;
             self.adopt(context, saved)?;
         }
         for topic in staged.topics {
             self.name_partitions(&topic, &topic.name);
             if let Some(other) = self.topics.insert(topic.name.clone(), topic) {
-                return Err(taken("topic", &other.name));
+                return taken("topic", &other.name);
             }
         }
         for volume in staged.volumes {
             if let Some(other) = self.volumes.insert(volume.name.clone(), volume) {
-                return Err(taken("volume", &other.name));
+                return taken("volume", &other.name);
             }
         }
         self.images.extend(staged.image_names);
         for (name, spec) in staged.vms {
-            accepted(self.create_vm(context, &name, &spec))?;
+            self.create_vm(context, &name, &spec)?;
             // The original may still run.
-            accepted(self.change_vm(context, &name, |vm| lifecycle::stop(vm, context.now)))?;
+            self.change_vm(context, &name, |vm| lifecycle::stop(vm, context.now))?;
         }
         self.make_topic_ids_unique(context);
         Arc::make_mut(&mut self.backups).job = None;

@@ -9,10 +9,10 @@ use base::limits::RECOVERY_IDS_SKIPPED;
 use base::simulation::{Plant, planted};
 
 use crate::access::TokenHolder;
-use crate::apply::{Context, refuse};
+use crate::apply::{Context, Refusal, refuse};
 use crate::limits::RESTORE_REVISIONS_SKIPPED;
 use crate::state::NextIds;
-use crate::{Access, BeamChange, CommandResult, Metadata, WebhookRecord};
+use crate::{Access, BeamChange, Metadata, WebhookRecord};
 
 /// What a sealed value of the state is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,7 +137,7 @@ impl Metadata {
 
     /// Takes over the saved tables that refer to no node and no file. If a table replaces this cluster's own,
     /// [`Metadata::in_use`] must count it.
-    pub(super) fn adopt(&mut self, context: Context, saved: Metadata) -> Result<(), CommandResult> {
+    pub(super) fn adopt(&mut self, context: Context, saved: Metadata) -> Result<(), Refusal> {
         let saved_revision = saved.revision();
         let Metadata {
             cluster_settings,
@@ -190,7 +190,7 @@ impl Metadata {
         } = saved;
 
         self.cluster_settings.extend(cluster_settings);
-        self.check_cluster_changes(&[]).map_err(|reason| {
+        self.check_cluster_changes(&[]).or_else(|reason| {
             let advice = "reset this cluster's value with `muster cluster configure`";
             refuse(ErrorCode::FailedPrecondition, format!("with the settings of the backup, {reason}: {advice}"))
         })?;
@@ -213,7 +213,7 @@ impl Metadata {
         }
         self.adopt_access(access);
         if audit_started {
-            super::restore::accepted(self.start_audit(context))?;
+            self.start_audit(context)?;
         }
         for (id, (name, hook)) in (1..).zip(webhooks) {
             // Other webhooks have indexes as their ids. These need ids that differ from those, and from each other.
@@ -223,7 +223,7 @@ impl Metadata {
         let holder = self.nodes.keys().copied().find(|node| self.takes_replicas(*node)).unwrap_or_default();
         for (name, old) in attachments {
             let attach = BeamChange::Attach { settings: Box::new(old.settings), holder, nodes: old.nodes };
-            super::restore::accepted(self.change_beam(context, &name, &attach))?;
+            self.change_beam(context, &name, &attach)?;
         }
         Ok(())
     }

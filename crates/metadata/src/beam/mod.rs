@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 use serde_json::{Value, json};
 
 pub use self::events::BeamEvent;
-use crate::apply::{Context, refuse};
+use crate::apply::{Applied, Context, refuse};
 use crate::limits::ATTACHMENTS_MAX;
 use crate::{CommandResult, Metadata, NodeLifecycle};
 
@@ -116,24 +116,33 @@ pub enum BeamChange {
 }
 
 impl Metadata {
-    pub(crate) fn change_beam(&mut self, context: Context, name: &str, change: &BeamChange) -> CommandResult {
+    pub(crate) fn change_beam(&mut self, context: Context, name: &str, change: &BeamChange) -> Applied {
+        if let BeamChange::Attach { holder, .. } | BeamChange::Move { holder, .. } = change {
+            self.find_node(*holder)?;
+        }
         match (change, self.attachments.get(name).cloned()) {
-            (BeamChange::Attach { holder, .. } | BeamChange::Move { holder, .. }, _)
-                if !self.nodes.contains_key(holder) =>
-            {
-                return refuse(ErrorCode::NotFound, format!("node {holder} is not a member"));
-            }
             (BeamChange::Attach { .. }, Some(_)) => {
                 return refuse(ErrorCode::AlreadyExists, format!("an Erlang cluster is already attached as {name}"));
             }
+            (BeamChange::Attach { .. }, None) if self.attachments.len() >= ATTACHMENTS_MAX => {
+                let message =
+                    format!("{ATTACHMENTS_MAX} Erlang clusters are attached, which is the maximum; detach one");
+                return refuse(ErrorCode::FailedPrecondition, message);
+            }
             (BeamChange::Attach { settings, holder, nodes }, None) => {
-                let (settings, nodes) = (BeamSettings::clone(settings), nodes.clone());
-                let (attached, epoch) = (context.now, context.index);
-                return self.attach(
-                    context,
-                    name,
-                    Attachment { settings, attached, holder: *holder, epoch, nodes, reported: 0 },
-                );
+                let settings = BeamSettings::clone(settings);
+                let nodes = nodes.clone();
+                let new = Attachment {
+                    settings,
+                    attached: context.now,
+                    holder: *holder,
+                    epoch: context.index,
+                    nodes,
+                    reported: 0,
+                };
+                self.set_holder(context, name, new, json!({ "event": "beam.attached" }));
+                // The history of an earlier attachment with this name is continued.
+                self.ensure_own_topic(context, &samples_topic(name), 1);
             }
             (_, None) => return refuse(ErrorCode::NotFound, format!("no Erlang cluster is attached as {name}")),
             (BeamChange::Move { epoch, .. } | BeamChange::Report { epoch, .. }, Some(old)) if old.epoch != *epoch => {
@@ -155,21 +164,7 @@ impl Metadata {
                 }
             }
         }
-        CommandResult::Done
-    }
-
-    fn attach(&mut self, context: Context, name: &str, attachment: Attachment) -> CommandResult {
-        if self.attachments.len() >= ATTACHMENTS_MAX {
-            let message = format!("{ATTACHMENTS_MAX} Erlang clusters are attached, which is the maximum; detach one");
-            return refuse(ErrorCode::FailedPrecondition, message);
-        }
-        self.set_holder(context, name, attachment, json!({ "event": "beam.attached" }));
-        // The history of an earlier attachment with this name is continued.
-        let topic = samples_topic(name);
-        if !self.topics.contains_key(&topic) {
-            self.create_topic(context, &topic, self.derived_topic_id(context.index), 1, None, &[]);
-        }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 
     fn set_holder(&mut self, context: Context, name: &str, attachment: Attachment, mut event: Value) {

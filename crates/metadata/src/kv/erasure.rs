@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{KeyChanged, KvStore};
 use crate::CommandResult;
+use crate::apply::Applied;
 
 impl KvStore {
     /// The places in the history of values whose key was deleted afterwards, by revision `through`.
@@ -25,13 +26,13 @@ impl KvStore {
         self.deleted_values(through).next().is_some()
     }
 
-    pub(crate) fn erase_deleted_values(&mut self, through: u64) -> CommandResult {
+    pub(crate) fn erase_deleted_values(&mut self, through: u64) -> Applied {
         for place in self.deleted_values(through).collect::<Vec<_>>() {
             let change = &mut self.history[&place];
             self.history_bytes -= change.bytes();
             change.what = KeyChanged::Erased;
             self.history_bytes += change.bytes();
         }
-        CommandResult::Done
+        Ok(CommandResult::Done)
     }
 }

@@ -31,15 +31,8 @@ impl<C> Encode<C> for KvStore {
         for (key, record) in keys {
             record.encode(e.str(key)?, context)?;
         }
-        e.map(leases.len() as u64)?;
-        for (id, record) in leases {
-            id.encode(e, context)?;
-            record.encode(e, context)?;
-        }
-        e.array(history.len() as u64)?;
-        for change in history.values() {
-            change.encode(e, context)?;
-        }
+        leases.iter().collect::<BTreeMap<_, _>>().encode(e, context)?;
+        history.values().collect::<Vec<_>>().encode(e, context)?;
         compacted.encode(e, context)
     }
 }
@@ -57,10 +50,7 @@ impl<'b, C> Decode<'b, C> for KvStore {
         }
         store.leases = leases.into_iter().collect();
         for change in history {
-            let same = store.history.get_max().filter(|((at, _), _)| *at == change.revision);
-            let count = same.map_or(0, |((_, count), _)| count + 1);
-            store.history_bytes += change.bytes();
-            store.history.insert((change.revision, count), change);
+            store.push_history(change);
         }
         Ok(store)
     }
