@@ -127,13 +127,11 @@ impl BatchHeader {
     /// Too short, a length that cannot be, another magic.
     pub fn read(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let truncated = |need| BatchError::Truncated { have: bytes.len(), need };
-        let head = bytes.first_chunk::<HEADER_BYTES>();
         // An old message set is shorter than our header: its magic tells it from a torn batch.
-        match bytes.get(16).map(|byte| *byte as i8) {
-            Some(magic) if magic != 2 => return Err(BatchError::Magic(magic)),
-            _ => {}
+        if let Some(magic) = bytes.get(16).filter(|magic| **magic != 2) {
+            return Err(BatchError::Magic(*magic as i8));
         }
-        let head = head.ok_or_else(|| truncated(HEADER_BYTES))?;
+        let head = bytes.first_chunk::<HEADER_BYTES>().ok_or_else(|| truncated(HEADER_BYTES))?;
         let length = i32::from_be_bytes(field(head, 8));
         let bytes_total = usize::try_from(length)
             .ok()
@@ -276,7 +274,7 @@ pub fn check_crc(batch: &[u8], header: &BatchHeader) -> Result<(), BatchError> {
 }
 
 /// The checksum that belongs into the header of `batch` (which has a whole header).
-pub(crate) fn crc(batch: &[u8]) -> u32 {
+fn crc(batch: &[u8]) -> u32 {
     crc32c::crc32c(batch.get(ATTRIBUTES_AT..).unwrap_or_default())
 }
 
@@ -299,12 +297,8 @@ pub fn patch(batch: &[u8], base_offset: i64, leader_epoch: i32) -> Result<Bytes,
 /// # Errors
 /// Not exactly one batch.
 pub fn with_max_timestamp(batch: &[u8], timestamp: i64) -> Result<Bytes, BatchError> {
-    BatchHeader::parse(batch)?;
-    let mut out = BytesMut::from(batch);
-    out[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&timestamp.to_be_bytes());
-    let crc = crc(&out);
-    out[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
-    Ok(out.freeze())
+    let header = BatchHeader { max_timestamp: timestamp, ..BatchHeader::parse(batch)? };
+    Ok(with_records(batch, &header, &batch[HEADER_BYTES..]))
 }
 
 /// A copy of `batch` whose records all have the broker's time, and the checksum that belongs to it.
@@ -313,22 +307,26 @@ pub fn with_max_timestamp(batch: &[u8], timestamp: i64) -> Result<Bytes, BatchEr
 /// Not exactly one batch.
 pub fn with_append_time(batch: &[u8], wall: Wall) -> Result<Bytes, BatchError> {
     let header = BatchHeader::parse(batch)?;
-    let mut out = BytesMut::from(batch);
-    out[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&(header.attributes | LOG_APPEND_TIME).to_be_bytes());
-    with_max_timestamp(&out, wall.0)
+    let header = BatchHeader { attributes: header.attributes | LOG_APPEND_TIME, max_timestamp: wall.0, ..header };
+    Ok(with_records(batch, &header, &batch[HEADER_BYTES..]))
 }
 
 /// The header of `batch` in front of other records, with the attributes, the greatest timestamp and the count of `header`.
 pub(crate) fn with_records(batch: &[u8], header: &BatchHeader, records: &[u8]) -> Bytes {
     let mut out = [&batch[..HEADER_BYTES], records].concat();
-    let length = i32::try_from(out.len() - LENGTH_END).expect("batches are far below 2 GiB");
-    out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
     out[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&header.attributes.to_be_bytes());
     out[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&header.max_timestamp.to_be_bytes());
     out[COUNT_AT..HEADER_BYTES].copy_from_slice(&header.record_count.to_be_bytes());
-    let crc = crc(&out);
-    out[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
+    set_length_and_crc(&mut out);
     out.into()
+}
+
+/// Completes the header of a batch whose other bytes are final.
+pub(crate) fn set_length_and_crc(batch: &mut [u8]) {
+    let length = i32::try_from(batch.len() - LENGTH_END).expect("batches are far below 2 GiB");
+    batch[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
+    let crc = crc(batch);
+    batch[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
 }
 
 /// Cuts a byte string of batches, one after the other, into its batches, without copying. An empty string has none.

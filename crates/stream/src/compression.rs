@@ -39,6 +39,13 @@ pub(crate) fn reader<'a>(compression: Compression, records: &'a [u8]) -> io::Res
     })
 }
 
+/// All that [`reader`] gives; `None` if the records are damaged or exceed `bytes_max`.
+pub(crate) fn decompress(compression: Compression, records: &[u8], bytes_max: u64) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    reader(compression, records).ok()?.take(bytes_max + 1).read_to_end(&mut out).ok()?;
+    (out.len() as u64 <= bytes_max).then_some(out)
+}
+
 /// The records, framed as Java's producer does it, which all clients read.
 pub fn compress(compression: Compression, records: Vec<u8>) -> io::Result<Vec<u8>> {
     let packed = match compression {
@@ -76,12 +83,12 @@ pub(crate) fn has_linked_blocks(frame: &[u8]) -> bool {
     matches!(frame, [0x04, 0x22, 0x4d, 0x18, flags, ..] if flags & 0x20 == 0)
 }
 
-fn damaged() -> io::Error {
+pub(crate) fn damaged() -> io::Error {
     io::ErrorKind::InvalidData.into()
 }
 
 /// It may be sound, and would take too much memory.
-fn too_large() -> io::Error {
+pub(crate) fn too_large() -> io::Error {
     io::ErrorKind::FileTooLarge.into()
 }
 

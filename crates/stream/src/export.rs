@@ -21,9 +21,10 @@ pub struct Fetched {
     pub aborted: Vec<AbortedTransaction>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Pass {
     /// Below the last stable offset, the leader names the aborted transactions.
+    #[default]
     Stable,
     /// The markers from this offset on are still to be read.
     Markers(i64),
@@ -32,7 +33,7 @@ enum Pass {
 }
 
 /// The export of one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Export {
     /// Everything below this offset is exported.
     position: i64,
@@ -56,16 +57,7 @@ impl Export {
     /// An export from `position` to `end`, which is the partition's high watermark.
     #[must_use]
     pub fn new(position: i64, end: i64) -> Export {
-        Export {
-            position,
-            end,
-            pass: Pass::Stable,
-            markers: BTreeMap::new(),
-            unreadable: BTreeSet::new(),
-            lost: Vec::new(),
-            open_at: None,
-            last_stable_batch: None,
-        }
+        Export { position, end, ..Export::default() }
     }
 
     /// The offset below which everything is exported.

@@ -46,27 +46,22 @@ impl BatchIndex {
         if self.epochs.last().is_none_or(|(_, epoch)| *epoch != batch.leader_epoch) {
             self.epochs.push((batch.base_offset, batch.leader_epoch));
         }
-        let bytes = u32::try_from(batch.data.len()).unwrap_or(u32::MAX);
-        let fits = |chunk: &&mut Chunk| {
+        let fits = |chunk: &Chunk| {
             chunk.slots.len() < CHUNK_BATCHES
                 && u32::try_from(batch.base_offset - chunk.base_offset).is_ok()
                 && u32::try_from(batch.index - chunk.index).is_ok()
         };
-        if let Some(chunk) = self.chunks.last_mut().filter(fits) {
-            chunk.max_timestamp = chunk.max_timestamp.max(batch.max_timestamp);
-            chunk.slots.push(Slot {
-                max_timestamp: batch.max_timestamp,
-                offset_delta: (batch.base_offset - chunk.base_offset) as u32,
-                index_delta: (batch.index - chunk.index) as u32,
-                bytes,
-            });
-            return;
+        if !self.chunks.last().is_some_and(fits) {
+            let CommittedBatch { base_offset, index, max_timestamp, .. } = *batch;
+            self.chunks.push(Chunk { base_offset, index, max_timestamp, slots: Vec::new() });
         }
-        self.chunks.push(Chunk {
-            base_offset: batch.base_offset,
-            index: batch.index,
+        let chunk = self.chunks.last_mut().expect("a chunk was added if there was none");
+        chunk.max_timestamp = chunk.max_timestamp.max(batch.max_timestamp);
+        chunk.slots.push(Slot {
             max_timestamp: batch.max_timestamp,
-            slots: vec![Slot { max_timestamp: batch.max_timestamp, offset_delta: 0, index_delta: 0, bytes }],
+            offset_delta: (batch.base_offset - chunk.base_offset) as u32,
+            index_delta: (batch.index - chunk.index) as u32,
+            bytes: u32::try_from(batch.data.len()).unwrap_or(u32::MAX),
         });
     }
 

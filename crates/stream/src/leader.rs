@@ -18,14 +18,14 @@ use crate::state::{ApplyError, PartitionState};
 use crate::verification::Verification;
 
 /// The offsets and producer states that follow from the batches in flight.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderState {
     pub(crate) term: u64,
     next_offset: i64,
     in_flight: VecDeque<InFlightBatch>,
     in_flight_bytes: usize,
     producers: BTreeMap<i64, InFlightProducer>,
-    transactions: Verification,
+    pub(crate) transactions: Verification,
 }
 
 /// A producer that has batches in flight.
@@ -110,18 +110,11 @@ impl StageError {
 impl LeaderState {
     /// Offsets are assigned from where the replicated state ends.
     pub(crate) fn begin(state: &PartitionState, term: u64) -> LeaderState {
-        LeaderState {
-            term,
-            next_offset: state.next_offset,
-            in_flight: VecDeque::new(),
-            in_flight_bytes: 0,
-            producers: BTreeMap::new(),
-            transactions: Verification::default(),
-        }
+        LeaderState { term, next_offset: state.next_offset, ..LeaderState::default() }
     }
 
     pub(crate) fn highest_producer(&self, epoch: i16) -> Option<i64> {
-        self.producers.iter().rev().find(|(_, producer)| producer.state.epoch() == epoch).map(|(id, _)| *id)
+        self.producers.iter().rev().find(|(_, producer)| producer.state.epoch == epoch).map(|(id, _)| *id)
     }
 
     pub(crate) fn has_in_flight(&self) -> bool {
@@ -205,11 +198,6 @@ impl LeaderState {
         Ok(Staged { data, base_offset: offset, last_offset: offset })
     }
 
-    /// See [`crate::Partition::verified`].
-    pub(crate) fn verified(&mut self, state: &PartitionState, producer_id: i64, epoch: i16, number: u64) {
-        self.transactions.verified(state.transactions.as_deref(), producer_id, epoch, number);
-    }
-
     /// Checks the sequences of all batches against what is applied, in flight, and earlier in the same request.
     fn check_sequences(
         &self,
@@ -271,7 +259,7 @@ impl LeaderState {
 
     fn producer<'a>(&'a self, state: &'a PartitionState, id: i64) -> Option<&'a ProducerState> {
         let in_flight = self.producers.get(&id).filter(|_| !planted(Plant::InFlightSequencesIgnored));
-        in_flight.map(|producer| &producer.state).or_else(|| state.producer(id))
+        in_flight.map(|producer| &producer.state).or_else(|| state.producers.get(id))
     }
 
     /// See [`crate::Partition::staged`].
@@ -289,7 +277,7 @@ impl LeaderState {
             let id = header.producer_id;
             let (past, count) = match self.producers.remove(&id) {
                 Some(producer) => (Some(producer.state), producer.batches),
-                None => (state.producer(id).cloned(), 0),
+                None => (state.producers.get(id).cloned(), 0),
             };
             self.producers
                 .insert(id, InFlightProducer { state: ProducerState::record(past, header), batches: count + 1 });
@@ -324,7 +312,7 @@ impl LeaderState {
         for (id, producer) in self.producers {
             for count in [producer.batches as usize, 1] {
                 if let Some(base_sequence) = producer.state.first_of_last(count) {
-                    retries.expect(id, producer.state.epoch(), base_sequence, None);
+                    retries.expect(id, producer.state.epoch, base_sequence, None);
                 }
             }
         }

@@ -93,37 +93,37 @@ impl Partition {
     pub fn last_stable_offset(&self) -> i64 {
         let start = self.log_start_offset();
         let end = self.next_offset();
-        self.state.transactions.as_ref().map_or(end, |it| it.index().last_stable_offset(start, end))
+        self.state.transactions.as_ref().map_or(end, |it| it.index.last_stable_offset(start, end))
     }
 
     /// For the readers: what [`crate::Update::transactions`] has to say.
     #[must_use]
     pub fn transaction_index(&self) -> TransactionIndex {
-        self.state.transactions.as_ref().map(|it| it.index().clone()).unwrap_or_default()
+        self.state.transactions.as_ref().map(|it| it.index.clone()).unwrap_or_default()
     }
 
     /// Compaction has removed the aborted transactions that ended below `offset` from this replica, with their markers. A
     /// consumer that was still told of one would pass over all later records of its producer.
     pub fn forget_aborted_below(&mut self, offset: i64) {
-        self.state.change_transactions(|transactions| transactions.delete_below(offset));
+        self.state.change_transactions(|transactions| transactions.index.forget_below(offset));
     }
 
     /// The idempotent and transactional producers that are remembered.
     #[must_use]
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
-        self.state.active_producers()
+        self.state.producers.active(|id| Some(self.state.transactions.as_ref()?.open.get(&id)?.first_offset))
     }
 
     /// The highest id among the producers that write under `epoch`, including those whose batches are only proposed.
     #[must_use]
     pub fn highest_producer(&self, epoch: i16) -> Option<i64> {
-        self.state.highest_producer(epoch).max(self.leader.as_ref().and_then(|leader| leader.highest_producer(epoch)))
+        self.state.producers.highest(epoch).max(self.leader.as_ref().and_then(|leader| leader.highest_producer(epoch)))
     }
 
     /// Transactions with records here that have not ended, with their producers.
     pub fn open_transactions(&self) -> impl Iterator<Item = (i64, &OpenTransaction)> {
         let transactions = self.state.transactions.iter();
-        transactions.flat_map(|it| it.open()).map(|(producer_id, transaction)| (*producer_id, transaction))
+        transactions.flat_map(|it| &it.open).map(|(producer_id, transaction)| (*producer_id, transaction))
     }
 
     /// The leader epoch of a term, as Kafka clients see it; `None` if it exceeds their 31 bits.
@@ -206,7 +206,7 @@ impl Partition {
     /// again.
     pub fn verified(&mut self, producer_id: i64, epoch: i16, number: u64) {
         if let Some(leader) = &mut self.leader {
-            leader.verified(&self.state, producer_id, epoch, number);
+            leader.transactions.verified(self.state.transactions.as_deref(), producer_id, epoch, number);
         }
     }
 
@@ -235,10 +235,11 @@ impl Partition {
         kind: EntryKind,
         data: &Bytes,
     ) -> Result<Option<CommittedBatch>, ApplyError> {
-        if kind == EntryKind::Command {
-            self.state.command(index, data)?;
-        }
-        let Some(header) = self.state.check(index, term, kind, data)? else { return Ok(None) };
+        let header = match kind {
+            EntryKind::Noop | EntryKind::Membership => return Ok(None),
+            EntryKind::Command => return self.state.command(index, data).map(|()| None),
+            EntryKind::Batch => self.state.check(index, term, data)?,
+        };
         let marker = header.is_control().then(|| marker::read(&header, data)).transpose();
         let marker = marker.map_err(|source| ApplyError::Batch { index, source })?;
         if let Some(leader) = &mut self.leader {

@@ -15,7 +15,7 @@ use crate::limits::PRODUCER_BATCHES_KEPT;
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct ProducerState {
     #[n(0)]
-    epoch: i16,
+    pub(crate) epoch: i16,
     /// The last batches under `epoch`, oldest first; never empty.
     #[n(1)]
     batches: VecDeque<ProducedBatch>,
@@ -100,10 +100,6 @@ impl ProducerState {
             last_offset: header.last_offset(),
         });
         state
-    }
-
-    pub(crate) fn epoch(&self) -> i16 {
-        self.epoch
     }
 
     /// Sequence of the first of the last `count` batches, or of the first one that is remembered.

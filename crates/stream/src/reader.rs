@@ -313,13 +313,12 @@ impl Reader {
         current_leader_epoch: Option<i32>,
         min_one: bool,
     ) -> FetchPlan {
-        match self.compare_epoch(current_leader_epoch) {
-            EpochCheck::Current => {}
-            EpochCheck::NotLeader => return FetchPlan::NotLeader,
-            EpochCheck::Fenced => return FetchPlan::FencedEpoch,
-            EpochCheck::Unknown => return FetchPlan::UnknownEpoch,
+        let Some(epoch) = self.leader_epoch else { return FetchPlan::NotLeader };
+        match current_leader_epoch {
+            Some(theirs) if theirs < epoch => FetchPlan::FencedEpoch,
+            Some(theirs) if theirs > epoch => FetchPlan::UnknownEpoch,
+            _ => self.plan_read(isolation, offset, bytes_max, min_one),
         }
-        self.plan_read(isolation, offset, bytes_max, min_one)
     }
 
     /// As [`Reader::plan_fetch`], whether this node leads or not. An offset that is out of range on a follower may be valid.
@@ -343,14 +342,8 @@ impl Reader {
                 return FetchPlan::Tail(Vec::new());
             }
             let seek = Some(Seek::Offset(offset));
-            return FetchPlan::ReadLog {
-                low: range.first,
-                high: range.last,
-                bytes_max,
-                from_offset: offset,
-                seek,
-                bytes,
-            };
+            let ArchivedRange { first: low, last: high, .. } = *range;
+            return FetchPlan::ReadLog { low, high, bytes_max, from_offset: offset, seek, bytes };
         }
         let mut range: Option<(u64, u64)> = None;
         let mut bytes = 0usize;
@@ -392,11 +385,11 @@ impl Reader {
     /// An answer at or above [`Reader::last_stable_offset`] is none for a consumer of committed records.
     #[must_use]
     pub fn list_offset(&self, query: ListQuery, current_leader_epoch: Option<i32>, archive: bool) -> ListOffset {
-        let epoch = match (self.compare_epoch(current_leader_epoch), self.leader_epoch) {
-            (EpochCheck::Current, Some(epoch)) => epoch,
-            (EpochCheck::Fenced, _) => return ListOffset::FencedEpoch,
-            (EpochCheck::Unknown, _) => return ListOffset::UnknownEpoch,
-            _ => return ListOffset::NotLeader,
+        let epoch = match (self.leader_epoch, current_leader_epoch) {
+            (None, _) => return ListOffset::NotLeader,
+            (Some(epoch), Some(theirs)) if theirs < epoch => return ListOffset::FencedEpoch,
+            (Some(epoch), Some(theirs)) if theirs > epoch => return ListOffset::UnknownEpoch,
+            (Some(epoch), _) => epoch,
         };
         let place = match query {
             ListQuery::Earliest => {
@@ -421,14 +414,10 @@ impl Reader {
             }
             ListQuery::MaxTimestamp => {
                 let place = self.in_log(query);
-                let archived = self
-                    .archived_ranges()
-                    .map(|range| range.max_timestamp)
-                    .max()
-                    .filter(|time| *time >= 0 || self.compacted_below == 0);
-                if let Some(found) = archived
-                    .filter(|greatest| place.is_none_or(|place| place.max_timestamp <= *greatest))
-                    .and_then(|greatest| self.archived_since(greatest))
+                let archived = self.archived_ranges().map(|range| range.max_timestamp).max();
+                if let Some(greatest) = archived.filter(|time| *time >= 0 || self.compacted_below == 0)
+                    && place.is_none_or(|place| place.max_timestamp <= greatest)
+                    && let Some(found) = self.archived_since(greatest)
                 {
                     return found;
                 }
@@ -507,20 +496,4 @@ impl Reader {
         let at = self.tail.binary_search_by_key(&base_offset, |batch| batch.base_offset).ok()?;
         self.tail.get(at).map(|batch| batch.data.clone())
     }
-
-    fn compare_epoch(&self, client: Option<i32>) -> EpochCheck {
-        match (self.leader_epoch, client) {
-            (None, _) => EpochCheck::NotLeader,
-            (Some(mine), Some(theirs)) if theirs < mine => EpochCheck::Fenced,
-            (Some(mine), Some(theirs)) if theirs > mine => EpochCheck::Unknown,
-            _ => EpochCheck::Current,
-        }
-    }
-}
-
-enum EpochCheck {
-    Current,
-    NotLeader,
-    Fenced,
-    Unknown,
 }

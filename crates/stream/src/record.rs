@@ -1,8 +1,6 @@
 //! Records inside a batch: an encoder for muster's own writers (events, VM consoles, the command line) and a decoder for its
 //! own readers. What Kafka's clients write and read passes through neither.
 
-use std::io::Read;
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use base::limits::{LARGE_BATCH_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
@@ -102,10 +100,7 @@ pub(crate) fn encode(
         }
         out.extend_from_slice(&body);
     }
-    let length = (out.len() - 12) as i32; // Bounded by LARGE_BATCH_BYTES_MAX.
-    out[8..12].copy_from_slice(&length.to_be_bytes());
-    let crc = batch::crc(&out);
-    out[17..21].copy_from_slice(&crc.to_be_bytes());
+    batch::set_length_and_crc(&mut out);
     Ok(out.freeze())
 }
 
@@ -148,10 +143,7 @@ fn put_varint(out: &mut BytesMut, value: i64) {
 /// Records that do not match the header, or more than [`BATCH_READ_BYTES_MAX`] uncompressed bytes of them.
 pub fn decode_batch(batch: &Bytes) -> Result<Vec<(i64, Record)>, BatchError> {
     let header = BatchHeader::parse(batch)?;
-    let mut rest = match header.compression()? {
-        Compression::None => batch.slice(HEADER_BYTES..),
-        codec => uncompressed(codec, &batch[HEADER_BYTES..]).ok_or(BatchError::Compressed)?,
-    };
+    let mut rest = uncompressed(&header, batch)?;
     let mut out = Vec::new(); // Grows with what is found; the count is not trusted.
     while !rest.is_empty() {
         let length = get_varint(&mut rest)?;
@@ -161,19 +153,17 @@ pub fn decode_batch(batch: &Bytes) -> Result<Vec<(i64, Record)>, BatchError> {
     if i32::try_from(out.len()) == Ok(header.record_count) { Ok(out) } else { Err(BatchError::Records) }
 }
 
-/// `None`: they are damaged, or too many.
-pub(crate) fn uncompressed(codec: Compression, records: &[u8]) -> Option<Bytes> {
-    let mut out = Vec::new();
-    let mut reader = compression::reader(codec, records).ok()?.take(BATCH_READ_BYTES_MAX + 1);
-    reader.read_to_end(&mut out).ok()?;
-    (out.len() as u64 <= BATCH_READ_BYTES_MAX).then(|| out.into())
+/// The records of a batch, unless they are damaged or too large.
+pub(crate) fn uncompressed(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
+    let records = match header.compression()? {
+        Compression::None => return Ok(batch.slice(HEADER_BYTES..)),
+        codec => compression::decompress(codec, &batch[HEADER_BYTES..], BATCH_READ_BYTES_MAX),
+    };
+    records.map(Bytes::from).ok_or(BatchError::Compressed)
 }
 
 fn get_record(header: &BatchHeader, mut body: Bytes) -> Result<(i64, Record), BatchError> {
-    if body.is_empty() {
-        return Err(BatchError::Records);
-    }
-    body.advance(1); // Attributes: none are defined.
+    body.try_get_u8().map_err(|_| BatchError::Records)?; // Attributes: none are defined.
     let timestamp = header.base_timestamp.wrapping_add(get_varint(&mut body)?);
     let offset = header.base_offset.wrapping_add(get_varint(&mut body)?);
     let key = get_nullable(&mut body)?;
@@ -208,10 +198,7 @@ pub(crate) fn take(from: &mut Bytes, length: i64) -> Result<Bytes, BatchError> {
 pub(crate) fn get_varint(from: &mut Bytes) -> Result<i64, BatchError> {
     let mut value = 0u64;
     for shift in (0..64).step_by(7) {
-        if from.is_empty() {
-            return Err(BatchError::Records);
-        }
-        let byte = from.get_u8();
+        let byte = from.try_get_u8().map_err(|_| BatchError::Records)?;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Ok((value >> 1) as i64 ^ -((value & 1) as i64));

@@ -1,8 +1,6 @@
 //! Takes records out of a batch, or changes its codec. Records keep their bytes, and the batch keeps its range of offsets, its
 //! base timestamp and its producer, so that offsets, timestamps and sequences stay what they were.
 
-use std::io::Read;
-
 use bytes::{Buf, Bytes};
 
 use crate::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
@@ -49,11 +47,7 @@ impl Iterator for Records {
 
 /// `None` if they cannot be unpacked.
 pub(crate) fn records(header: &BatchHeader, batch: &Bytes) -> Option<Records> {
-    let rest = match header.compression().ok()? {
-        Compression::None => batch.slice(HEADER_BYTES..),
-        codec => uncompressed(codec, &batch[HEADER_BYTES..])?,
-    };
-    Some(Records { header: *header, rest })
+    Some(Records { header: *header, rest: uncompressed(header, batch).ok()? })
 }
 
 /// The batch with the records that stay, compressed as before; `None` if none does.
@@ -89,12 +83,9 @@ pub(crate) fn recompressed(batch: Bytes, codec: Compression) -> Result<Bytes, Ba
     if header.compression()? == codec {
         return Ok(batch);
     }
-    let mut records = Vec::new();
-    let unpacked = compression::reader(header.compression()?, &batch[HEADER_BYTES..])
-        .and_then(|reader| reader.take(REWRITTEN_BATCH_BYTES_MAX as u64 + 1).read_to_end(&mut records));
-    if !unpacked.is_ok_and(|bytes| bytes <= REWRITTEN_BATCH_BYTES_MAX) {
-        return Ok(batch);
-    }
+    let records =
+        compression::decompress(header.compression()?, &batch[HEADER_BYTES..], REWRITTEN_BATCH_BYTES_MAX as u64);
+    let Some(records) = records else { return Ok(batch) };
     let packed = compression::compress(codec, records).map_err(|_| BatchError::Compressed)?;
     let attributes = header.attributes & !batch::COMPRESSION_MASK | codec as i16;
     Ok(batch::with_records(&batch, &BatchHeader { attributes, ..header }, &packed))

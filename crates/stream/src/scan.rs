@@ -5,8 +5,8 @@ use std::io::{self, BufRead, Read};
 use base::limits::{RECORDS_CHECKED_BYTES_MAX, TIME_LOOKUP_BYTES_MAX};
 use bytes::Bytes;
 
-use crate::batch::{BatchError, BatchHeader, HEADER_BYTES};
-use crate::{Compression, compression};
+use crate::batch::{BatchError, BatchHeader, Compression, HEADER_BYTES};
+use crate::compression::{self, damaged, too_large};
 
 /// (offset, timestamp) of the first record at or after `timestamp`; `None` if there is none within the first
 /// [`TIME_LOOKUP_BYTES_MAX`] uncompressed bytes, or if the records cannot be read.
@@ -66,7 +66,7 @@ fn check_batch(header: &BatchHeader, batch: &Bytes, keyless: &mut bool) -> Resul
         codec => compression::reader(codec, records).and_then(|reader| {
             let mut reader = reader.take(RECORDS_CHECKED_BYTES_MAX);
             let checked = check(header, &mut reader, keyless);
-            if checked.is_err() && reader.limit() == 0 { Err(io::ErrorKind::FileTooLarge.into()) } else { checked }
+            if checked.is_err() && reader.limit() == 0 { Err(too_large()) } else { checked }
         }),
     };
     match checked {
@@ -154,8 +154,4 @@ fn varint(from: &mut impl Read) -> io::Result<i64> {
         }
     }
     Err(damaged())
-}
-
-fn damaged() -> io::Error {
-    io::ErrorKind::InvalidData.into()
 }

@@ -7,10 +7,9 @@ use base::simulation::{Plant, planted};
 use bytes::Bytes;
 use coordinator::{Groups, GroupsSnapshot, Marker, Transactions, TransactionsSnapshot};
 use minicbor::{Decode, Encode};
-use wire::EntryKind;
 
 use crate::batch::{BatchError, BatchHeader};
-use crate::producer::{ActiveProducer, ProducerState, ProducerTable};
+use crate::producer::{ProducerState, ProducerTable};
 use crate::transactions::{TransactionTable, TransactionTableSnapshot};
 use crate::{CommittedBatch, PartitionCommand};
 
@@ -18,12 +17,12 @@ use crate::{CommittedBatch, PartitionCommand};
 const DATES_MAX: usize = 64;
 
 /// The state that follows from a partition's entries. It holds nothing that depends on the node or its role.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PartitionState {
     epoch_base: u32,
     pub(crate) log_start_offset: i64,
     pub(crate) next_offset: i64,
-    producers: ProducerTable,
+    pub(crate) producers: ProducerTable,
     /// Of the entries applied.
     log_digest: u64,
     /// Of a partition that coordinates.
@@ -83,17 +82,7 @@ impl PartitionSnapshot {
 
 impl PartitionState {
     pub(crate) fn new(epoch_base: u32) -> PartitionState {
-        PartitionState {
-            epoch_base,
-            log_start_offset: 0,
-            next_offset: 0,
-            producers: ProducerTable::default(),
-            log_digest: 0,
-            groups: None,
-            coordinated_transactions: None,
-            transactions: None,
-            dates: BTreeMap::new(),
-        }
+        PartitionState { epoch_base, ..PartitionState::default() }
     }
 
     pub(crate) fn snapshot(&self) -> PartitionSnapshot {
@@ -136,7 +125,7 @@ impl PartitionState {
         } = snapshot;
         let groups = groups.map(|groups| Box::new(Groups::restore(groups)));
         let transactions = transactions.map(|it| Box::new(TransactionTable::restore(it)));
-        let is_open = |id| transactions.as_ref().is_some_and(|it| it.open().contains_key(&id));
+        let is_open = |id| transactions.as_ref().is_some_and(|it| it.open.contains_key(&id));
         let producers = ProducerTable::from_map(producers, is_open);
         PartitionState {
             epoch_base,
@@ -155,20 +144,8 @@ impl PartitionState {
         u64::from(self.epoch_base).checked_add(term).and_then(|epoch| i32::try_from(epoch).ok())
     }
 
-    pub(crate) fn active_producers(&self) -> Vec<ActiveProducer> {
-        self.producers.active(|id| Some(self.transactions.as_ref()?.open().get(&id)?.first_offset))
-    }
-
-    pub(crate) fn highest_producer(&self, epoch: i16) -> Option<i64> {
-        self.producers.highest(epoch)
-    }
-
-    pub(crate) fn producer(&self, id: i64) -> Option<&ProducerState> {
-        self.producers.get(id)
-    }
-
     pub(crate) fn has_producers_below(&self, offset: i64) -> bool {
-        self.producers.has_below(offset) || self.transactions.as_ref().is_some_and(|it| it.ended().has_below(offset))
+        self.producers.has_below(offset) || self.transactions.as_ref().is_some_and(|it| it.ended.has_below(offset))
     }
 
     pub(crate) fn digest(&self) -> u64 {
@@ -181,18 +158,8 @@ impl PartitionState {
         own.into_iter().chain(coordinated).fold(digest, |digest, more| hash64(&[digest, more]))
     }
 
-    /// The header of a committed batch, if the entry is one and continues the partition. Changes nothing.
-    pub(crate) fn check(
-        &self,
-        index: u64,
-        term: u64,
-        kind: EntryKind,
-        data: &Bytes,
-    ) -> Result<Option<BatchHeader>, ApplyError> {
-        match kind {
-            EntryKind::Noop | EntryKind::Membership | EntryKind::Command => return Ok(None),
-            EntryKind::Batch => {}
-        }
+    /// The header of a committed batch, if it continues the partition. Changes nothing.
+    pub(crate) fn check(&self, index: u64, term: u64, data: &Bytes) -> Result<BatchHeader, ApplyError> {
         let header = BatchHeader::parse(data).map_err(|source| ApplyError::Batch { index, source })?;
         if header.base_offset != self.next_offset || header.last_offset_delta < 0 {
             return Err(ApplyError::Offset { index, found: header.base_offset, expected: self.next_offset });
@@ -201,7 +168,7 @@ impl PartitionState {
         if i64::from(header.leader_epoch) != expected {
             return Err(ApplyError::Epoch { index, term, found: header.leader_epoch, expected });
         }
-        Ok(Some(header))
+        Ok(header)
     }
 
     /// Adds a batch that [`PartitionState::check`] has accepted.
@@ -228,7 +195,7 @@ impl PartitionState {
             PartitionCommand::StartAt(offset) => {
                 self.log_start_offset = self.log_start_offset.max(offset.min(self.next_offset));
                 let start = self.log_start_offset;
-                self.change_transactions(|it| it.delete_below(start));
+                self.change_transactions(|it| it.index.forget_below(start));
                 self.dates.retain(|offset, _| *offset > start);
             }
             PartitionCommand::Date(time) => {
@@ -243,7 +210,7 @@ impl PartitionState {
             }
             PartitionCommand::ForgetProducers(offset) => {
                 self.producers.forget_below(offset);
-                self.change_transactions(|it| it.forget_below(offset));
+                self.change_transactions(|it| it.ended.forget_below(offset));
             }
         }
         self.log_digest = hash64(&[self.log_digest, index, self.log_start_offset as u64]);

@@ -76,7 +76,8 @@ impl TransactionIndex {
         found
     }
 
-    fn forget_below(&mut self, start: i64) {
+    /// Records below `start` are deleted.
+    pub(crate) fn forget_below(&mut self, start: i64) {
         while let Some((last, _)) = self.aborted.get_min().copied()
             && last < start
         {
@@ -89,10 +90,10 @@ impl TransactionIndex {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TransactionTable {
     /// By producer.
-    open: BTreeMap<i64, OpenTransaction>,
+    pub(crate) open: BTreeMap<i64, OpenTransaction>,
     first_offsets: BTreeSet<i64>,
-    ended: EndedTransactions,
-    index: TransactionIndex,
+    pub(crate) ended: EndedTransactions,
+    pub(crate) index: TransactionIndex,
 }
 
 /// A [`TransactionTable`] as checkpoints keep it.
@@ -107,18 +108,6 @@ pub(crate) struct TransactionTableSnapshot {
 }
 
 impl TransactionTable {
-    pub(crate) fn open(&self) -> &BTreeMap<i64, OpenTransaction> {
-        &self.open
-    }
-
-    pub(crate) fn ended(&self) -> &EndedTransactions {
-        &self.ended
-    }
-
-    pub(crate) fn index(&self) -> &TransactionIndex {
-        &self.index
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.ended.is_empty() && self.index.aborted.is_empty()
     }
@@ -160,16 +149,6 @@ impl TransactionTable {
             self.index.aborted.insert(offset, aborted);
         }
         true
-    }
-
-    /// Records below `start` are deleted.
-    pub(crate) fn delete_below(&mut self, start: i64) {
-        self.index.forget_below(start);
-    }
-
-    /// Producers that ended no transaction from this offset on are forgotten.
-    pub(crate) fn forget_below(&mut self, offset: i64) {
-        self.ended.forget_below(offset);
     }
 
     pub(crate) fn snapshot(&self) -> TransactionTableSnapshot {

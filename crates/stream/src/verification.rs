@@ -41,7 +41,7 @@ impl Verification {
     /// Whether the producer may write this now.
     pub(crate) fn check(&self, table: Option<&TransactionTable>, header: &BatchHeader) -> Result<(), StageError> {
         let BatchHeader { producer_id, producer_epoch: epoch, .. } = *header;
-        let open = table.and_then(|table| table.open().get(&producer_id));
+        let open = table.and_then(|table| table.open.get(&producer_id));
         let open = open.filter(|_| !self.ending.contains_key(&producer_id)).map(|open| open.epoch);
         let verified = self.verified.get(&producer_id).map(|(epoch, _)| *epoch);
         if !header.is_transactional() {
@@ -54,14 +54,14 @@ impl Verification {
         if verified != Some(epoch) {
             return Err(StageError::Unverified { producer_id, epoch });
         }
-        let count = self.verified.len().max(table.map_or(0, |table| table.open().len()));
+        let count = self.verified.len().max(table.map_or(0, |table| table.open.len()));
         if count > PARTITION_TRANSACTIONS_MAX { Err(StageError::TransactionsMax) } else { Ok(()) }
     }
 
     /// Whether the transaction that the marker ends is over. If so: when its end is known to be in the log for good.
     pub(crate) fn ended(&self, table: Option<&TransactionTable>, marker: &Marker) -> Option<i64> {
         let number = marker.number?;
-        let applied = table.and_then(|table| table.ended().get(marker.producer_id));
+        let applied = table.and_then(|table| table.ended.get(marker.producer_id));
         let ends = [applied, self.ending.get(&marker.producer_id)];
         ends.into_iter().flatten().find(|ended| number <= ended.number).map(|ended| ended.at)
     }
@@ -84,6 +84,6 @@ impl Verification {
     }
 
     fn last_ended<'a>(&'a self, table: Option<&'a TransactionTable>, producer_id: i64) -> Option<&'a Ended> {
-        self.ending.get(&producer_id).or_else(|| table?.ended().get(producer_id))
+        self.ending.get(&producer_id).or_else(|| table?.ended.get(producer_id))
     }
 }

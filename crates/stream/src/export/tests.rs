@@ -33,7 +33,7 @@ impl Log {
     }
 
     fn stable(&self) -> i64 {
-        self.transactions.index().last_stable_offset(self.start, self.end)
+        self.transactions.index.last_stable_offset(self.start, self.end)
     }
 
     fn append(&mut self, batch: &[u8]) -> BatchHeader {
@@ -92,7 +92,7 @@ impl Log {
                 batches: batches.map(|(_, batch)| batch.clone()).collect(),
                 log_start_offset: self.start,
                 high_watermark: self.end,
-                aborted: self.transactions.index().aborted(offset, self.stable()),
+                aborted: self.transactions.index.aborted(offset, self.stable()),
             };
             for batch in export.take(&fetched).unwrap() {
                 let offset = BatchHeader::parse(&batch).unwrap().base_offset;
