@@ -108,10 +108,6 @@ impl Store {
         Store { backend, name: name.to_owned() }
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
-        self.backend.get(path).await
-    }
-
     pub(crate) async fn head(&self, path: &str, bytes: u64) -> Result<Option<Bytes>> {
         check_size(path, bytes)?;
         if bytes == 0 {
@@ -127,14 +123,6 @@ impl Store {
             ));
         }
         self.backend.put(path, bytes).await
-    }
-
-    pub(crate) async fn delete(&self, path: &str) -> Result<()> {
-        self.backend.delete(path).await
-    }
-
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
-        self.backend.list(folder).await
     }
 }
 

@@ -128,7 +128,7 @@ impl Cluster {
     }
 
     fn no_such_node(&self, name: &str) -> Error {
-        Error::NotFound(format!("there is no node {}; the nodes are {}", quoted(name), names(&self.known())))
+        Error::NotFound(format!("there is no node {}; the nodes are {}", quoted(name), listed(self.known())))
     }
 
     async fn connection(&self, node: &NodeName, deadline: Instant) -> Result<Arc<Connection>, Error> {
@@ -225,13 +225,9 @@ impl Cluster {
     pub(crate) async fn select_one(&self, name: Option<&str>, deadline: Instant) -> Result<NodeName, Error> {
         match self.select(name, deadline).await?.as_slice() {
             [node] => Ok(node.clone()),
-            nodes => Err(Error::Invalid(format!("say which node you mean: {}", names(nodes)))),
+            nodes => Err(Error::Invalid(format!("say which node you mean: {}", listed(nodes)))),
         }
     }
-}
-
-pub(crate) fn names(nodes: &[NodeName]) -> String {
-    listed(&nodes.iter().map(NodeName::to_string).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -246,6 +242,6 @@ mod tests {
         cluster.forget_unseen(Instant::now());
         assert_eq!(cluster.known().len(), NODES_MAX);
         cluster.forget_unseen(Instant::now() + FORGET_AFTER);
-        assert_eq!(names(&cluster.known()), "seed@h");
+        assert_eq!(listed(cluster.known()), "seed@h");
     }
 }

@@ -1,6 +1,5 @@
 //! How to reach an Erlang cluster.
 
-use std::fmt;
 use std::str::FromStr;
 
 use crate::limits::ATOM_CHARS_MAX;
@@ -44,7 +43,7 @@ impl Config {
 }
 
 /// `name@host`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, derive_more::Display)]
 pub struct NodeName(String);
 
 impl NodeName {
@@ -84,12 +83,6 @@ impl FromStr for NodeName {
     }
 }
 
-impl fmt::Display for NodeName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 /// `name@host`, or `name@host:port` for a node that is reached without EPMD.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Seed {
@@ -112,7 +105,8 @@ impl FromStr for Seed {
 }
 
 /// The shared secret of an Erlang cluster. `Debug` does not show it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Cookie(..)")]
 pub struct Cookie(String);
 
 impl Cookie {
@@ -134,12 +128,6 @@ impl Cookie {
     /// The answer to a challenge of the handshake.
     pub(crate) fn digest(&self, challenge: u32) -> [u8; 16] {
         md5::compute(format!("{}{challenge}", self.0)).0
-    }
-}
-
-impl fmt::Debug for Cookie {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Cookie(..)")
     }
 }
 

@@ -45,12 +45,12 @@ impl fmt::Display for Event {
             Self::NodeLost { node, reason } => write!(f, "{node} was lost: {reason}"),
             Self::NodeRestarted { node } => write!(f, "{node} was restarted"),
             Self::Partition { missing_links } => {
-                let pairs: Vec<String> = missing_links.iter().map(|pair| pair.join(" and ")).collect();
-                write!(f, "partition: no connection between {}", listed(&pairs))
+                let pairs = missing_links.iter().map(|pair| pair.join(" and "));
+                write!(f, "partition: no connection between {}", listed(pairs))
             }
             Self::SplitBrain { groups, duplicate_names } => {
-                let groups: Vec<String> = groups.iter().map(|group| format!("[{}]", listed(group))).collect();
-                write!(f, "split brain: {} run as separate clusters", listed(&groups))?;
+                let groups = groups.iter().map(|group| format!("[{}]", listed(group)));
+                write!(f, "split brain: {} run as separate clusters", listed(groups))?;
                 match duplicate_names.as_slice() {
                     [] => Ok(()),
                     names => write!(f, "; global names registered more than once: {}", listed(names)),
@@ -75,7 +75,8 @@ impl fmt::Display for Event {
 }
 
 /// The first few of `items`, for a sentence.
-pub(crate) fn listed(items: &[String]) -> String {
+pub(crate) fn listed(items: impl IntoIterator<Item: ToString>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     match items.split_at_checked(8) {
         Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         _ => items.join(", "),

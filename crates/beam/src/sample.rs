@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -140,11 +141,8 @@ impl Sample {
             let merged = linked.flatten().chain([node]).collect();
             groups.push(merged);
         }
-        let mut groups: Vec<Vec<String>> =
-            groups.iter().map(|group| group.iter().map(|node| node.node.clone()).collect()).collect();
-        groups.iter_mut().for_each(|group| group.sort());
-        groups.sort_by(|a, b| b.len().cmp(&a.len()).then(a.cmp(b)));
-        groups
+        let names = groups.iter().map(|group| group.iter().map(|node| node.node.clone()).sorted().collect_vec());
+        names.sorted_by(|a, b| b.len().cmp(&a.len()).then(a.cmp(b))).collect()
     }
 }
 

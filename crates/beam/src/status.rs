@@ -79,17 +79,13 @@ fn problems_of(sample: &NodeSample) -> Vec<Problem> {
     let mut add = |kind, reason| problems.push(Problem { kind, node: Some(node.clone()), reason });
     for application in &sample.stopped_applications {
         let advice = "see the node's log and start it again; if that is intended, call application:unload/1";
-        add(
-            ProblemKind::ApplicationStopped,
-            format!("the application {application} is not running on {node}: {advice}"),
-        );
+        let reason = format!("the application {application} is not running on {node}: {advice}");
+        add(ProblemKind::ApplicationStopped, reason);
     }
     for child in &sample.stopped_children {
         let advice = "use `muster beam restart SUPERVISOR CHILD`; if that is intended, call supervisor:delete_child/2";
-        add(
-            ProblemKind::ChildStopped,
-            format!("the child {child} on {node} has ended and was not restarted: {advice}"),
-        );
+        let reason = format!("the child {child} on {node} has ended and was not restarted: {advice}");
+        add(ProblemKind::ChildStopped, reason);
     }
     for (Usage { used, limit }, what, consequence, flag) in [
         (&sample.processes, "processes", "spawning fails", "+P"),

@@ -38,17 +38,8 @@ pub fn judge<M: Model>(model: &M, operations: &[&Operation<M::Operation, M::Outc
     answered.sort_by_key(|it| it.operation.invoked);
     open.sort_by_key(|it| it.invoked);
     let done = Done { answered: vec![false; answered.len()], open: vec![false; open.len()], low: 0, high: 0, count: 0 };
-    let search = Search {
-        model,
-        answered,
-        open,
-        done,
-        seen: BTreeSet::new(),
-        steps: 0,
-        steps_max,
-        furthest: Furthest::default(),
-    };
-    search.run()
+    let furthest = Furthest::default();
+    Search { model, answered, open, done, seen: BTreeSet::new(), steps: 0, steps_max, furthest }.run()
 }
 
 struct Answered<'a, M: Model> {
@@ -128,8 +119,8 @@ type Choice<M> = (Pick, Vec<<M as Model>::State>);
 
 /// A node on the path that is being tried.
 struct Node<M: Model> {
-    choices: Vec<Choice<M>>,
-    next: usize,
+    /// Those that have not been tried yet.
+    choices: std::vec::IntoIter<Choice<M>>,
     /// What led here, and how to take it back.
     taken: Option<(Pick, (usize, usize))>,
 }
@@ -163,16 +154,13 @@ impl<M: Model> Search<'_, M> {
             if self.steps > self.steps_max {
                 return Verdict::Undecided;
             }
-            let Some(choice) = node.choices.get_mut(node.next) else {
-                let taken = node.taken;
-                path.pop();
-                if let Some((pick, before)) = taken {
+            let Some((pick, states)) = node.choices.next() else {
+                if let Some((pick, before)) = node.taken {
                     self.done.undo(pick, before);
                 }
+                path.pop();
                 continue;
             };
-            node.next += 1;
-            let (pick, states) = (choice.0, std::mem::take(&mut choice.1));
             let before = self.done.mark(pick);
             if self.seen.insert((self.done.key(), states.clone())) {
                 path.push(self.node(&states, Some((pick, before))));
@@ -203,7 +191,7 @@ impl<M: Model> Search<'_, M> {
         if self.furthest.text.is_empty() || self.done.count > self.furthest.count {
             self.furthest = Furthest { count: self.done.count, text: self.describe(states, &picks) };
         }
-        Node { choices, next: 0, taken }
+        Node { choices: choices.into_iter(), taken }
     }
 
     fn only_looks(&self, at: usize) -> bool {

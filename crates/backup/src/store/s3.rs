@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use object_store::aws::AmazonS3Builder;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
@@ -136,16 +135,9 @@ impl HttpConnector for Pacer {
     }
 }
 
-type Exchange = std::result::Result<HttpResponse, HttpError>;
-
+#[async_trait::async_trait]
 impl HttpService for PacedClient {
-    fn call<'a: 'b, 'b>(&'a self, request: HttpRequest) -> BoxFuture<'b, Exchange> {
-        Box::pin(self.exchange(request))
-    }
-}
-
-impl PacedClient {
-    async fn exchange(&self, request: HttpRequest) -> Exchange {
+    async fn call(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
         let not_before = self.pacer.0.lock().not_before;
         if let Some(time) = not_before {
             tokio::time::sleep_until(time).await;

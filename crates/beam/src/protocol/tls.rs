@@ -17,8 +17,9 @@ use crate::error::printable;
 use crate::{ConnectError, Error};
 
 /// Whom muster trusts, and how it identifies itself.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Tls {
+    #[debug(skip)]
     connector: TlsConnector,
     server_name: Option<ServerName<'static>>,
 }
@@ -69,12 +70,6 @@ impl Tls {
             Ok(Err(error)) => Err(explain(&error).unwrap_or_else(|| failed("the node hung up: it may not use TLS"))),
             Err(_) => Err(failed("no answer before the deadline: the node is stopped, or does not use TLS")),
         }
-    }
-}
-
-impl fmt::Debug for Tls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls").field("server_name", &self.server_name).finish_non_exhaustive()
     }
 }
 

@@ -8,8 +8,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::cluster::{halfway_to, names};
+use crate::cluster::halfway_to;
 use crate::error::quoted;
+use crate::events::listed;
 use crate::limits::ATOM_CHARS_MAX;
 use crate::protocol::deadline_in;
 use crate::scripts::{Script, source};
@@ -40,16 +41,11 @@ pub(super) enum Intent {
 impl Target {
     fn parse(&self) -> Result<(Option<&str>, Term), Error> {
         let text = self.process.trim();
-        let (node, text) = match text
-            .split_once('/')
-            .and_then(|(node, rest)| Some((node.parse::<NodeName>().ok()?, node, rest)))
-        {
+        let qualified = text.split_once('/').and_then(|(node, rest)| Some((node.parse().ok()?, node, rest)));
+        let is_given = |node: &NodeName| self.node.as_ref().is_none_or(|it| it == node.as_str() || it == node.name());
+        let (node, text) = match qualified {
             None => (self.node.as_deref(), text),
-            Some((name, node, rest))
-                if self.node.as_ref().is_none_or(|given| given == node || given == name.name()) =>
-            {
-                (Some(node), rest)
-            }
+            Some((name, node, rest)) if is_given(&name) => (Some(node), rest),
             Some(_) => return Err(Error::Invalid(format!("{} is not on the given node: name only one", quoted(text)))),
         };
         let invalid = || Error::invalid(text, "a process", "use a pid like <0.123.0>, a name, or {global, Name}");
@@ -100,7 +96,7 @@ impl Cluster {
             (found.iter().map(|(node, _)| node.clone()).collect(), quoted(&target.process));
         match (found.pop_first(), failure) {
             _ if nodes.len() > 1 => {
-                Err(Error::Invalid(format!("{process} exists on {}: say which node you mean", names(&nodes))))
+                Err(Error::Invalid(format!("{process} exists on {}: say which node you mean", listed(&nodes))))
             }
             (Some((node, _)), Some(error)) if intent == Intent::Change => Err(Error::Invalid(format!(
                 "{process} exists on {node}, but not every node answered: say which node you mean ({error})"
@@ -109,7 +105,7 @@ impl Cluster {
             (None, Some(error)) if searched.is_empty() => Err(error),
             (None, failure) => {
                 let doubt = failure.map(|error| format!(" ({error})")).unwrap_or_default();
-                Err(Error::NotFound(format!("there is no process {process} on {}{doubt}", names(&searched))))
+                Err(Error::NotFound(format!("there is no process {process} on {}{doubt}", listed(&searched))))
             }
         }
     }

@@ -106,11 +106,8 @@ impl TraceOptions {
         let any = atom("_");
         let name = name.unwrap_or(any.clone());
         if arguments.is_some() || module == any || (name == any && arity.is_some()) {
-            return Err(Error::invalid(
-                &self.function,
-                "traceable",
-                "write module, module:function or module:function/2",
-            ));
+            let advice = "write module, module:function or module:function/2";
+            return Err(Error::invalid(&self.function, "traceable", advice));
         }
         Ok(Script::stream(source!("show", "trace"), TRACE_LEASE, self.count as usize + 1)
             .with("Pattern", tuple([module, name, arity.map_or(any, integer)]))

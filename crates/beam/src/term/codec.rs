@@ -135,11 +135,7 @@ impl<'a> Reader<'a> {
     }
 
     fn elements(&mut self, width: usize, depth_left: usize) -> Result<Vec<Term>, Malformed> {
-        let mut elements = Vec::new();
-        for _ in 0..self.number(width)? {
-            elements.push(self.nested(depth_left)?);
-        }
-        Ok(elements)
+        (0..self.number(width)?).map(|_| self.nested(depth_left)).collect()
     }
 
     fn big(&mut self, width: usize) -> Result<Term, Malformed> {
