@@ -1,12 +1,15 @@
 //! The part of the cluster's state that a backup saves, and how a fresh cluster adopts it.
 //!
-//! Saving and adopting name every field of [`Metadata`] and use no `..`, so a new table does not compile until both
-//! have decided what to do with it.
+//! Saving, resealing, the check for a cluster in use and adopting each name every field of [`Metadata`] and use no `..`,
+//! so a new table does not compile until all four have decided what to do with it.
+
+use std::sync::Arc;
 
 use auth::{AccessMode, Sealed};
 use base::ErrorCode;
 use base::limits::RECOVERY_IDS_SKIPPED;
 use base::simulation::{Plant, planted};
+use itertools::Itertools;
 
 use crate::access::TokenHolder;
 use crate::apply::{Context, Refusal, refuse};
@@ -25,7 +28,7 @@ pub enum SealedFor<'a> {
 }
 
 impl Metadata {
-    /// The state to save in a backup. Sealed values in a saved table must also be listed in [`Metadata::visit_sealed`].
+    /// The state to save in a backup.
     #[must_use]
     pub fn for_backup(&self) -> Metadata {
         let mut kv = self.kv.clone();
@@ -81,27 +84,70 @@ impl Metadata {
 
     /// Passes every sealed value of a backup to `visit`, always in the same order.
     pub fn visit_sealed(&mut self, mut visit: impl FnMut(SealedFor<'_>, &mut Sealed)) {
-        for (name, mut secret) in self.secrets.clone() {
+        let Metadata {
+            secrets,
+            webhooks,
+            attachments,
+            authorities,
+            sso,
+            // These hold no sealed value, or `for_backup()` does not save them.
+            cluster: _,
+            cluster_incarnation: _,
+            recovery: _,
+            applied: _,
+            revision_base: _,
+            backups: _,
+            nodes: _,
+            alerts: _,
+            broker_settings: _,
+            cluster_settings: _,
+            offsets_topic_id: _,
+            topics: _,
+            partitions: _,
+            coordinators: _,
+            vms: _,
+            vm_names: _,
+            cluster_keys: _,
+            access: _,
+            tokens: _,
+            acls: _,
+            quotas: _,
+            images: _,
+            image_copies: _,
+            sessions: _,
+            audit_started: _,
+            outbox: _,
+            outbox_next: _,
+            outbox_dropped: _,
+            outbox_first: _,
+            departed: _,
+            kv: _,
+            schemas: _,
+            volumes: _,
+            once: _,
+            cluster_version: _,
+            version_hold: _,
+            next: _,
+        } = self;
+        for (name, mut secret) in secrets.clone() {
             visit(SealedFor::Secret(&name), &mut secret.value);
-            self.secrets.insert(name, secret);
+            secrets.insert(name, secret);
         }
-        for (name, mut hook) in self.webhooks.clone() {
+        for (name, mut hook) in webhooks.clone() {
             visit(SealedFor::WebhookUrl, &mut hook.target.url);
-            self.webhooks.insert(name, hook);
+            webhooks.insert(name, hook);
         }
-        for (name, mut attachment) in self.attachments.clone() {
+        for (name, mut attachment) in attachments.clone() {
             visit(SealedFor::Beam, &mut attachment.settings.cookie);
             if let Some((_, key)) = attachment.settings.tls.as_mut().and_then(|tls| tls.identity.as_mut()) {
                 visit(SealedFor::Beam, key);
             }
-            self.attachments.insert(name, attachment);
+            attachments.insert(name, attachment);
         }
-        for authority in &mut self.authorities {
+        for authority in authorities {
             visit(SealedFor::Authority, &mut authority.key);
         }
-        if let Some(secret) =
-            self.sso.as_mut().and_then(|sso| std::sync::Arc::make_mut(sso).settings.client_secret.as_mut())
-        {
+        if let Some(secret) = sso.as_mut().and_then(|sso| Arc::make_mut(sso).settings.client_secret.as_mut()) {
             visit(SealedFor::SsoClient, secret);
         }
     }
@@ -109,28 +155,71 @@ impl Metadata {
     /// Why a whole cluster cannot be restored here, if that is so. One user may exist: somebody has to log in to restore.
     #[must_use]
     pub fn in_use(&self) -> Option<String> {
+        let Metadata {
+            topics,
+            kv,
+            vms,
+            volumes,
+            images,
+            secrets,
+            schemas,
+            access,
+            acls,
+            quotas,
+            webhooks,
+            attachments,
+            // A restore may merge or replace these, or leaves them alone.
+            cluster: _,
+            cluster_incarnation: _,
+            recovery: _,
+            applied: _,
+            revision_base: _,
+            backups: _,
+            nodes: _,
+            alerts: _,
+            broker_settings: _,
+            cluster_settings: _,
+            offsets_topic_id: _,
+            partitions: _,
+            coordinators: _,
+            vm_names: _,
+            cluster_keys: _,
+            tokens: _,
+            authorities: _,
+            image_copies: _,
+            sessions: _,
+            audit_started: _,
+            sso: _,
+            outbox: _,
+            outbox_next: _,
+            outbox_dropped: _,
+            outbox_first: _,
+            departed: _,
+            once: _,
+            cluster_version: _,
+            version_hold: _,
+            next: _,
+        } = self;
         let counts = [
-            ("topics", self.topics.keys().filter(|name| self.own_topic(name).is_none()).count()),
-            ("keys", self.kv.range("", None).count()),
-            ("leases", self.kv.leases.len()),
-            ("VMs", self.vms.len()),
-            ("volumes", self.volumes.len()),
-            ("images", self.images.len()),
-            ("secrets", self.secrets.len()),
-            ("schema subjects", self.schemas.subjects.len()),
-            ("users", Some(self.access.users.len()).filter(|users| *users > 1).unwrap_or(0)),
-            ("ACLs", self.acls.count()),
-            ("quotas", self.quotas.len()),
-            ("webhooks", self.webhooks.len()),
-            ("Erlang clusters", self.attachments.len()),
+            ("topics", topics.keys().filter(|name| self.own_topic(name).is_none()).count()),
+            ("keys", kv.range("", None).count()),
+            ("leases", kv.leases.len()),
+            ("VMs", vms.len()),
+            ("volumes", volumes.len()),
+            ("images", images.len()),
+            ("secrets", secrets.len()),
+            ("schema subjects", schemas.subjects.len()),
+            ("users", Some(access.users.len()).filter(|users| *users > 1).unwrap_or(0)),
+            ("ACLs", acls.count()),
+            ("quotas", quotas.len()),
+            ("webhooks", webhooks.len()),
+            ("Erlang clusters", attachments.len()),
         ];
-        let found: Vec<_> =
-            counts.iter().filter(|it| it.1 > 0).map(|(what, count)| format!("{what}: {count}")).collect();
+        let found = counts.iter().filter(|it| it.1 > 0).map(|(what, count)| format!("{what}: {count}")).join(", ");
         (!found.is_empty()).then(|| {
             format!(
-                "this cluster is in use ({}); restore a whole backup onto a new cluster, or choose one part with \
-                 `--topic`, `--volume` or `--vm`",
-                found.join(", ")
+                "this cluster is in use ({found}); restore a whole backup onto a new cluster, or choose one part with \
+                 `--topic`, `--volume` or `--vm`"
             )
         })
     }
