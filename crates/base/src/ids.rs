@@ -3,13 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use minicbor::{CborLen, Decode, Encode};
+
 macro_rules! numeric_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(
-            Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default,
-            minicbor::Encode, minicbor::Decode, minicbor::CborLen,
-        )]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode, CborLen)]
         #[cbor(transparent)]
         pub struct $name(#[n(0)] pub u64);
 
@@ -84,10 +83,7 @@ impl GroupId {
 macro_rules! bytes_id {
     ($(#[$doc:meta])* $name:ident, $len:expr) => {
         $(#[$doc])*
-        #[derive(
-            Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default,
-            minicbor::Encode, minicbor::Decode, minicbor::CborLen,
-        )]
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode, CborLen)]
         #[cbor(transparent)]
         pub struct $name(#[n(0)] #[cbor(with = "minicbor::bytes")] pub [u8; $len]);
 

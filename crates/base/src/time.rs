@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use minicbor::{CborLen, Decode, Encode};
+
 /// A point on this machine's monotonic clock (CLOCK_BOOTTIME), in nanoseconds. For timers only: never stored,
 /// never sent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
@@ -9,38 +11,12 @@ pub struct Mono(pub u64);
 
 /// A point in calendar time, in milliseconds since 1970-01-01T00:00:00Z. For timestamps, retention and the expiry of
 /// tokens; may jump either way.
-#[derive(
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Default,
-    Debug,
-    minicbor::Encode,
-    minicbor::Decode,
-    minicbor::CborLen,
-)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Encode, Decode, CborLen)]
 #[cbor(transparent)]
 pub struct Wall(#[n(0)] pub i64);
 
 /// A span of time in whole milliseconds.
-#[derive(
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Default,
-    Debug,
-    minicbor::Encode,
-    minicbor::Decode,
-    minicbor::CborLen,
-)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Encode, Decode, CborLen)]
 #[cbor(transparent)]
 pub struct Millis(#[n(0)] pub u64);
 
