@@ -46,10 +46,8 @@ impl Call<'_> {
             (false, None) => self.evolved(subject, candidate)?,
         };
         let answer = self.receipt(id, version, &schema);
-        Ok(Plan {
-            change: Some(Change::Register { subject: subject.into(), version, id, schema: Box::new(schema) }),
-            answer,
-        })
+        let change = Change::Register { subject: subject.into(), version, id, schema: Box::new(schema) };
+        Ok(Plan { change: Some(change), answer })
     }
 
     fn receipt(&self, id: Option<u32>, version: u32, schema: &Schema) -> Value {
@@ -93,10 +91,8 @@ impl Call<'_> {
             None => self.binding(subject),
             Some(None) => self.history(subject, false).take(1).collect(),
             Some(number) => {
-                vec![
-                    self.version(subject, number, false)
-                        .map_err(|error| Error { code: Code::VersionNotFound, ..error })?,
-                ]
+                let found = self.version(subject, number, false);
+                vec![found.map_err(|error| Error { code: Code::VersionNotFound, ..error })?]
             }
         };
         let found = self.incompatibilities(subject, &self.candidate(subject)?, earlier)?;

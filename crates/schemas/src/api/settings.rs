@@ -26,12 +26,7 @@ impl Call<'_> {
         for (key, value) in &given {
             match (key.as_str(), value) {
                 ("compatibility" | "compatibilityLevel", _) => {
-                    let invalid = || {
-                        Code::InvalidLevel.because(format!(
-                            "Invalid compatibility level. Valid values are {}",
-                            Level::NAMES.join(", ")
-                        ))
-                    };
+                    let invalid = || not_one_of(Code::InvalidLevel, "compatibility level", Level::NAMES);
                     settings.level = Some(value.as_str().and_then(Level::named).ok_or_else(invalid)?);
                 }
                 ("normalize", Value::Bool(normalize)) => settings.normalize = Some(*normalize),
@@ -62,8 +57,7 @@ impl Call<'_> {
     }
 
     pub(super) fn set_mode(&self, subject: Option<&str>) -> Result<Plan, Error> {
-        let invalid =
-            || Code::InvalidMode.because(format!("Invalid mode. Valid values are {}", Mode::NAMES.join(", ")));
+        let invalid = || not_one_of(Code::InvalidMode, "mode", Mode::NAMES);
         let mode = self.request.json::<Value>()?["mode"].as_str().and_then(Mode::named).ok_or_else(invalid)?;
         if mode == Mode::Import && self.store.mode(subject) != Mode::Import && !self.request.flag("force") {
             let mut live = self.store.versions().filter(|(_, _, version)| !version.deleted);
@@ -90,4 +84,8 @@ fn has_config(settings: Settings) -> bool {
 
 fn configure(subject: Option<&str>, settings: Settings, answer: Value) -> Plan {
     Plan { change: Some(Change::Configure { subject: subject.map(Into::into), settings }), answer }
+}
+
+fn not_one_of(code: Code, what: &str, names: &[&str]) -> Error {
+    code.because(format!("Invalid {what}. Valid values are {}", names.join(", ")))
 }

@@ -10,6 +10,8 @@ use crate::formats::assumed::any_of;
 use crate::formats::error::{Incompatibility, Mismatch};
 
 const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
+/// Keywords that apply further schemas to the same value, whatever its type.
+const IN_PLACE: [&str; 7] = ["$ref", "$dynamicRef", "$recursiveRef", "allOf", "anyOf", "oneOf", "if"];
 
 impl Inclusion {
     pub fn object(&self, case: &Case, reader: Node, path: &str) -> Result<(), Incompatibility> {
@@ -93,26 +95,16 @@ fn required_by(object: Node<'_>) -> impl Iterator<Item = &str> {
 
 /// Where no other schema can evaluate properties, the unevaluated ones are the additional ones.
 fn additional(object: Node) -> Node {
-    let others = [
-        "additionalProperties",
-        "$ref",
-        "$dynamicRef",
-        "$recursiveRef",
-        "allOf",
-        "anyOf",
-        "oneOf",
-        "if",
-        "dependentSchemas",
-    ];
-    let alone = others.iter().all(|keyword| object.get(keyword).is_none());
+    let others = ["additionalProperties", "dependentSchemas"];
+    let alone = others.iter().chain(&IN_PLACE).all(|keyword| object.get(keyword).is_none());
     object.or_anything(if alone { "unevaluatedProperties" } else { "additionalProperties" })
 }
 
 /// The schema for each position; the last is for all further ones.
 fn items(array: Node) -> Vec<Node> {
     let (first, rest) = item_keywords(array);
-    let others = [rest, "$ref", "$dynamicRef", "$recursiveRef", "allOf", "anyOf", "oneOf", "if", "contains"];
-    let alone = others.iter().all(|keyword| array.get(keyword).is_none());
+    let others = [rest, "contains"];
+    let alone = others.iter().chain(&IN_PLACE).all(|keyword| array.get(keyword).is_none());
     array.list(first).chain([array.or_anything(if alone { "unevaluatedItems" } else { rest })]).collect()
 }
 

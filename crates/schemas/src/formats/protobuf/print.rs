@@ -31,11 +31,8 @@ pub(super) fn print(file: &FileDescriptor, order: Order) -> String {
         imports.sort();
     }
     for (name, at) in imports {
-        out.line(&format!(
-            "import {}{};",
-            if raw.public_dependency.contains(&at) { "public " } else { "" },
-            quoted(name)
-        ));
+        let public = if raw.public_dependency.contains(&at) { "public " } else { "" };
+        out.line(&format!("import {public}{};", quoted(name)));
     }
     out.options(&file.options());
     out.line("");
@@ -76,14 +73,10 @@ impl Printer {
     }
 
     fn members(&mut self, message: &MessageDescriptor) {
+        let declared = &message.descriptor_proto().field;
         let fields: Vec<_> = match self.order {
             Order::Sorted => message.fields().collect(),
-            Order::Declared => message
-                .descriptor_proto()
-                .field
-                .iter()
-                .filter_map(|raw| message.get_field_by_name(raw.name()))
-                .collect(),
+            Order::Declared => declared.iter().filter_map(|raw| message.get_field_by_name(raw.name())).collect(),
         };
         let implied: Vec<_> = fields.iter().filter_map(implied_message).collect();
         let mut nested = message.child_messages();
@@ -148,12 +141,8 @@ impl Printer {
             for value in
                 values.enum_descriptor_proto().value.iter().filter_map(|raw| values.get_value_by_name(raw.name()))
             {
-                out.line(&format!(
-                    "{} = {}{};",
-                    value.name(),
-                    value.number(),
-                    bracketed(&assignments(&value.options()))
-                ));
+                let options = bracketed(&assignments(&value.options()));
+                out.line(&format!("{} = {}{options};", value.name(), value.number()));
             }
             values.reserved_ranges().for_each(|range| out.range("reserved", *range.start(), *range.end()));
             values.reserved_names().for_each(|name| out.line(&format!("reserved {};", quoted(name))));
