@@ -306,7 +306,7 @@ pub struct Described {
 }
 
 /// See Kafka's `ClassicGroupState` and `ConsumerGroupState`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode, strum::IntoStaticStr)]
 #[cbor(index_only)]
 pub enum GroupState {
     #[n(0)]
@@ -329,14 +329,7 @@ impl GroupState {
     /// Kafka's name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            GroupState::Empty => "Empty",
-            GroupState::PreparingRebalance => "PreparingRebalance",
-            GroupState::CompletingRebalance => "CompletingRebalance",
-            GroupState::Stable => "Stable",
-            GroupState::Assigning => "Assigning",
-            GroupState::Reconciling => "Reconciling",
-        }
+        self.into()
     }
 }
 

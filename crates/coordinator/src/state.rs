@@ -3,7 +3,6 @@
 mod consumer;
 
 use std::collections::BTreeMap;
-use std::iter;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -254,13 +253,9 @@ impl Groups {
     /// The names of all groups from this one on, in order.
     pub fn names_from(&self, name: &str) -> impl Iterator<Item = &str> {
         let from = (Bound::Included(name), Bound::Unbounded);
-        let mut classic = self.groups.range::<_, str>(from).map(|(name, _)| name.as_str()).peekable();
-        let mut consumer = self.consumers.range::<_, str>(from).map(|(name, _)| name.as_str()).peekable();
-        iter::from_fn(move || match (classic.peek(), consumer.peek()) {
-            (Some(next), Some(other)) if next < other => classic.next(),
-            (Some(_), None) => classic.next(),
-            _ => consumer.next(),
-        })
+        let classic = self.groups.range::<_, str>(from).map(|(name, _)| name.as_str());
+        let consumer = self.consumers.range::<_, str>(from).map(|(name, _)| name.as_str());
+        itertools::merge(classic, consumer)
     }
 
     /// About what all groups and offsets take in memory, which is also about their size in a checkpoint.
@@ -289,8 +284,7 @@ impl Groups {
 
     /// Of one group, by topic.
     pub fn offsets(&self, group: &str) -> impl Iterator<Item = (&str, &TopicOffsets)> {
-        let topics = self.offsets.get(group).into_iter().flatten();
-        topics.map(|(topic, offsets)| (topic.as_str(), offsets.as_ref()))
+        self.offsets_after(group, None)
     }
 
     /// Of one group, by topic: those behind `after`, or all.
@@ -433,11 +427,15 @@ impl Groups {
     /// A hash of everything, to compare replicas by.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        let bytes = wire::encode(&self.snapshot());
-        bytes.chunks(8).fold(bytes.len() as u64, |digest, chunk| {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            hash64(&[digest, u64::from_le_bytes(word)])
-        })
+        digest(&wire::encode(&self.snapshot()))
     }
+}
+
+/// A hash of an encoded snapshot.
+pub(crate) fn digest(bytes: &[u8]) -> u64 {
+    bytes.chunks(8).fold(bytes.len() as u64, |digest, chunk| {
+        let mut word = [0; 8];
+        word[..chunk.len()].copy_from_slice(chunk);
+        hash64(&[digest, u64::from_le_bytes(word)])
+    })
 }

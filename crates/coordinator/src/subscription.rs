@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::TopicPartitions;
 
@@ -100,45 +100,35 @@ fn take_partitions<'a>(rest: &mut &'a [u8]) -> Option<NamedPartitions<'a>> {
     for _ in 0..take_count(rest)? {
         let partitions = topics.entry(take_name(rest)?).or_default();
         for _ in 0..take_count(rest)? {
-            partitions.insert(i32::from_be_bytes(take(rest)?));
+            partitions.insert(rest.try_get_i32().ok()?);
         }
     }
     Some(topics)
 }
 
 fn take_version(rest: &mut &[u8]) -> Option<i16> {
-    let version = i16::from_be_bytes(take(rest)?);
+    let version = rest.try_get_i16().ok()?;
     (version >= 0).then_some(version)
 }
 
 /// However many are claimed, the bytes end it.
 fn take_count(rest: &mut &[u8]) -> Option<i32> {
-    let count = i32::from_be_bytes(take(rest)?);
+    let count = rest.try_get_i32().ok()?;
     (count >= 0).then_some(count)
 }
 
 fn take_name<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
-    let length = usize::try_from(i16::from_be_bytes(take(rest)?)).ok()?;
-    let (name, after) = rest.split_at_checked(length)?;
-    *rest = after;
-    std::str::from_utf8(name).ok()
+    let length = usize::try_from(rest.try_get_i16().ok()?).ok()?;
+    std::str::from_utf8(rest.split_off(..length)?).ok()
 }
 
 /// Its content is the assignor's own.
 fn take_user_data(rest: &mut &[u8]) -> Option<()> {
-    let length = i32::from_be_bytes(take(rest)?);
-    if length == -1 {
-        return Some(());
+    let length = rest.try_get_i32().ok()?;
+    if length != -1 {
+        rest.split_off(..usize::try_from(length).ok()?)?;
     }
-    let (_, after) = rest.split_at_checked(usize::try_from(length).ok()?)?;
-    *rest = after;
     Some(())
-}
-
-fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
-    let (taken, after) = rest.split_first_chunk::<N>()?;
-    *rest = after;
-    Some(*taken)
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ use base::TopicId;
 
 use crate::Assignment;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum Assignor {
     /// All members get about the same number of partitions.
     #[default]
@@ -31,21 +32,6 @@ pub struct Subscriber<'a> {
 }
 
 impl Assignor {
-    pub fn named(name: &str) -> Option<Assignor> {
-        match name {
-            "uniform" => Some(Assignor::Uniform),
-            "range" => Some(Assignor::Range),
-            _ => None,
-        }
-    }
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Assignor::Uniform => "uniform",
-            Assignor::Range => "range",
-        }
-    }
-
     /// What each member is to have, in their order. `partitions`: how many each topic has.
     pub fn assign(self, members: &[Subscriber<'_>], partitions: &BTreeMap<TopicId, u32>) -> Vec<Assignment> {
         match self {

@@ -260,12 +260,10 @@ impl Group {
 
     /// Whether such a member is in the group, and no other one has taken its place.
     pub fn check_member(&self, member: &str, instance: Option<&str>) -> Result<(), GroupError> {
-        if let Some(instance) = instance {
-            match self.instance(instance) {
-                None => return Err(GroupError::UnknownMemberId),
-                Some(current) if current != member => return Err(GroupError::FencedInstanceId),
-                Some(_) => {}
-            }
+        if let Some(instance) = instance
+            && self.instance(instance).ok_or(GroupError::UnknownMemberId)? != member
+        {
+            return Err(GroupError::FencedInstanceId);
         }
         if self.members.contains_key(member) { Ok(()) } else { Err(GroupError::UnknownMemberId) }
     }

@@ -19,7 +19,7 @@ impl Group {
         }
     }
 
-    fn check_generation(&self, member: &Member) -> Result<(), GroupError> {
+    pub fn check_generation(&self, member: &Member) -> Result<(), GroupError> {
         self.check_member(&member.member, member.instance.as_deref())?;
         if member.generation == self.generation { Ok(()) } else { Err(GroupError::IllegalGeneration) }
     }

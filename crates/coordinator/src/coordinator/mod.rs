@@ -23,11 +23,12 @@ use auth::acl::Subject;
 use base::{Mono, Now, TopicId};
 
 use crate::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, GROUP_ID_BYTES_MAX};
-use crate::{GroupError, GroupKind, Groups, GroupsCommand, GroupsReply, GroupsRequest, Join, Listed, Settings};
+use crate::{
+    GroupError, GroupKind, Groups, GroupsCommand, GroupsReply, GroupsRequest, InTransaction, Join, Listed, Settings,
+};
 use consumer::{Draft, LiveConsumers};
 use expiry::Expiry;
 use group::{Group, millis};
-use transactional::Waiting;
 use turn::{Answers, Then, Turn, Write};
 
 /// Names whoever asked.
@@ -112,10 +113,10 @@ enum Proposal {
     Delete { group: String, ticket: Option<Ticket> },
     /// Changes of a group of the newer protocol, with the answers to those who wait. Held as well.
     Change { group: String, replies: Vec<(Ticket, GroupsReply)> },
-    /// Offsets, with the answer to whoever waits.
+    /// Offsets or the end of a transaction, with the answer to whoever waits.
     Offsets { group: String, answer: Option<(Ticket, GroupsReply)> },
-    /// Offsets in a transaction, or its end.
-    Transaction { waiting: Waiting },
+    /// Offsets in a transaction.
+    Transaction { group: String, ticket: Ticket, transaction: InTransaction },
 }
 
 impl Proposal {
@@ -124,8 +125,8 @@ impl Proposal {
             Proposal::Write { group, .. }
             | Proposal::Delete { group, .. }
             | Proposal::Change { group, .. }
-            | Proposal::Offsets { group, .. } => group,
-            Proposal::Transaction { waiting } => waiting.group(),
+            | Proposal::Offsets { group, .. }
+            | Proposal::Transaction { group, .. } => group,
         }
     }
 }
@@ -185,7 +186,11 @@ impl Coordinator {
                 self.release(view, &group, |it| it.changed(view, &group, replies));
             }
             Some(Proposal::Offsets { answer: Some((ticket, reply)), .. }) => self.answers.send(ticket, reply),
-            Some(Proposal::Transaction { waiting }) => self.transaction_applied(view, &waiting),
+            // Offsets that came too late for their transaction are in the log, but have no effect.
+            Some(Proposal::Transaction { ticket, transaction, .. }) if view.groups.is_over(&transaction) => {
+                self.answers.refuse(ticket, GroupError::TransactionOver);
+            }
+            Some(Proposal::Transaction { ticket, .. }) => self.answers.send(ticket, GroupsReply::Done),
             Some(Proposal::Offsets { answer: None, .. }) | None => {}
         }
         mem::take(&mut self.answers.actions)
@@ -207,7 +212,7 @@ impl Coordinator {
                 self.release(view, &group, |it| it.not_changed(view, &group, replies));
             }
             Some(Proposal::Offsets { answer: Some((ticket, _)), .. }) => self.answers.refuse(ticket, GroupError::Busy),
-            Some(Proposal::Transaction { waiting }) => self.answers.refuse(waiting.ticket(), GroupError::Busy),
+            Some(Proposal::Transaction { ticket, .. }) => self.answers.refuse(ticket, GroupError::Busy),
             Some(Proposal::Offsets { answer: None, .. }) | None => {}
         }
         mem::take(&mut self.answers.actions)
@@ -274,12 +279,14 @@ impl Coordinator {
                 self.commit(view, ticket, commit, Some(transaction));
             }
             GroupsRequest::EndTransaction(marker) => self.end_transaction(view, ticket, marker),
-            GroupsRequest::StableOffsets { group, topics } => self.stable_offsets(view, ticket, &group, topics),
+            GroupsRequest::StableOffsets { group, topics } => {
+                self.answers.send(ticket, transactional::stable_offsets(view, &group, topics));
+            }
             GroupsRequest::Offsets { group, topics } => {
                 self.answers.send(ticket, GroupsReply::Offsets(offsets::read(view, &group, topics)));
             }
             GroupsRequest::MemberOffsets { member, topics, stable } => {
-                self.member_offsets(view, ticket, &member, topics, stable)
+                self.answers.send(ticket, offsets::of_member(view, &member, topics, stable));
             }
             GroupsRequest::List => self.answers.send(ticket, GroupsReply::Listed(self.list(view))),
             GroupsRequest::State => self.answers.send(ticket, GroupsReply::State(Box::new(view.groups.clone()))),
@@ -390,13 +397,7 @@ impl Coordinator {
         let Some(group) = self.groups.get_mut(name) else { return };
         let idle = group.is_idle() && !held;
         let wake_at = if held { None } else { group.deadline() };
-        if group.wake_at != wake_at {
-            if let Some(at) = group.wake_at.take() {
-                self.timers.remove(&(at, name.to_owned()));
-            }
-            group.wake_at = wake_at;
-            self.timers.extend(wake_at.map(|at| (at, name.to_owned())));
-        }
+        set_timer(&mut self.timers, name, &mut group.wake_at, wake_at);
         self.bytes -= mem::replace(&mut group.bytes, 0);
         if idle {
             self.groups.remove(name);
@@ -425,5 +426,18 @@ fn changes_group(request: &GroupsRequest) -> Option<&str> {
         | GroupsRequest::Describe { .. }
         | GroupsRequest::ConsumerDescribe { .. } => None,
         GroupsRequest::EndTransaction(_) | GroupsRequest::StableOffsets { .. } => None,
+    }
+}
+
+/// Moves the timer of `name` to `at`, or cancels it. `armed` is where its owner keeps the time that is set.
+pub(crate) fn set_timer(timers: &mut BTreeSet<(Mono, String)>, name: &str, armed: &mut Option<Mono>, at: Option<Mono>) {
+    if *armed == at {
+        return;
+    }
+    if let Some(earlier) = mem::replace(armed, at) {
+        timers.remove(&(earlier, name.to_owned()));
+    }
+    if let Some(at) = at {
+        timers.insert((at, name.to_owned()));
     }
 }

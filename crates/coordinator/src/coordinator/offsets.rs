@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::subscribed::Readers;
-use super::transactional::{self, Waiting};
-use super::{Coordinator, Proposal, Ticket, View, consumer};
+use super::{Coordinator, Proposal, Ticket, View, consumer, transactional};
 use crate::limits::{GROUP_BYTES_MAX, GROUP_ID_BYTES_MAX};
 use crate::subscription::CONSUMER;
 use crate::{
@@ -46,10 +45,7 @@ impl Coordinator {
                 }
                 Some(transaction) => {
                     let command = GroupsCommand::CommitInTransaction { group: group.clone(), topics, transaction };
-                    self.propose(
-                        command,
-                        Proposal::Transaction { waiting: Waiting::Commit { group, ticket, transaction } },
-                    );
+                    self.propose(command, Proposal::Transaction { group, ticket, transaction });
                 }
             },
         }
@@ -68,22 +64,6 @@ impl Coordinator {
                 self.with_group(view, name, |group, turn| allowed = group.check_commit(turn, member));
                 allowed
             }
-        }
-    }
-
-    /// A member with an old epoch is not told where to begin: the partitions may belong to another one by now.
-    pub(super) fn member_offsets(
-        &mut self,
-        view: &View<'_>,
-        ticket: Ticket,
-        member: &Member,
-        topics: Option<TopicPartitions>,
-        stable: bool,
-    ) {
-        match view.groups.consumer_group(&member.group).map(|group| consumer::check_commit(group, member)) {
-            Some(Err(error)) => self.answers.refuse(ticket, error),
-            _ if stable => self.stable_offsets(view, ticket, &member.group, topics),
-            _ => self.answers.send(ticket, GroupsReply::Offsets(read(view, &member.group, topics))),
         }
     }
 
@@ -148,11 +128,7 @@ fn adds_partitions(view: &View<'_>, group: &str, topics: &[TopicCommit]) -> bool
 }
 
 /// What is committed, of all topics or those named. Of an earlier topic with the same name, nothing.
-pub(super) fn read(
-    view: &View<'_>,
-    group: &str,
-    topics: Option<BTreeMap<String, Vec<i32>>>,
-) -> BTreeMap<String, TopicOffsets> {
+pub(super) fn read(view: &View<'_>, group: &str, topics: Option<TopicPartitions>) -> BTreeMap<String, TopicOffsets> {
     let is_current = |topic: &str, offsets: &TopicOffsets| {
         view.topics.topic(topic).is_none_or(|(topic_id, _)| topic_id == offsets.topic_id)
     };
@@ -167,4 +143,18 @@ pub(super) fn read(
         Some((topic, TopicOffsets { topic_id: known.topic_id, partitions }))
     });
     found.collect()
+}
+
+/// A member with an old epoch is not told where to begin: the partitions may belong to another one by now.
+pub(super) fn of_member(
+    view: &View<'_>,
+    member: &Member,
+    topics: Option<TopicPartitions>,
+    stable: bool,
+) -> GroupsReply {
+    match view.groups.consumer_group(&member.group).map(|group| consumer::check_commit(group, member)) {
+        Some(Err(error)) => GroupsReply::Refused(error),
+        _ if stable => transactional::stable_offsets(view, &member.group, topics),
+        _ => GroupsReply::Offsets(read(view, &member.group, topics)),
+    }
 }

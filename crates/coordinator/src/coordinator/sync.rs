@@ -33,10 +33,7 @@ impl Group {
     }
 
     fn check_sync(&self, sync: &Sync) -> Result<(), GroupError> {
-        self.check_member(&sync.member.member, sync.member.instance.as_deref())?;
-        if sync.member.generation != self.generation {
-            return Err(GroupError::IllegalGeneration);
-        }
+        self.check_generation(&sync.member)?;
         let other_type = sync.protocol_type.as_ref().is_some_and(|named| *named != self.protocol_type);
         let other_protocol = sync.protocol.is_some() && self.protocol.is_some() && sync.protocol != self.protocol;
         if other_type || other_protocol {

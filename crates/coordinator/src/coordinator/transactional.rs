@@ -1,35 +1,10 @@
 //! Offsets committed in transactions: taken, decided, and told to those who want to know only what is decided.
 
-use std::collections::BTreeMap;
-
 use base::simulation::{Plant, planted};
 
 use super::{Coordinator, Proposal, Ticket, View, offsets};
 use crate::transactions::{InTransaction, Marker};
-use crate::{GroupError, GroupsCommand, GroupsReply, Member};
-
-/// Who waits for a proposal.
-#[derive(Debug)]
-pub(super) enum Waiting {
-    Commit { group: String, ticket: Ticket, transaction: InTransaction },
-    End(Ticket),
-}
-
-impl Waiting {
-    pub fn ticket(&self) -> Ticket {
-        match self {
-            Waiting::Commit { ticket, .. } | Waiting::End(ticket) => *ticket,
-        }
-    }
-
-    /// Groups with offsets of an open transaction are told by the tables.
-    pub fn group(&self) -> &str {
-        match self {
-            Waiting::Commit { group, .. } => group,
-            Waiting::End(_) => "",
-        }
-    }
-}
+use crate::{GroupError, GroupsCommand, GroupsReply, Member, TopicPartitions};
 
 /// Transactions may commit while members wait for their assignments, and in nobody's name (producers from before KIP-447):
 /// what fences them is the transaction.
@@ -48,37 +23,23 @@ impl Coordinator {
         if transaction.is_some_and(|transaction| view.groups.is_over(&transaction)) {
             return self.answers.send(ticket, GroupsReply::Done);
         }
-        self.propose(GroupsCommand::EndTransaction(marker), Proposal::Transaction { waiting: Waiting::End(ticket) });
+        // No group is named: the tables tell which ones have offsets of an open transaction.
+        let proposal = Proposal::Offsets { group: String::new(), answer: Some((ticket, GroupsReply::Done)) };
+        self.propose(GroupsCommand::EndTransaction(marker), proposal);
     }
+}
 
-    /// What was proposed is in the log. Offsets that came too late for their transaction have no effect there.
-    pub(super) fn transaction_applied(&mut self, view: &View<'_>, waiting: &Waiting) {
-        match waiting {
-            Waiting::Commit { ticket, transaction, .. } if view.groups.is_over(transaction) => {
-                self.answers.refuse(*ticket, GroupError::TransactionOver);
-            }
-            waiting => self.answers.send(waiting.ticket(), GroupsReply::Done),
-        }
+/// The committed offsets, and the partitions whose offsets an open transaction may still change.
+pub(super) fn stable_offsets(view: &View<'_>, group: &str, topics: Option<TopicPartitions>) -> GroupsReply {
+    let mut undecided = view.groups.undecided(group);
+    if let Some(topics) = &topics {
+        undecided.retain(|topic, partitions| {
+            partitions.retain(|partition| topics.get(topic).is_some_and(|asked| asked.contains(partition)));
+            !partitions.is_empty()
+        });
     }
-
-    pub(super) fn stable_offsets(
-        &mut self,
-        view: &View<'_>,
-        ticket: Ticket,
-        group: &str,
-        topics: Option<BTreeMap<String, Vec<i32>>>,
-    ) {
-        let mut undecided = view.groups.undecided(group);
-        if let Some(topics) = &topics {
-            undecided.retain(|topic, partitions| {
-                partitions.retain(|partition| topics.get(topic).is_some_and(|asked| asked.contains(partition)));
-                !partitions.is_empty()
-            });
-        }
-        if planted(Plant::UndecidedOffsetsHidden) {
-            undecided.clear();
-        }
-        let offsets = offsets::read(view, group, topics);
-        self.answers.send(ticket, GroupsReply::StableOffsets { offsets, undecided });
+    if planted(Plant::UndecidedOffsetsHidden) {
+        undecided.clear();
     }
+    GroupsReply::StableOffsets { offsets: offsets::read(view, group, topics), undecided }
 }

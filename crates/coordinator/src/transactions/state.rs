@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::{GroupId, hash64};
+use base::GroupId;
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 
@@ -93,7 +93,7 @@ pub enum Phase {
 }
 
 /// See Kafka's `TransactionState`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode, strum::IntoStaticStr)]
 #[cbor(index_only)]
 pub enum TransactionState {
     #[n(0)]
@@ -114,14 +114,7 @@ impl TransactionState {
     /// Kafka's name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            TransactionState::Empty => "Empty",
-            TransactionState::Ongoing => "Ongoing",
-            TransactionState::PrepareCommit => "PrepareCommit",
-            TransactionState::PrepareAbort => "PrepareAbort",
-            TransactionState::CompleteCommit => "CompleteCommit",
-            TransactionState::CompleteAbort => "CompleteAbort",
-        }
+        self.into()
     }
 }
 
@@ -263,11 +256,6 @@ impl Transactions {
     /// A hash of everything, to compare replicas by.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        let bytes = wire::encode(&self.snapshot());
-        bytes.chunks(8).fold(bytes.len() as u64, |digest, chunk| {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            hash64(&[digest, u64::from_le_bytes(word)])
-        })
+        crate::state::digest(&wire::encode(&self.snapshot()))
     }
 }

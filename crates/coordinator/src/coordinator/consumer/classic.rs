@@ -8,7 +8,7 @@ use base::Now;
 use super::LiveConsumers;
 use super::draft::{Asked, Draft, Request};
 use crate::coordinator::group::millis;
-use crate::coordinator::{Coordinator, Ticket, View};
+use crate::coordinator::{Coordinator, Ticket, View, changes_group};
 use crate::subscription::{self, CONSUMER, NamedPartitions};
 use crate::{
     Assignment, ClassicMember, ConsumerGroup, ConsumerMember, GroupError, GroupsReply, GroupsRequest, Join, Leaving,
@@ -31,42 +31,36 @@ impl Coordinator {
     pub fn classic_request(&mut self, view: &View<'_>, ticket: Ticket, request: GroupsRequest) {
         let result = match request {
             GroupsRequest::Join(join) => self.classic_join(view, ticket, join),
-            GroupsRequest::Sync(sync) => self
-                .draft(view, &sync.member.group, false)
-                .and_then(|(draft, live)| draft.classic_sync(live, view, ticket, &sync)),
-            GroupsRequest::Heartbeat(member) => self
-                .draft(view, &member.group, false)
-                .and_then(|(draft, live)| draft.classic_heartbeat(live, view.now, ticket, &member)),
-            GroupsRequest::Leave { group, members } => {
-                self.draft(view, &group, false).map(|(draft, _)| draft.classic_leave(view.now, ticket, &members))
-            }
-            _ => Err(GroupError::UnknownMemberId),
+            request => self.classic_reply(view, ticket, &request),
         };
         if let Err(error) = result {
             self.answers.refuse(ticket, error);
         }
     }
 
+    /// Decides a request whose reply does not depend on the others of this turn.
+    fn classic_reply(&mut self, view: &View<'_>, ticket: Ticket, request: &GroupsRequest) -> Result<(), GroupError> {
+        let group = changes_group(request).ok_or(GroupError::UnknownMemberId)?;
+        let (draft, live) = self.draft(view, group, false)?;
+        let reply = match request {
+            GroupsRequest::Sync(sync) => GroupsReply::Synced(draft.classic_sync(live, view, sync)?),
+            GroupsRequest::Heartbeat(member) => {
+                draft.classic_heartbeat(live, view.now, member)?;
+                GroupsReply::Done
+            }
+            GroupsRequest::Leave { members, .. } => draft.classic_leave(view.now, members),
+            _ => return Err(GroupError::UnknownMemberId),
+        };
+        draft.replies.push((ticket, reply));
+        Ok(())
+    }
+
     fn classic_join(&mut self, view: &View<'_>, ticket: Ticket, join: Join) -> Result<(), GroupError> {
         Coordinator::check_join(&join, &view.settings)?;
         let is_full = self.is_full(view);
         let new_id = join.member.is_empty().then(|| self.member_ids.next(&join.client_id));
-        let (draft, live) = self.draft(view, &join.group.clone(), false)?;
-        draft.classic_join(live, view, ticket, join, new_id, is_full)
-    }
-}
-
-impl Draft {
-    fn classic_join(
-        &mut self,
-        live: &mut LiveConsumers,
-        view: &View<'_>,
-        ticket: Ticket,
-        join: Join,
-        new_id: Option<String>,
-        is_full: bool,
-    ) -> Result<(), GroupError> {
-        if join.protocol_type != CONSUMER || !supports(&self.group, &join) {
+        let (draft, live) = self.draft(view, &join.group, false)?;
+        if join.protocol_type != CONSUMER || !supports(&draft.group, &join) {
             return Err(GroupError::InconsistentGroupProtocol);
         }
         // All protocols come with the same subscription.
@@ -82,38 +76,31 @@ impl Draft {
         };
         let instance = join.instance.as_deref();
         if knows_its_id && instance.is_some() {
-            self.check_classic(&id, instance)?;
+            draft.check_classic(&id, instance)?;
         }
-        self.join(&id, instance, true, is_full)?;
-        let known = self.group.member(&id).map(|member| &member.metadata);
+        draft.join(&id, instance, true, is_full)?;
+        let known = draft.group.member(&id).map(|member| &member.metadata);
         let metadata = MemberMetadata {
             instance_id: join.instance,
-            rack_id: None,
             client_id: join.client_id,
             client_host: join.client_host,
             rebalance_timeout_ms: join.rebalance_timeout_ms,
             subscribed_topic_names: said.topics.iter().map(|name| (*name).to_owned()).collect(),
-            subscribed_topic_regex: String::new(),
-            server_assignor: None,
-            subject: None,
             classic: Some(ClassicMember { session_timeout_ms: join.session_timeout_ms, protocols: join.protocols }),
+            ..MemberMetadata::default()
         };
         if known != Some(&metadata) {
-            self.describe(&id, metadata)?;
+            draft.describe(&id, metadata)?;
         }
-        self.heard_of(live, &id, view.now);
+        draft.heard_of(live, &id, view.now);
         let by = Request::Join { knows_its_id };
-        self.asked.push(Asked { ticket, member: id, owned: Some(by_id(&said.owned, view)), by });
+        draft.asked.push(Asked { ticket, member: id, owned: Some(by_id(&said.owned, view)), by });
         Ok(())
     }
+}
 
-    fn classic_sync(
-        &mut self,
-        live: &mut LiveConsumers,
-        view: &View<'_>,
-        ticket: Ticket,
-        sync: &Sync,
-    ) -> Result<(), GroupError> {
+impl Draft {
+    fn classic_sync(&self, live: &mut LiveConsumers, view: &View<'_>, sync: &Sync) -> Result<Synced, GroupError> {
         let id = &sync.member.member;
         let member = self.check_generation(&sync.member)?;
         let protocol = member.metadata.classic.as_ref().and_then(|classic| classic.protocols.first());
@@ -129,18 +116,10 @@ impl Draft {
         live.sessions.heard_of(id, &member.metadata, view.now.mono);
         live.sessions.acts_by(id, None);
         let assignment = subscription::encode_assignment(&by_name(member, view));
-        let synced = Synced { protocol_type: CONSUMER.to_owned(), protocol, assignment };
-        self.replies.push((ticket, GroupsReply::Synced(synced)));
-        Ok(())
+        Ok(Synced { protocol_type: CONSUMER.to_owned(), protocol, assignment })
     }
 
-    fn classic_heartbeat(
-        &mut self,
-        live: &mut LiveConsumers,
-        now: Now,
-        ticket: Ticket,
-        member: &Member,
-    ) -> Result<(), GroupError> {
+    fn classic_heartbeat(&self, live: &mut LiveConsumers, now: Now, member: &Member) -> Result<(), GroupError> {
         let known = self.check_generation(member)?;
         live.sessions.heard_of(&member.member, &known.metadata, now.mono);
         let has_to_confirm = !known.current.pending_revocation.is_empty();
@@ -149,12 +128,11 @@ impl Draft {
             live.sessions.joins_by(&member.member, by);
             return Err(GroupError::RebalanceInProgress);
         }
-        self.replies.push((ticket, GroupsReply::Done));
         Ok(())
     }
 
     /// Of members of either protocol: so do admins remove them.
-    fn classic_leave(&mut self, now: Now, ticket: Ticket, members: &[Leaving]) {
+    fn classic_leave(&mut self, now: Now, members: &[Leaving]) -> GroupsReply {
         let mut gone = Vec::new();
         let mut leave = |Leaving { member, instance }: &Leaving| {
             let id = match instance.as_deref() {
@@ -166,17 +144,15 @@ impl Draft {
         };
         let results = members.iter().map(|leaving| leave(leaving).err()).collect();
         self.remove_all(&gone, now);
-        self.replies.push((ticket, GroupsReply::Left(results)));
+        GroupsReply::Left(results)
     }
 
     /// Whether such a member is in the group, and no other one has taken its place.
     fn check_classic(&self, member: &str, instance: Option<&str>) -> Result<&ConsumerMember, GroupError> {
-        if let Some(instance) = instance {
-            match self.instance(instance) {
-                None => return Err(GroupError::UnknownMemberId),
-                Some(current) if current != member => return Err(GroupError::FencedInstanceId),
-                Some(_) => {}
-            }
+        if let Some(instance) = instance
+            && self.instance(instance).ok_or(GroupError::UnknownMemberId)? != member
+        {
+            return Err(GroupError::FencedInstanceId);
         }
         self.group.member(member).ok_or(GroupError::UnknownMemberId)
     }

@@ -42,7 +42,7 @@ pub fn described(group: &ConsumerGroup) -> ConsumerDescribed {
         group_state: state(group),
         group_epoch: group.epoch,
         assignment_epoch: group.assignment_epoch,
-        assignor_name: assignor(group).as_str().to_owned(),
+        assignor_name: assignor(group).to_string(),
         members: group.members().iter().map(|(id, member)| (id.clone(), member.as_ref().clone())).collect(),
     }
 }

@@ -7,8 +7,8 @@ use crate::coordinator::group::millis;
 use crate::coordinator::{Ticket, View};
 use crate::subscription::CONSUMER;
 use crate::{
-    Assignment, ConsumerGroup, ConsumerGroupChanges, ConsumerHeartbeatReply, CurrentAssignment, GroupError,
-    GroupsReply, Joined, MemberChanges,
+    Assignment, ConsumerGroup, ConsumerGroupChanges, ConsumerHeartbeatReply, GroupError, GroupsReply, Joined,
+    MemberChanges,
 };
 
 /// A group as it is going to be once everything decided in this turn is written.
@@ -106,12 +106,12 @@ impl Draft {
         let next = reconcile::next(&self.group, member, asked.owned.as_ref());
         let deadline = view.now.mono.plus(millis(member.metadata.rebalance_timeout_ms));
         let reply = match asked.by {
-            Request::Heartbeat { in_full } => GroupsReply::ConsumerHeartbeat(heartbeat_reply(
-                view,
-                id,
-                &next,
-                in_full || next.assigned != member.current.assigned,
-            )),
+            Request::Heartbeat { in_full } => GroupsReply::ConsumerHeartbeat(ConsumerHeartbeatReply {
+                member_id: id.clone(),
+                member_epoch: next.member_epoch,
+                heartbeat_interval_ms: i32::try_from(view.settings.consumer_heartbeat_interval.0).unwrap_or(i32::MAX),
+                assignment: (in_full || next.assigned != member.current.assigned).then(|| next.assigned.clone()),
+            }),
             Request::Join { .. } => {
                 let protocol = member.metadata.classic.as_ref().and_then(|classic| classic.protocols.first());
                 GroupsReply::Joined(Joined {
@@ -134,19 +134,5 @@ impl Draft {
             self.change(id, MemberChanges { current: Some(next), ..MemberChanges::default() });
         }
         Some(reply)
-    }
-}
-
-fn heartbeat_reply(
-    view: &View<'_>,
-    id: &str,
-    current: &CurrentAssignment,
-    tell_assignment: bool,
-) -> ConsumerHeartbeatReply {
-    ConsumerHeartbeatReply {
-        member_id: id.to_owned(),
-        member_epoch: current.member_epoch,
-        heartbeat_interval_ms: i32::try_from(view.settings.consumer_heartbeat_interval.0).unwrap_or(i32::MAX),
-        assignment: tell_assignment.then(|| current.assigned.clone()),
     }
 }

@@ -41,7 +41,7 @@ pub fn check(heartbeat: &ConsumerHeartbeat) -> Result<(), GroupError> {
         return Err(GroupError::InvalidRequest { reason: problem.to_owned() });
     }
     let assignor = heartbeat.server_assignor.as_deref();
-    if assignor.is_some_and(|name| Assignor::named(name).is_none()) {
+    if assignor.is_some_and(|name| name.parse::<Assignor>().is_err()) {
         return Err(GroupError::UnsupportedAssignor);
     }
     Ok(())

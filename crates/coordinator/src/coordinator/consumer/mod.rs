@@ -25,7 +25,7 @@ use std::mem;
 use base::Mono;
 
 use super::group::Group;
-use super::{Coordinator, Proposal, Ticket, View};
+use super::{Coordinator, Proposal, Ticket, View, set_timer};
 use crate::limits::GROUP_WRITE_RETRY;
 use crate::{ConsumerGroup, ConsumerHeartbeat, GroupError, GroupsCommand, GroupsReply};
 pub(super) use describe::{described, emptied, listed};
@@ -141,9 +141,7 @@ impl Coordinator {
     fn forget_classic(&mut self, name: &str) {
         let Some(mut group) = self.groups.remove(name) else { return };
         self.bytes -= group.bytes;
-        if let Some(at) = group.wake_at {
-            self.timers.remove(&(at, name.to_owned()));
-        }
+        set_timer(&mut self.timers, name, &mut group.wake_at, None);
         for member in group.members.values_mut() {
             let error = if member.new { GroupError::UnknownMemberId } else { GroupError::RebalanceInProgress };
             for ticket in [member.joining.take(), member.syncing.take()].into_iter().flatten() {
@@ -174,23 +172,14 @@ impl Coordinator {
     }
 
     pub(super) fn forget_consumers(&mut self, name: &str) {
-        let Some(live) = self.consumers.remove(name) else { return };
-        if let Some(at) = live.armed {
-            self.timers.remove(&(at, name.to_owned()));
-        }
+        let Some(mut live) = self.consumers.remove(name) else { return };
+        set_timer(&mut self.timers, name, &mut live.armed, None);
     }
 
     /// Notes when to look at a group again.
     pub(super) fn arm(&mut self, name: &str) {
         let Some(live) = self.consumers.get_mut(name) else { return };
-        let due = live.sessions.due();
-        if live.armed == due {
-            return;
-        }
-        if let Some(at) = mem::replace(&mut live.armed, due) {
-            self.timers.remove(&(at, name.to_owned()));
-        }
-        self.timers.extend(due.map(|at| (at, name.to_owned())));
+        set_timer(&mut self.timers, name, &mut live.armed, live.sessions.due());
     }
 
     /// Members that are heard of no more, or do not give up what they have to, are removed. What they had is free.

@@ -42,7 +42,7 @@ impl Draft {
 pub fn assignor(group: &ConsumerGroup) -> Assignor {
     let named = group.members().values().filter_map(|member| member.metadata.server_assignor.as_deref());
     let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
-    for assignor in named.filter_map(Assignor::named) {
+    for assignor in named.filter_map(|name| name.parse::<Assignor>().ok()) {
         *votes.entry(assignor).or_default() += 1;
     }
     let most = votes.into_iter().reduce(|most, next| if next.1 > most.1 { next } else { most });

@@ -8,7 +8,7 @@ use base::simulation::{Plant, planted};
 
 use super::init::new_producer;
 use super::partitions::is_not;
-use super::{Busy, TransactionAction, TransactionCoordinator, TransactionsView, Writing};
+use super::{Busy, Handled, TransactionAction, TransactionCoordinator, TransactionsView, Writing};
 use crate::limits::TRANSACTION_RETRY;
 use crate::{
     End, InTransaction, Marker, Phase, Producer, Ticket, TransactionError, TransactionRecord, TransactionsCommand,
@@ -18,12 +18,7 @@ use crate::{
 impl TransactionCoordinator {
     /// EndTxn. Under the first protocol the epoch stays, so a second request under it is taken for a repeat. Under the second one,
     /// a repeat comes under the previous epoch, and the present one means the next transaction.
-    pub(super) fn end_transaction(
-        &mut self,
-        view: &TransactionsView<'_>,
-        ticket: Ticket,
-        end: &End,
-    ) -> Result<(), TransactionError> {
+    pub(super) fn end_transaction(&mut self, view: &TransactionsView<'_>, ticket: Ticket, end: &End) -> Handled {
         let record = view.transactions.get(&end.id).ok_or(TransactionError::InvalidProducerIdMapping)?;
         let repeated = end.raises_epoch && record.previous == Some(end.producer);
         if record.producer != end.producer && !repeated && !planted(Plant::FencedProducerEnds) {
@@ -38,10 +33,7 @@ impl TransactionCoordinator {
                 Err(TransactionError::InvalidTxnState)
             }
             Phase::Ending { .. } => Err(TransactionError::ConcurrentTransactions),
-            Phase::Ended { .. } if may_be_known => {
-                self.answer(ticket, TransactionsReply::Producer(record.producer));
-                Ok(())
-            }
+            Phase::Ended { .. } if may_be_known => Ok(Some(TransactionsReply::Producer(record.producer))),
             Phase::Empty | Phase::Ongoing if repeated => Err(TransactionError::ProducerFenced),
             Phase::Ongoing => self.decide(view, ticket, record, end),
             // A producer that does not know whether any of its records arrived aborts, to be sure.
@@ -58,7 +50,7 @@ impl TransactionCoordinator {
         ticket: Ticket,
         record: &TransactionRecord,
         end: &End,
-    ) -> Result<(), TransactionError> {
+    ) -> Handled {
         let mut new = TransactionRecord { changed: view.now.wall.0, ..record.clone() };
         let mut ends_as = record.producer;
         if end.raises_epoch {
@@ -74,7 +66,7 @@ impl TransactionCoordinator {
         };
         let waiting = vec![(ticket, TransactionsReply::Producer(new.producer))];
         self.propose(Busy::Changing, TransactionsCommand::Put { id: end.id.clone(), record: new }, waiting);
-        Ok(())
+        Ok(None)
     }
 
     /// Ends an open transaction that its producer does not end. That is fenced. Only `previous` may go on, if anybody.

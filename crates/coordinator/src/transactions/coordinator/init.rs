@@ -2,19 +2,14 @@
 
 use base::Millis;
 
-use super::{Busy, TransactionCoordinator, TransactionsView};
-use crate::limits::TRANSACTIONAL_ID_BYTES_MAX;
+use super::{Busy, Handled, TransactionCoordinator, TransactionsView};
+use crate::limits::{COORDINATOR_BYTES_MAX, TRANSACTIONAL_ID_BYTES_MAX};
 use crate::{
     Init, Phase, Producer, Ticket, TransactionError, TransactionRecord, TransactionsCommand, TransactionsReply,
 };
 
 impl TransactionCoordinator {
-    pub(super) fn init(
-        &mut self,
-        view: &TransactionsView<'_>,
-        ticket: Ticket,
-        init: Init,
-    ) -> Result<(), TransactionError> {
+    pub(super) fn init(&mut self, view: &TransactionsView<'_>, ticket: Ticket, init: Init) -> Handled {
         let Init { id, timeout_ms, producer: named } = init;
         if id.is_empty() || id.len() > TRANSACTIONAL_ID_BYTES_MAX {
             return Err(TransactionError::InvalidTransactionalId);
@@ -31,8 +26,7 @@ impl TransactionCoordinator {
             }
             let is_settled = self.busy(&id).is_none() && !matches!(record.phase, Phase::Ending { .. });
             if repeated && is_settled && record.producer.can_be_given() {
-                self.answer(ticket, TransactionsReply::Producer(record.producer));
-                return Ok(());
+                return Ok(Some(TransactionsReply::Producer(record.producer)));
             }
         }
         if self.busy(&id).is_some() {
@@ -45,32 +39,29 @@ impl TransactionCoordinator {
                 // a later one, once the transaction is over.
                 let answer = TransactionsReply::Refused(TransactionError::ConcurrentTransactions);
                 self.abort(view, &id, record, named, vec![(ticket, answer)]);
-                return Ok(());
+                return Ok(None);
             }
             Some((_, Phase::Empty | Phase::Ended { .. })) | None => {}
         }
         let producer = match record {
             Some(record) if !record.producer.is_exhausted() => record.producer.raised(),
-            None if TransactionCoordinator::is_full(view) => return Err(TransactionError::Busy),
+            None if view.transactions.size() > COORDINATOR_BYTES_MAX => return Err(TransactionError::Busy),
             _ => new_producer(view)?,
         };
-        let now = view.now.wall.0;
         let (number, started) = record.map_or((0, -1), |record| (record.number, record.started));
-        let phase = Phase::Empty;
-        let partitions = Default::default();
         let new = TransactionRecord {
             producer,
             previous: named,
             timeout_ms,
             number,
-            phase,
-            partitions,
+            phase: Phase::Empty,
+            partitions: Default::default(),
             started,
-            changed: now,
+            changed: view.now.wall.0,
         };
         let waiting = vec![(ticket, TransactionsReply::Producer(producer))];
         self.propose(Busy::Changing, TransactionsCommand::Put { id, record: new }, waiting);
-        Ok(())
+        Ok(None)
     }
 }
 

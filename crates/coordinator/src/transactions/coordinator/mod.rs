@@ -22,7 +22,8 @@ use super::{
     InPartitions, InTransaction, ListedTransaction, Marker, Phase, TransactionError, TransactionRecord, Transactions,
     TransactionsCommand, TransactionsReply, TransactionsRequest,
 };
-use crate::limits::{COORDINATOR_BYTES_MAX, COORDINATOR_REQUESTS_MAX, TRANSACTION_RETRY};
+use crate::coordinator::set_timer;
+use crate::limits::{COORDINATOR_REQUESTS_MAX, TRANSACTION_RETRY};
 use crate::{Settings, Ticket, Token};
 use expiry::Expiry;
 
@@ -85,6 +86,9 @@ enum Busy {
     Changing,
 }
 
+/// The reply to a request, or `None` if its ticket waits for a proposal.
+type Handled = Result<Option<TransactionsReply>, TransactionError>;
+
 /// Who waits for a proposal, and for which answers.
 type Writing = Vec<(Ticket, TransactionsReply)>;
 
@@ -120,10 +124,10 @@ impl TransactionCoordinator {
             self.refuse(ticket, TransactionError::Busy);
             return mem::take(&mut self.actions);
         }
-        let done = match request {
+        let handled = match request {
             TransactionsRequest::Init(init) => self.init(view, ticket, init),
             TransactionsRequest::Add(add) => self.add(view, ticket, add),
-            TransactionsRequest::Verify(verify) => self.verify(view, ticket, &verify),
+            TransactionsRequest::Verify(verify) => partitions::verify(view, &verify).map(Some),
             TransactionsRequest::End(end) => self.end_transaction(view, ticket, &end),
             TransactionsRequest::List => {
                 let listed = |(id, record): (&str, &TransactionRecord)| ListedTransaction {
@@ -132,17 +136,17 @@ impl TransactionCoordinator {
                     state: record.state(),
                     started: record.started,
                 };
-                self.answer(ticket, TransactionsReply::Listed(view.transactions.iter().map(listed).collect()));
-                Ok(())
+                Ok(Some(TransactionsReply::Listed(view.transactions.iter().map(listed).collect())))
             }
             TransactionsRequest::Describe { id } => {
                 let record = view.transactions.get(&id).map(|record| Box::new(record.clone()));
-                self.answer(ticket, TransactionsReply::Described(record));
-                Ok(())
+                Ok(Some(TransactionsReply::Described(record)))
             }
         };
-        if let Err(error) = done {
-            self.refuse(ticket, error);
+        match handled {
+            Ok(Some(reply)) => self.answer(ticket, reply),
+            Ok(None) => {}
+            Err(error) => self.refuse(ticket, error),
         }
         mem::take(&mut self.actions)
     }
@@ -217,10 +221,6 @@ impl TransactionCoordinator {
         self.answer(ticket, TransactionsReply::Refused(error));
     }
 
-    fn is_full(view: &TransactionsView<'_>) -> bool {
-        view.transactions.size() > COORDINATOR_BYTES_MAX
-    }
-
     fn busy(&self, id: &str) -> Option<Busy> {
         self.live.get(id).and_then(|live| live.busy)
     }
@@ -268,10 +268,8 @@ impl TransactionCoordinator {
                 }
             }
             Some((_, Phase::Empty | Phase::Ended { .. })) | None => {
-                let Some(live) = self.live.remove(id) else { return };
-                if let Some(due) = live.due {
-                    self.timers.remove(&(due, id.to_owned()));
-                }
+                let Some(mut live) = self.live.remove(id) else { return };
+                set_timer(&mut self.timers, id, &mut live.due, None);
                 if let Some(transaction) = live.ending {
                     self.ending.remove(&transaction);
                 }
@@ -291,9 +289,6 @@ impl TransactionCoordinator {
     /// Looks at it again at that time, and not before.
     fn wake(&mut self, id: &str, at: Mono) {
         let live = self.live.entry(id.to_owned()).or_default();
-        if let Some(earlier) = live.due.replace(at) {
-            self.timers.remove(&(earlier, id.to_owned()));
-        }
-        self.timers.insert((at, id.to_owned()));
+        set_timer(&mut self.timers, id, &mut live.due, Some(at));
     }
 }

@@ -2,32 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use super::{Busy, TransactionCoordinator, TransactionsView};
+use super::{Busy, Handled, TransactionCoordinator, TransactionsView};
 use crate::limits::TRANSACTION_PARTITIONS_MAX;
 use crate::{
     InPartitions, Phase, Producer, Ticket, TransactionError, TransactionRecord, TransactionsCommand, TransactionsReply,
 };
 
 impl TransactionCoordinator {
-    pub(super) fn add(
-        &mut self,
-        view: &TransactionsView<'_>,
-        ticket: Ticket,
-        add: InPartitions,
-    ) -> Result<(), TransactionError> {
+    pub(super) fn add(&mut self, view: &TransactionsView<'_>, ticket: Ticket, add: InPartitions) -> Handled {
         let record = find(view, &add)?;
-        if self.busy(&add.id) == Some(Busy::Changing) || matches!(record.phase, Phase::Ending { .. }) {
+        if self.busy(&add.id) == Some(Busy::Changing) {
             return Err(TransactionError::ConcurrentTransactions);
         }
         if includes(record, &add) {
-            self.answer(ticket, TransactionsReply::Belongs { number: record.number });
-            return Ok(());
+            return Ok(Some(TransactionsReply::Belongs { number: record.number }));
         }
         match self.live.get_mut(&add.id) {
             Some(live) if live.busy.is_some() => live.adding.push((ticket, add)),
             _ => self.add_all(view, &add.id.clone(), vec![(ticket, add)]),
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Writes all of them at once. Since they came, another change may have been written.
@@ -39,7 +33,7 @@ impl TransactionCoordinator {
         let is_changing = self.busy(id) == Some(Busy::Changing);
         for (ticket, add) in adding {
             let record = match find(view, &add) {
-                Ok(record) if is_changing || matches!(record.phase, Phase::Ending { .. }) => {
+                Ok(_) if is_changing => {
                     self.refuse(ticket, TransactionError::ConcurrentTransactions);
                     continue;
                 }
@@ -64,30 +58,31 @@ impl TransactionCoordinator {
             self.propose(Busy::Adding, command, waiting);
         }
     }
-
-    /// What is on its way into the log does not matter: should the transaction end right now, then its marker will end what is
-    /// written before, and the number tells the partition what comes too late.
-    pub(super) fn verify(
-        &mut self,
-        view: &TransactionsView<'_>,
-        ticket: Ticket,
-        verify: &InPartitions,
-    ) -> Result<(), TransactionError> {
-        let record = find(view, verify)?;
-        if matches!(record.phase, Phase::Ending { .. }) {
-            return Err(TransactionError::ConcurrentTransactions);
-        }
-        if !includes(record, verify) {
-            return Err(TransactionError::TransactionAbortable);
-        }
-        self.answer(ticket, TransactionsReply::Belongs { number: record.number });
-        Ok(())
-    }
 }
 
+/// What is on its way into the log does not matter: should the transaction end right now, then its marker will end what is
+/// written before, and the number tells the partition what comes too late.
+pub(super) fn verify(
+    view: &TransactionsView<'_>,
+    verify: &InPartitions,
+) -> Result<TransactionsReply, TransactionError> {
+    let record = find(view, verify)?;
+    if !includes(record, verify) {
+        return Err(TransactionError::TransactionAbortable);
+    }
+    Ok(TransactionsReply::Belongs { number: record.number })
+}
+
+/// The producer's record, unless its transaction is ending.
 fn find<'a>(view: &TransactionsView<'a>, of: &InPartitions) -> Result<&'a TransactionRecord, TransactionError> {
     let record = view.transactions.get(&of.id).ok_or(TransactionError::InvalidProducerIdMapping)?;
-    if record.producer == of.producer { Ok(record) } else { Err(is_not(record, of.producer)) }
+    if record.producer != of.producer {
+        return Err(is_not(record, of.producer));
+    }
+    if matches!(record.phase, Phase::Ending { .. }) {
+        return Err(TransactionError::ConcurrentTransactions);
+    }
+    Ok(record)
 }
 
 /// Why this is not the producer that has the transactional id.
