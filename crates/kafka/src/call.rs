@@ -1,6 +1,5 @@
 //! What a handler works with: the listener's shared parts, on behalf of one caller.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use base::limits::REQUEST_DEADLINE_DEFAULT;
@@ -12,8 +11,12 @@ use crate::client::ConnectionState;
 use crate::listener::Shared;
 
 /// One request. It exists only if its connection is admitted.
+#[derive(derive_more::Deref)]
 pub(crate) struct Call {
+    #[deref]
     shared: Arc<Shared>,
+    /// The version of the request, and of its response.
+    pub(crate) version: i16,
     pub(crate) caller: Arc<Caller>,
 }
 
@@ -24,8 +27,9 @@ impl Call {
         shared: &Arc<Shared>,
         connection: &ConnectionState,
         api: ApiKey,
+        version: i16,
     ) -> Result<Self, NotAdmitted> {
-        let call = Call::new(shared, connection, api)?;
+        let call = Call::new(shared, connection, api, version)?;
         let gives_access = matches!(api, ApiKey::CreateAcls | ApiKey::DeleteAcls | ApiKey::AlterUserScramCredentials);
         if !(gives_access && call.caller.rights.is_super_user()) {
             return Ok(call);
@@ -36,22 +40,14 @@ impl Call {
     }
 
     /// Looks up the rights that the connection has now.
-    fn new(shared: &Arc<Shared>, connection: &ConnectionState, api: ApiKey) -> Result<Self, NotAdmitted> {
+    fn new(shared: &Arc<Shared>, connection: &ConnectionState, api: ApiKey, version: i16) -> Result<Self, NotAdmitted> {
         let rights = connection.login.admit(&shared.broker.metadata(), api, &shared.reporter)?;
         let caller = Caller::new(api, rights, connection.host, shared.reporter.clone());
-        Ok(Call { shared: shared.clone(), caller: Arc::new(caller) })
+        Ok(Call { shared: shared.clone(), version, caller: Arc::new(caller) })
     }
 
     /// The same request with current rights, after it has waited.
     pub(crate) fn renewed(&self, connection: &ConnectionState) -> Result<Self, NotAdmitted> {
-        Call::new(&self.shared, connection, self.caller.api)
-    }
-}
-
-impl Deref for Call {
-    type Target = Shared;
-
-    fn deref(&self) -> &Shared {
-        &self.shared
+        Call::new(&self.shared, connection, self.caller.api, self.version)
     }
 }

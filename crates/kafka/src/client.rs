@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use runtime::Counter;
 use tokio::time::Instant;
 
@@ -25,7 +25,7 @@ pub(crate) struct ConnectionState {
     pub(crate) slow_checks: SlowChecks,
     /// The group whose offsets it has last set without being a member.
     committed_to: Mutex<String>,
-    sessions: Mutex<Sessions>,
+    pub(crate) sessions: Mutex<Sessions>,
     muted_until: Mutex<Option<Instant>>,
     throttled: Counter,
 }
@@ -43,10 +43,6 @@ impl ConnectionState {
             muted_until: Mutex::default(),
             throttled,
         }
-    }
-
-    pub(crate) fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock()
     }
 
     /// Whether a commit from outside of a group is the first in a row to this one.

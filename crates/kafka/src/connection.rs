@@ -9,6 +9,7 @@ use base::limits::{KAFKA_CONNECTION_BYTES_MAX, KAFKA_PIPELINE_MAX};
 use bytes::{Buf, BufMut, Bytes};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt, TryFutureExt};
+use itertools::Itertools;
 use kafka_protocol::messages::ApiKey;
 use tls::WriteHalf;
 use tokio::io::AsyncWriteExt;
@@ -53,13 +54,7 @@ pub(crate) enum Closed {
 impl Closed {
     /// The whole chain of causes.
     pub(crate) fn full(&self) -> String {
-        let mut text = self.to_string();
-        let mut cause = std::error::Error::source(self);
-        while let Some(error) = cause {
-            text = format!("{text}: {error}");
-            cause = error.source();
-        }
-        text
+        std::iter::successors(Some(self as &dyn std::error::Error), |&error| error.source()).join(": ")
     }
 }
 

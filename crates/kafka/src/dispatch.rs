@@ -1,12 +1,13 @@
 //! From a frame to the handler of its request.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use base::ClusterVersion;
 use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 use metadata::QuotaKind;
 
@@ -20,13 +21,15 @@ use crate::memory::Lease;
 use crate::parts::Parts;
 use crate::quotas::timed;
 use crate::shape::{self, ShapeError};
-use crate::versions::{Support, support};
+use crate::versions::Supported;
 
 /// A request that was started.
 pub(crate) struct Started {
     pub(crate) api: ApiKey,
-    pub(crate) outcome: BoxFuture<'static, Outcome>,
+    pub(crate) outcome: PendingOutcome,
 }
+
+type PendingOutcome = BoxFuture<'static, Outcome>;
 
 /// How a request ended.
 pub(crate) enum Outcome {
@@ -97,18 +100,16 @@ impl Answer {
             .map_err(EncodeError::codec)
             .and_then(|()| (self.body)(out))
             .and_then(|()| i32::try_from(out.len() - before - 4).map_err(|_| EncodeError::TooLarge));
-        match encoded {
-            Ok(length) => {
-                out.own[start..start + 4].copy_from_slice(&length.to_be_bytes());
-                Ok(())
-            }
-            Err(error) => {
-                out.truncate(start);
-                Err(error)
-            }
-        }
+        let length = encoded.inspect_err(|_| out.truncate(start))?;
+        out.own[start..start + 4].copy_from_slice(&length.to_be_bytes());
+        Ok(())
     }
 }
+
+/// The body of a response.
+pub(crate) trait Response: Encodable + HeaderVersion + Send + 'static {}
+
+impl<R: Encodable + HeaderVersion + Send + 'static> Response for R {}
 
 /// What is known of a request besides its body.
 #[derive(Clone, Copy, Debug)]
@@ -119,13 +120,9 @@ pub(crate) struct Context {
 
 impl Context {
     /// The answer to this request.
-    pub(crate) fn answer<R: Encodable + HeaderVersion + Send + 'static>(self, body: R) -> Outcome {
-        self.answer_in(self.version, body)
-    }
-
-    /// An answer in another version than the request's.
-    pub(crate) fn answer_in<R: Encodable + HeaderVersion + Send + 'static>(self, version: i16, body: R) -> Outcome {
-        Outcome::Answer(self.answer_by::<R>(version, move |out| {
+    pub(crate) fn answer<R: Response>(self, body: R) -> Outcome {
+        let version = self.version;
+        Outcome::Answer(self.answer_by::<R>(move |out| {
             out.own.reserve(body.compute_size(version).unwrap_or_default());
             body.encode(&mut out.own, version).map_err(EncodeError::codec)
         }))
@@ -134,10 +131,9 @@ impl Context {
     /// An answer whose body, an `R`, is written by `encode`.
     pub(crate) fn answer_by<R: HeaderVersion>(
         self,
-        version: i16,
         encode: impl FnOnce(&mut Parts) -> Result<(), EncodeError> + Send + 'static,
     ) -> Answer {
-        let header_version = R::header_version(version);
+        let header_version = R::header_version(self.version);
         Answer { correlation_id: self.correlation_id, header_version, lease: None, body: Box::new(encode) }
     }
 }
@@ -164,7 +160,7 @@ pub(crate) async fn start(
     shared: &Arc<Shared>,
     connection: &Arc<ConnectionState>,
     sasl: &mut Sasl<'_>,
-    frame: Bytes,
+    mut frame: Bytes,
 ) -> Result<Started, Refused> {
     if sasl.expects_bare_message() {
         return Ok(now(ApiKey::SaslAuthenticate, sasl.bare_message(&frame).await));
@@ -174,25 +170,29 @@ pub(crate) async fn start(
     };
     let (api_key, version) = (i16::from_be_bytes([*a, *b]), i16::from_be_bytes([*c, *d]));
     let context = Context { version, correlation_id: i32::from_be_bytes(*id) };
-    let api = match support(api_key, version) {
-        Support::Yes(api) => api,
-        // Clients that ask for the versions do not know them yet (KIP-511).
-        Support::Version(ApiKey::ApiVersions) => {
-            return Ok(now(ApiKey::ApiVersions, api::api_versions::unsupported(context)));
+    let supported = Supported::find(api_key).ok_or(Refused::Unknown { api_key, version })?;
+    let api = supported.api;
+    if !supported.versions().contains(&version) {
+        match api {
+            // Clients that ask for the versions do not know them yet (KIP-511). Every client reads version 0.
+            ApiKey::ApiVersions => {
+                return Ok(now(
+                    api,
+                    Context { version: 0, ..context }.answer(api::api_versions::unsupported(supported)),
+                ));
+            }
+            ApiKey::ListOffsets if version == 0 => {}
+            _ => return Err(Refused::Version { api, version }),
         }
-        Support::Version(ApiKey::ListOffsets) if version == 0 => ApiKey::ListOffsets,
-        Support::Version(api) => return Err(Refused::Version { api, version }),
-        Support::No => return Err(Refused::Unknown { api_key, version }),
-    };
-    let left = shape::check(api, version, &frame).map_err(|source| Refused::Shape { api, version, source })?;
-    let mut frame = frame;
+    }
+    let left = shape::check(supported, version, &frame).map_err(|source| Refused::Shape { api, version, source })?;
     let decoded = |reason| Refused::Decode { api, version, reason };
     let header: RequestHeader = decode(&mut frame, api.request_header_version(version)).map_err(decoded)?;
     if let Some(outcome) = route_login(shared, sasl, api, context, &mut frame).await.map_err(decoded)? {
         return Ok(now(api, outcome));
     }
     sasl.admit(api)?;
-    let call = Arc::new(Call::admit(shared, connection, api).await?);
+    let call = Arc::new(Call::admit(shared, connection, api, version).await?);
     let id = header.client_id.unwrap_or_default();
     connection.traffic.started(api, &id);
     if call.caller.is_anonymous() {
@@ -200,13 +200,13 @@ pub(crate) async fn start(
     }
     let time = shared.meters.of(&shared.broker.metadata(), call.caller.user(), &id, QuotaKind::RequestNanos);
     let client = Client { id, connection: connection.clone(), time };
-    let routed = route(call, api, context, client.clone(), &mut frame);
-    let started = timed(client.time.clone(), routed).await.map_err(decoded)?;
+    let routed = route(Admitted { call, context, body: &mut frame }, client.clone());
+    let mut outcome = timed(client.time.clone(), routed).await.map_err(decoded)?;
     debug_assert_eq!(frame.len(), left, "{api:?} {version}: the shape is not that of the decoder");
-    if client.time.is_none() {
-        return Ok(started);
+    if client.time.is_some() {
+        outcome = timed(client.time.clone(), outcome).inspect(move |_| _ = client.throttle(None)).boxed();
     }
-    Ok(small(api, timed(client.time.clone(), started.outcome).inspect(move |_| _ = client.throttle(None))))
+    Ok(Started { api, outcome })
 }
 
 /// The only requests that need no login. `None` for any other.
@@ -221,7 +221,7 @@ async fn route_login(
     Ok(Some(match api {
         ApiKey::ApiVersions => {
             let coordinators = shared.broker.metadata().too_early(ClusterVersion::V3).is_none();
-            api::api_versions::answer(context, &decode(body, version)?, coordinators)
+            context.answer(api::api_versions::answer(version, &decode(body, version)?, coordinators))
         }
         ApiKey::SaslHandshake => sasl.handshake(context, decode(body, version)?).await,
         ApiKey::SaslAuthenticate => sasl.authenticate(context, decode(body, version)?).await,
@@ -229,142 +229,118 @@ async fn route_login(
     }))
 }
 
-async fn route(
-    call: Arc<Call>,
-    api: ApiKey,
-    context: Context,
-    client: Client,
-    body: &mut Bytes,
-) -> Result<Started, DecodeError> {
-    let version = context.version;
-    Ok(match api {
-        ApiKey::Metadata => small(api, api::metadata::answer(call, context, decode(body, version)?)),
-        ApiKey::CreateTopics => small(api, api::create_topics::answer(call, context, decode(body, version)?)),
-        ApiKey::CreatePartitions => small(api, api::create_partitions::answer(call, context, decode(body, version)?)),
-        ApiKey::DeleteTopics => small(api, api::delete_topics::answer(call, context, decode(body, version)?)),
-        ApiKey::DeleteRecords => small(api, api::delete_records::answer(call, context, decode(body, version)?)),
-        ApiKey::InitProducerId => small(api, api::init_producer_id::answer(call, context, decode(body, version)?)),
-        ApiKey::DescribeConfigs => now(api, api::describe_configs::answer(&call, context, &decode(body, version)?)),
-        ApiKey::AlterConfigs => small(api, api::alter_configs::answer(call, context, decode(body, version)?)),
-        ApiKey::IncrementalAlterConfigs => {
-            small(api, api::alter_configs::answer_incremental(call, context, decode(body, version)?))
+async fn route(request: Admitted<'_>, client: Client) -> Result<PendingOutcome, DecodeError> {
+    let context = request.context;
+    match request.call.caller.api {
+        ApiKey::Produce => produce(request, client).await,
+        ApiKey::Fetch => {
+            let body = decode(request.body, context.version)?;
+            Ok(api::fetch::answer(request.call, context, client, body).boxed())
         }
-        ApiKey::ListOffsets if version == 0 => {
-            let request = api::list_offsets_v0::decode(body).ok_or(DecodeError::TopicName)?;
-            small(api, api::list_offsets_v0::answer(call, context, request))
+        ApiKey::ListOffsets if context.version == 0 => {
+            let body = api::list_offsets_v0::decode(request.body).ok_or(DecodeError::TopicName)?;
+            Ok(api::list_offsets_v0::answer(request.call, context, body).boxed())
         }
-        ApiKey::ListOffsets => small(api, api::list_offsets::answer(call, context, decode(body, version)?)),
-        ApiKey::OffsetForLeaderEpoch => {
-            small(api, api::offset_for_leader_epoch::answer(call, context, decode(body, version)?))
+        ApiKey::Metadata => request.start(api::metadata::answer),
+        ApiKey::CreateTopics => request.start(api::create_topics::answer),
+        ApiKey::CreatePartitions => request.start(api::create_partitions::answer),
+        ApiKey::DeleteTopics => request.start(api::delete_topics::answer),
+        ApiKey::DeleteRecords => request.start(api::delete_records::answer),
+        ApiKey::InitProducerId => request.start(api::init_producer_id::answer),
+        ApiKey::DescribeConfigs => request.answer(api::describe_configs::answer),
+        ApiKey::AlterConfigs => request.start(api::alter_configs::answer),
+        ApiKey::IncrementalAlterConfigs => request.start(api::alter_configs::answer_incremental),
+        ApiKey::ListOffsets => request.start(api::list_offsets::answer),
+        ApiKey::OffsetForLeaderEpoch => request.start(api::offset_for_leader_epoch::answer),
+        ApiKey::DescribeClientQuotas => request.start(api::client_quotas::describe),
+        ApiKey::AlterClientQuotas => request.start(api::client_quotas::alter),
+        ApiKey::DescribeProducers => request.start(api::describe_producers::answer),
+        ApiKey::DescribeCluster => request.answer(api::describe_cluster::answer),
+        ApiKey::DescribeTopicPartitions => request.answer(api::describe_topic_partitions::answer),
+
+        // Transactions and consumer groups.
+        ApiKey::ListTransactions => request.start(transactions::list::answer),
+        ApiKey::DescribeTransactions => request.start(transactions::describe::answer),
+        ApiKey::WriteTxnMarkers => request.start(transactions::write_markers::answer),
+        ApiKey::AddPartitionsToTxn => request.start(transactions::add_partitions::answer),
+        ApiKey::AddOffsetsToTxn => request.start(transactions::add_offsets::answer),
+        ApiKey::EndTxn => request.start(transactions::end::answer),
+        ApiKey::TxnOffsetCommit => request.start(transactions::offset_commit::answer),
+        ApiKey::FindCoordinator => request.start(groups::find_coordinator::answer),
+        ApiKey::JoinGroup => request.start(|call, body| groups::join::answer(call, client, body)),
+        ApiKey::SyncGroup => request.start(groups::sync::answer),
+        ApiKey::Heartbeat => request.start(groups::heartbeat::answer),
+        ApiKey::LeaveGroup => request.start(groups::leave::answer),
+        ApiKey::OffsetCommit => request.start(|call, body| groups::offset_commit::answer(call, client, body)),
+        ApiKey::OffsetFetch => request.start(groups::offset_fetch::answer),
+        ApiKey::ListGroups => request.start(groups::list::answer),
+        ApiKey::DescribeGroups => request.start(groups::describe::answer),
+        ApiKey::DeleteGroups => request.start(groups::delete::groups),
+        ApiKey::OffsetDelete => request.start(groups::delete::offsets),
+        ApiKey::ConsumerGroupDescribe => request.start(groups::consumer_describe::answer),
+        ApiKey::ConsumerGroupHeartbeat => {
+            request.start(|call, body| groups::consumer_heartbeat::answer(call, client, body))
         }
-        ApiKey::Produce => {
-            let bytes = body.len();
-            Started { api, outcome: produce(call, context, client, (decode(body, version)?, bytes)).await }
-        }
-        ApiKey::DescribeClientQuotas => small(api, api::client_quotas::describe(call, context, decode(body, version)?)),
-        ApiKey::AlterClientQuotas => small(api, api::client_quotas::alter(call, context, decode(body, version)?)),
-        ApiKey::DescribeProducers => small(api, api::describe_producers::answer(call, context, decode(body, version)?)),
-        ApiKey::DescribeCluster => now(api, api::describe_cluster::answer(&call, context, &decode(body, version)?)),
-        ApiKey::DescribeTopicPartitions => {
-            now(api, api::describe_topic_partitions::answer(&call, context, &decode(body, version)?))
-        }
-        ApiKey::Fetch => small(api, api::fetch::answer(call, context, client, decode(body, version)?)),
-        _ => return route_coordinated(call, api, context, &client, body),
-    })
+
+        // Requests of the tools that operate a cluster.
+        ApiKey::DescribeAcls => request.start(admin::acls::describe),
+        ApiKey::CreateAcls => request.start(admin::acls::create),
+        ApiKey::DeleteAcls => request.start(admin::acls::delete),
+        ApiKey::AlterReplicaLogDirs => request.answer(admin::log_dirs::alter),
+        ApiKey::DescribeLogDirs => request.start(admin::log_dirs::describe),
+        ApiKey::ElectLeaders => request.start(admin::elect_leaders::answer),
+        ApiKey::AlterPartitionReassignments => request.start(admin::reassignments::alter),
+        ApiKey::ListPartitionReassignments => request.start(admin::reassignments::list),
+        ApiKey::DescribeUserScramCredentials => request.start(admin::scram_credentials::describe),
+        ApiKey::AlterUserScramCredentials => request.start(admin::scram_credentials::alter),
+        ApiKey::DescribeQuorum => request.start(admin::quorum::answer),
+        ApiKey::UpdateFeatures => request.answer(admin::features::update),
+        ApiKey::ListConfigResources => request.answer(admin::config_resources::answer),
+        other => Err(DecodeError::NoHandler(other)),
+    }
 }
 
-async fn produce(
-    call: Arc<Call>,
-    context: Context,
-    client: Client,
-    (request, bytes): (ProduceRequest, usize),
-) -> BoxFuture<'static, Outcome> {
+async fn produce(request: Admitted<'_>, client: Client) -> Result<PendingOutcome, DecodeError> {
+    let Admitted { call, context, body } = request;
+    let bytes = body.len();
+    let request = decode(body, context.version)?;
     let meter = call.meters.of(&call.broker.metadata(), call.caller.user(), &client.id, QuotaKind::ProducedBytes);
     let for_bytes = client.throttle(meter.map(|meter| meter.charge(bytes as u64)));
     let (connection, time) = (client.connection.clone(), client.time.clone());
     let throttle_ms = move || client.throttle(None).max(for_bytes);
     let checks = api::produce::start(call.clone(), context, throttle_ms, request);
     let started = connection.slow_checks.run(&call.workers, time, checks).await;
-    started.unwrap_or_else(|| std::future::ready(Outcome::Close("this node is stopping".to_owned())).boxed())
+    Ok(started.unwrap_or_else(|| ready(Outcome::Close("this node is stopping".to_owned())).boxed()))
 }
 
-/// Requests about consumer groups and transactions.
-fn route_coordinated(
+/// A request that may be served, with its body still encoded.
+struct Admitted<'a> {
     call: Arc<Call>,
-    api: ApiKey,
     context: Context,
-    client: &Client,
-    body: &mut Bytes,
-) -> Result<Started, DecodeError> {
-    let version = context.version;
-    Ok(match api {
-        ApiKey::ListTransactions => small(api, transactions::list::answer(call, context, decode(body, version)?)),
-        ApiKey::DescribeTransactions => {
-            small(api, transactions::describe::answer(call, context, decode(body, version)?))
-        }
-        ApiKey::WriteTxnMarkers => {
-            small(api, transactions::write_markers::answer(call, context, decode(body, version)?))
-        }
-        ApiKey::AddPartitionsToTxn => {
-            small(api, transactions::add_partitions::start(&call, context, decode(body, version)?))
-        }
-        ApiKey::AddOffsetsToTxn => small(api, transactions::add_offsets::start(&call, context, decode(body, version)?)),
-        ApiKey::EndTxn => small(api, transactions::end::start(&call, context, decode(body, version)?)),
-        ApiKey::TxnOffsetCommit => {
-            small(api, transactions::offset_commit::start(&call, context, decode(body, version)?))
-        }
-        ApiKey::FindCoordinator => small(api, groups::find_coordinator::answer(call, context, decode(body, version)?)),
-        ApiKey::JoinGroup => small(api, groups::join::start(&call, context, client, decode(body, version)?)),
-        ApiKey::SyncGroup => small(api, groups::sync::start(&call, context, decode(body, version)?)),
-        ApiKey::Heartbeat => small(api, groups::heartbeat::start(&call, context, decode(body, version)?)),
-        ApiKey::LeaveGroup => small(api, groups::leave::start(&call, context, decode(body, version)?)),
-        ApiKey::OffsetCommit => {
-            small(api, groups::offset_commit::start(&call, context, client, decode(body, version)?))
-        }
-        ApiKey::OffsetFetch => small(api, groups::offset_fetch::start(&call, context, decode(body, version)?)),
-        ApiKey::ListGroups => small(api, groups::list::start(&call, context, decode(body, version)?)),
-        ApiKey::DescribeGroups => small(api, groups::describe::start(&call, context, decode(body, version)?)),
-        ApiKey::DeleteGroups => small(api, groups::delete::groups(&call, context, decode(body, version)?)),
-        ApiKey::OffsetDelete => small(api, groups::delete::offsets(&call, context, decode(body, version)?)),
-        ApiKey::ConsumerGroupDescribe => {
-            small(api, groups::consumer_describe::answer(call, context, decode(body, version)?))
-        }
-        ApiKey::ConsumerGroupHeartbeat => {
-            small(api, groups::consumer_heartbeat::start(&call, context, client, decode(body, version)?))
-        }
-        _ => return route_admin(call, api, context, body),
-    })
+    body: &'a mut Bytes,
 }
 
-/// Requests of the tools that operate a cluster.
-fn route_admin(call: Arc<Call>, api: ApiKey, context: Context, body: &mut Bytes) -> Result<Started, DecodeError> {
-    let version = context.version;
-    Ok(match api {
-        ApiKey::DescribeAcls => small(api, admin::acls::describe(call, context, decode(body, version)?)),
-        ApiKey::CreateAcls => small(api, admin::acls::create(call, context, decode(body, version)?)),
-        ApiKey::DeleteAcls => small(api, admin::acls::delete(call, context, decode(body, version)?)),
-        ApiKey::AlterReplicaLogDirs => now(api, admin::log_dirs::alter(&call, context, &decode(body, version)?)),
-        ApiKey::DescribeLogDirs => small(api, admin::log_dirs::describe(call, context, decode(body, version)?)),
-        ApiKey::ElectLeaders => small(api, admin::elect_leaders::answer(call, context, decode(body, version)?)),
-        ApiKey::AlterPartitionReassignments => {
-            small(api, admin::reassignments::alter(call, context, decode(body, version)?))
+impl Admitted<'_> {
+    /// Runs a handler that never waits.
+    fn answer<Q: Decodable, R: Response>(self, handler: fn(&Call, &Q) -> R) -> Result<PendingOutcome, DecodeError> {
+        let response = handler(&self.call, &decode(self.body, self.context.version)?);
+        Ok(ready(self.context.answer(response)).boxed())
+    }
+
+    /// Runs a handler until it first waits. Anything that it has handed to the engine by then keeps the order of arrival,
+    /// which [`crate::order`] relies on, and is carried out even if the client disconnects at once.
+    fn start<Q: Decodable, F>(self, handler: impl FnOnce(Arc<Call>, Q) -> F) -> Result<PendingOutcome, DecodeError>
+    where
+        F: Future<Output: Response> + Send + 'static,
+    {
+        let Admitted { call, context, body } = self;
+        let response = handler(call, decode(body, context.version)?);
+        let mut pending = response.map(move |response| context.answer(response)).boxed();
+        match pending.as_mut().now_or_never() {
+            Some(outcome) => Ok(ready(outcome).boxed()),
+            None => Ok(pending),
         }
-        ApiKey::ListPartitionReassignments => {
-            small(api, admin::reassignments::list(call, context, decode(body, version)?))
-        }
-        ApiKey::DescribeUserScramCredentials => {
-            small(api, admin::scram_credentials::describe(call, context, decode(body, version)?))
-        }
-        ApiKey::AlterUserScramCredentials => {
-            small(api, admin::scram_credentials::alter(call, context, decode(body, version)?))
-        }
-        ApiKey::DescribeQuorum => small(api, admin::quorum::answer(call, context, decode(body, version)?)),
-        ApiKey::UpdateFeatures => now(api, admin::features::update(&call, context, &decode(body, version)?)),
-        ApiKey::ListConfigResources => {
-            now(api, admin::config_resources::answer(&call, context, decode(body, version)?))
-        }
-        other => return Err(DecodeError::NoHandler(other)),
-    })
+    }
 }
 
 fn decode<R: Decodable>(body: &mut Bytes, version: i16) -> Result<R, DecodeError> {
@@ -372,9 +348,5 @@ fn decode<R: Decodable>(body: &mut Bytes, version: i16) -> Result<R, DecodeError
 }
 
 fn now(api: ApiKey, outcome: Outcome) -> Started {
-    small(api, std::future::ready(outcome))
-}
-
-fn small(api: ApiKey, outcome: impl Future<Output = Outcome> + Send + 'static) -> Started {
-    Started { api, outcome: outcome.boxed() }
+    Started { api, outcome: ready(outcome).boxed() }
 }

@@ -6,12 +6,12 @@ use kafka_protocol::messages::{self, ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, Request};
 
 use crate::shape;
-use crate::versions::{SUPPORTED, Support, support};
+use crate::versions::{SUPPORTED, Supported};
 
 /// A well-formed request with random values for each kind and version that is served, as frames without their lengths.
 pub fn requests(random: &mut SplitMix64) -> Vec<Vec<u8>> {
-    let all = SUPPORTED.iter().flat_map(|served| (served.min..=served.max).map(|version| (served.api, version)));
-    all.map(|(api, version)| shape::generate::request(api, version, random)).collect()
+    let all = SUPPORTED.iter().flat_map(|served| served.versions().map(move |version| (served, version)));
+    all.map(|(served, version)| shape::generate::request(served, version, random)).collect()
 }
 
 /// Checks and decodes a frame as the listener does; whether it is a request.
@@ -22,8 +22,10 @@ pub fn requests(random: &mut SplitMix64) -> Vec<Vec<u8>> {
 pub fn decode_request(frame: &[u8]) -> bool {
     let Some([a, b, c, d]) = frame.first_chunk() else { return false };
     let version = i16::from_be_bytes([*c, *d]);
-    let Support::Yes(api) = support(i16::from_be_bytes([*a, *b]), version) else { return false };
-    let Ok(left) = shape::check(api, version, frame) else { return false };
+    let known = Supported::find(i16::from_be_bytes([*a, *b]));
+    let Some(served) = known.filter(|known| known.versions().contains(&version)) else { return false };
+    let api = served.api;
+    let Ok(left) = shape::check(served, version, frame) else { return false };
     let mut rest = Bytes::copy_from_slice(frame);
     let header = RequestHeader::decode(&mut rest, api.request_header_version(version));
     let decoded = header.is_ok() && decode_body(api, version, &mut rest);

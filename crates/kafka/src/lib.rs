@@ -36,7 +36,6 @@ mod order;
 mod overcommit;
 mod partition_reader;
 mod parts;
-mod producer_ids;
 mod quotas;
 mod shape;
 mod slow_checks;

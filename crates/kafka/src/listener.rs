@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use base::Millis;
@@ -26,7 +27,6 @@ use crate::frame::FrameError;
 use crate::limits::{KAFKA_LOGIN_TIMEOUT, KAFKA_PENDING_LOGINS_MAX};
 use crate::memory::Pool;
 use crate::metrics::Metrics;
-use crate::producer_ids::ProducerIds;
 use crate::quotas::Meters;
 use crate::topics::Directory;
 use crate::{Broker, connection};
@@ -98,7 +98,8 @@ pub(crate) struct Shared {
     pub(crate) catch_up: CatchUp,
     pub(crate) config: ListenerConfig,
     pub(crate) directory: Directory,
-    pub(crate) producer_ids: ProducerIds,
+    /// How many ids this process has given to idempotent producers: see [`engine::producer_id`].
+    pub(crate) producer_ids_given: AtomicU64,
     /// Members of consumer groups that may wait for others.
     pub(crate) group_waits: Arc<Semaphore>,
     pub(crate) requests: Pool,
@@ -135,7 +136,7 @@ impl Listener {
             broker,
             config,
             directory: Directory::default(),
-            producer_ids: ProducerIds::default(),
+            producer_ids_given: AtomicU64::new(0),
             group_waits: Arc::new(Semaphore::new(GROUP_WAITS_MAX)),
             requests: Pool::new(KAFKA_REQUESTS_BYTES_MAX, requests),
             responses: Pool::new(KAFKA_RESPONSES_BYTES_MAX, responses),

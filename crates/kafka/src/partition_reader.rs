@@ -6,31 +6,15 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use stream::{Reader, Update, UpdateError};
 use tokio::sync::watch;
 
-/// A [`Reader`] behind a lock, with a signal for long polls.
-#[derive(Debug)]
+/// A [`Reader`] behind a lock, with a signal for long polls. At first it knows nothing and leads nothing.
+#[derive(Debug, Default)]
 pub struct PartitionReader {
     reader: RwLock<Reader>,
     changed: watch::Sender<()>,
     committed_bytes: AtomicU64,
 }
 
-impl Default for PartitionReader {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl PartitionReader {
-    /// A reader that knows nothing yet and leads nothing.
-    #[must_use]
-    pub fn new() -> PartitionReader {
-        PartitionReader {
-            reader: RwLock::new(Reader::new()),
-            changed: watch::Sender::new(()),
-            committed_bytes: AtomicU64::new(0),
-        }
-    }
-
     /// Takes in news (`Effect::Publish`), in order, and wakes who waits for it.
     ///
     /// # Errors

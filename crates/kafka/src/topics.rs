@@ -43,7 +43,7 @@ impl Directory {
 }
 
 /// How a request names a topic.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum TopicRef {
     Name(StrBytes),
     Id(TopicId),

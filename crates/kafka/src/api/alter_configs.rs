@@ -8,18 +8,17 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    alter_configs_request, alter_configs_response, incremental_alter_configs_request,
-    incremental_alter_configs_response,
+    alter_configs_response, incremental_alter_configs_response,
 };
 use kafka_protocol::protocol::StrBytes;
 use metadata::{Command, Metadata, cluster_settings};
 use stream::topic::{self, TopicError, ValueType};
 
+use super::{code_and_message, invalid_request, repeated};
 use crate::api::admin::broker_configs;
 use crate::api::create_topics::{Failure, command_result};
 use crate::api::describe_configs::{BROKER, TOPIC, authorize, values_of};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
 /// What is done to a setting (Kafka's `AlterConfigOp.OpType`).
 const SET: i8 = 0;
@@ -44,81 +43,65 @@ struct Operation {
 }
 
 /// Replaces all settings.
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: AlterConfigsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let alterations = request.resources.into_iter().map(|resource| {
-        let set = |config: alter_configs_request::AlterableConfig| Operation {
-            key: config.name,
-            operation: SET,
-            value: config.value,
-        };
-        let operations = resource.configs.into_iter().map(set).collect();
+        let configs = resource.configs.into_iter();
+        let operations = configs.map(|it| Operation { key: it.name, operation: SET, value: it.value }).collect();
         Alteration { resource_type: resource.resource_type, name: resource.resource_name, operations, replace: true }
     });
     let altered = alter_all(&call, alterations.collect(), request.validate_only).await;
-    let responses = altered.into_iter().map(|(alteration, code, message)| {
+    let responses = altered.into_iter().map(|(alteration, outcome)| {
+        let (code, message) = code_and_message(outcome);
         alter_configs_response::AlterConfigsResourceResponse::default()
             .with_error_code(code)
             .with_error_message(message)
             .with_resource_type(alteration.resource_type)
             .with_resource_name(alteration.name)
     });
-    context.answer(AlterConfigsResponse::default().with_responses(responses.collect()))
+    AlterConfigsResponse::default().with_responses(responses.collect())
 }
 
 /// Changes only what is named.
 pub(crate) async fn answer_incremental(
     call: Arc<Call>,
-    context: Context,
     request: IncrementalAlterConfigsRequest,
-) -> Outcome {
+) -> IncrementalAlterConfigsResponse {
     let alterations = request.resources.into_iter().map(|resource| {
-        let operation = |config: incremental_alter_configs_request::AlterableConfig| Operation {
-            key: config.name,
-            operation: config.config_operation,
-            value: config.value,
-        };
-        let operations = resource.configs.into_iter().map(operation).collect();
+        let configs = resource.configs.into_iter();
+        let operations =
+            configs.map(|it| Operation { key: it.name, operation: it.config_operation, value: it.value }).collect();
         Alteration { resource_type: resource.resource_type, name: resource.resource_name, operations, replace: false }
     });
     let altered = alter_all(&call, alterations.collect(), request.validate_only).await;
-    let responses = altered.into_iter().map(|(alteration, code, message)| {
+    let responses = altered.into_iter().map(|(alteration, outcome)| {
+        let (code, message) = code_and_message(outcome);
         incremental_alter_configs_response::AlterConfigsResourceResponse::default()
             .with_error_code(code)
             .with_error_message(message)
             .with_resource_type(alteration.resource_type)
             .with_resource_name(alteration.name)
     });
-    context.answer(IncrementalAlterConfigsResponse::default().with_responses(responses.collect()))
+    IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-/// Each alteration with its error code, 0 for none, and the reason.
+/// Each alteration with its outcome.
 async fn alter_all(
-    call: &Arc<Call>,
+    call: &Call,
     alterations: Vec<Alteration>,
     validate_only: bool,
-) -> Vec<(Alteration, i16, Option<StrBytes>)> {
-    let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
-    for alteration in &alterations {
-        *times.entry((alteration.resource_type, &alteration.name)).or_default() += 1;
-    }
+) -> Vec<(Alteration, Result<(), Failure>)> {
+    let repeated = repeated(alterations.iter().map(|it| (it.resource_type, it.name.clone())));
     let outcomes = alterations.iter().map(|alteration| async {
-        if times.get(&(alteration.resource_type, &*alteration.name)).is_some_and(|times| *times > 1) {
-            return Err((
-                ResponseError::InvalidRequest,
-                "the request contains this resource more than once".to_owned(),
-            ));
+        if repeated.contains(&(alteration.resource_type, alteration.name.clone())) {
+            return Err(invalid_request("the request contains this resource more than once"));
         }
         alter(call, alteration, validate_only).await
     });
     let outcomes = join_all(outcomes).await;
-    let told = alterations.into_iter().zip(outcomes).map(|(alteration, outcome)| match outcome {
-        Ok(()) => (alteration, 0, None),
-        Err((error, message)) => (alteration, error.code(), Some(StrBytes::from_string(message))),
-    });
-    told.collect()
+    alterations.into_iter().zip(outcomes).collect()
 }
 
-async fn alter(call: &Arc<Call>, alteration: &Alteration, validate_only: bool) -> Result<(), Failure> {
+async fn alter(call: &Call, alteration: &Alteration, validate_only: bool) -> Result<(), Failure> {
     authorize(&call.caller, alteration.resource_type, &alteration.name)?;
     let metadata = call.broker.metadata();
     let commands = match alteration.resource_type {
@@ -134,7 +117,7 @@ async fn alter(call: &Arc<Call>, alteration: &Alteration, validate_only: bool) -
         _ => {
             let message = "only topics and brokers can be changed; the log level (log.level) and the times of groups are \
                            set for all brokers, with --entity-default or `muster cluster configure`";
-            return Err((ResponseError::InvalidRequest, message.to_owned()));
+            return Err(invalid_request(message));
         }
     };
     if !validate_only {
@@ -176,13 +159,11 @@ fn changes(
             (DELETE, _) => None,
             (SET, Some(value)) => Some(value.to_string()),
             (APPEND | SUBTRACT, Some(value)) => Some(changed_list(list(key), key, *operation, value)?),
-            (SET | APPEND | SUBTRACT, None) => {
-                return Err((ResponseError::InvalidRequest, format!("{} has no value", &**key)));
-            }
-            (unknown, _) => return Err((ResponseError::InvalidRequest, format!("there is no operation {unknown}"))),
+            (SET | APPEND | SUBTRACT, None) => return Err(invalid_request(format!("{key} has no value"))),
+            (unknown, _) => return Err(invalid_request(format!("there is no operation {unknown}"))),
         };
         if changes.insert(key.to_string(), value).is_some() {
-            return Err((ResponseError::InvalidRequest, format!("{} is there more than once", &**key)));
+            return Err(invalid_request(format!("{} is there more than once", &**key)));
         }
     }
     Ok(changes.into_iter().collect())

@@ -1,36 +1,27 @@
 //! ApiVersions (key 18; KIP-35, KIP-511): what this listener takes.
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
-
-use kafka_protocol::protocol::StrBytes;
 
 use crate::api::admin::features::FEATURES;
-use crate::dispatch::{Context, Outcome};
 use crate::versions::{SUPPORTED, Supported};
 
 /// Since when the answer has features.
 const FEATURES_SINCE: i16 = 3;
 
 fn supported((name, level): (&'static str, i16)) -> SupportedFeatureKey {
-    SupportedFeatureKey::default()
-        .with_name(StrBytes::from_static_str(name))
-        .with_min_version(level)
-        .with_max_version(level)
+    SupportedFeatureKey::default().with_name(name.into()).with_min_version(level).with_max_version(level)
 }
 
 fn finalized((name, level): (&'static str, i16)) -> FinalizedFeatureKey {
-    FinalizedFeatureKey::default()
-        .with_name(StrBytes::from_static_str(name))
-        .with_min_version_level(level)
-        .with_max_version_level(level)
+    FinalizedFeatureKey::default().with_name(name.into()).with_min_version_level(level).with_max_version_level(level)
 }
 
 /// `coordinators`: whether the active cluster version has them.
-pub(crate) fn answer(context: Context, request: &ApiVersionsRequest, coordinators: bool) -> Outcome {
+pub(crate) fn answer(version: i16, request: &ApiVersionsRequest, coordinators: bool) -> ApiVersionsResponse {
     let named = |text: &str| {
         let bytes = text.as_bytes();
         let edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
@@ -38,31 +29,26 @@ pub(crate) fn answer(context: Context, request: &ApiVersionsRequest, coordinator
             && edge(bytes.last())
             && bytes.iter().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(b))
     };
-    let valid =
-        context.version < 3 || (named(&request.client_software_name) && named(&request.client_software_version));
+    let valid = version < 3 || (named(&request.client_software_name) && named(&request.client_software_version));
     if !valid {
-        let error_code = ResponseError::InvalidRequest.code();
-        return context.answer(ApiVersionsResponse::default().with_error_code(error_code));
+        return ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
     }
     let api_keys = SUPPORTED.iter().map(describe).collect();
     let response = ApiVersionsResponse::default().with_api_keys(api_keys);
-    context.answer(if context.version >= FEATURES_SINCE && coordinators {
+    if version >= FEATURES_SINCE && coordinators {
         response
             .with_supported_features(FEATURES.map(supported).to_vec())
             .with_finalized_features_epoch(0)
             .with_finalized_features(FEATURES.map(finalized).to_vec())
     } else {
         response
-    })
+    }
 }
 
-/// The answer to a version that is not known: in version 0, naming the versions that are.
-pub(crate) fn unsupported(context: Context) -> Outcome {
-    let own = SUPPORTED.iter().filter(|supported| supported.api == ApiKey::ApiVersions);
-    let response = ApiVersionsResponse::default()
-        .with_error_code(ResponseError::UnsupportedVersion.code())
-        .with_api_keys(own.map(describe).collect());
-    context.answer_in(0, response)
+/// The answer to a version that is not known. It names the versions that are.
+pub(crate) fn unsupported(own: &Supported) -> ApiVersionsResponse {
+    let error_code = ResponseError::UnsupportedVersion.code();
+    ApiVersionsResponse::default().with_error_code(error_code).with_api_keys(vec![describe(own)])
 }
 
 fn describe(supported: &Supported) -> ApiVersion {

@@ -10,13 +10,12 @@ use kafka_protocol::messages::{
     alter_client_quotas_request as asked, alter_client_quotas_response as altered,
     describe_client_quotas_response as described,
 };
-use kafka_protocol::protocol::StrBytes;
 use metadata::{Command, QuotaEntity, QuotaKind, QuotaName, Quotas};
 
 use super::admin::catch_up;
 use super::create_topics::{Failure, command_result};
+use super::{code_and_message, invalid_request};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::TOPIC_READY_WAIT;
 
 const USER: &str = "user";
@@ -33,15 +32,11 @@ const KEYS: [(&str, QuotaKind, f64); 3] = [
 /// By type of entity: the name that it must have, or `None` for any.
 type Filter<'a> = BTreeMap<&'a str, Option<QuotaName>>;
 
-fn invalid(message: impl Into<String>) -> Failure {
-    (ResponseError::InvalidRequest, message.into())
-}
-
-pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeClientQuotasRequest) -> Outcome {
+pub(crate) async fn describe(call: Arc<Call>, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
     // A change may just have been made through another node. Without a majority, what this one knows will do.
     let _ = catch_up(&call, TOPIC_READY_WAIT).await;
     let response = DescribeClientQuotasResponse::default();
-    context.answer(match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| filter(&request)) {
+    match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| filter(&request)) {
         Ok(filter) => {
             let metadata = call.broker.metadata();
             let found = metadata.quotas.iter().filter(|(entity, _)| matches(&filter, request.strict, entity));
@@ -50,7 +45,7 @@ pub(crate) async fn describe(call: Arc<Call>, context: Context, request: Describ
         Err((error, message)) => {
             response.with_error_code(error.code()).with_error_message(Some(message.into())).with_entries(None)
         }
-    })
+    }
 }
 
 fn filter(request: &DescribeClientQuotasRequest) -> Result<Filter<'_>, Failure> {
@@ -64,10 +59,10 @@ fn filter(request: &DescribeClientQuotasRequest) -> Result<Filter<'_>, Failure> 
             (0, Some(name)) => Some(QuotaName::Named(name.to_string())),
             (1, None) => Some(QuotaName::Default),
             (2, None) => None,
-            _ => return Err(invalid("match type 0 needs a name; 1 (the default) and 2 (any) take none")),
+            _ => return Err(invalid_request("match type 0 needs a name; 1 (the default) and 2 (any) take none")),
         };
         if filter.insert(kind, name).is_some() {
-            return Err(invalid(format!("the filter names the entity type {kind} twice")));
+            return Err(invalid_request(format!("the filter names the entity type {kind} twice")));
         }
     }
     Ok(filter)
@@ -88,7 +83,7 @@ fn matches(filter: &Filter<'_>, strict: bool, entity: &QuotaEntity) -> bool {
 fn entry((entity, quotas): (&QuotaEntity, &Quotas)) -> described::EntryData {
     let names = parts(entity).into_iter().filter_map(|(kind, name)| {
         let name = match name {
-            QuotaName::Named(name) => Some(StrBytes::from_string(name.clone())),
+            QuotaName::Named(name) => Some(name.clone().into()),
             QuotaName::Default => None,
             QuotaName::Absent => return None,
         };
@@ -100,24 +95,22 @@ fn entry((entity, quotas): (&QuotaEntity, &Quotas)) -> described::EntryData {
     described::EntryData::default().with_entity(names.collect()).with_values(values.collect())
 }
 
-pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterClientQuotasRequest) -> Outcome {
+pub(crate) async fn alter(call: Arc<Call>, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let mut entries = Vec::new();
     for entry in request.entries {
-        let failure = match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| command(&entry)) {
-            Ok(_) if request.validate_only => None,
-            Ok(command) => command_result(&call, command, REQUEST_DEADLINE_DEFAULT).await.err(),
-            Err(failure) => Some(failure),
+        let outcome = match call.caller.authorize_cluster().map_err(Failure::from).and_then(|()| command(&entry)) {
+            Ok(_) if request.validate_only => Ok(()),
+            Ok(command) => command_result(&call, command, REQUEST_DEADLINE_DEFAULT).await.map(drop),
+            Err(failure) => Err(failure),
         };
+        let (code, message) = code_and_message(outcome);
         let names = entry.entity.into_iter().map(|part| {
             altered::EntityData::default().with_entity_type(part.entity_type).with_entity_name(part.entity_name)
         });
-        let result = altered::EntryData::default()
-            .with_entity(names.collect())
-            .with_error_code(failure.as_ref().map_or(0, |(error, _)| error.code()))
-            .with_error_message(failure.map(|(_, message)| message.into()));
-        entries.push(result);
+        let result = altered::EntryData::default().with_entity(names.collect());
+        entries.push(result.with_error_code(code).with_error_message(message));
     }
-    context.answer(AlterClientQuotasResponse::default().with_entries(entries))
+    AlterClientQuotasResponse::default().with_entries(entries)
 }
 
 fn command(entry: &asked::EntryData) -> Result<Command, Failure> {
@@ -126,26 +119,26 @@ fn command(entry: &asked::EntryData) -> Result<Command, Failure> {
         let place = match part.entity_type.as_str() {
             USER => &mut entity.user,
             CLIENT_ID => &mut entity.client_id,
-            _ => return Err(invalid("muster has quotas for the entity types user and client-id")),
+            _ => return Err(invalid_request("muster has quotas for the entity types user and client-id")),
         };
         let name = part.entity_name.as_ref().map_or(QuotaName::Default, |name| QuotaName::Named(name.to_string()));
         if std::mem::replace(place, name) != QuotaName::Absent {
-            return Err(invalid(format!("the entity names its {} twice", part.entity_type)));
+            return Err(invalid_request(format!("the entity names its {} twice", part.entity_type)));
         }
     }
-    entity.check().map_err(invalid)?;
+    entity.check().map_err(invalid_request)?;
     let mut changes = BTreeMap::new();
     for op in &entry.ops {
         let known = KEYS.into_iter().find(|(key, ..)| *key == op.key.as_str());
-        let unknown = || invalid(format!("muster has the quotas {}", KEYS.map(|(key, ..)| key).join(", ")));
+        let unknown = || invalid_request(format!("muster has the quotas {}", KEYS.map(|(key, ..)| key).join(", ")));
         let (key, kind, unit) = known.ok_or_else(unknown)?;
         let whole = kind == QuotaKind::RequestNanos || op.value.fract() == 0.0;
         if !(op.remove || op.value.is_finite() && op.value > 0.0 && whole) {
-            return Err(invalid(format!("{key} must be greater than 0, and bytes are whole numbers")));
+            return Err(invalid_request(format!("{key} must be greater than 0, and bytes are whole numbers")));
         }
         let rate = ((op.value * unit).round() as u64).max(1);
         if changes.insert(kind, (!op.remove).then_some(rate)).is_some() {
-            return Err(invalid(format!("{key} is changed twice")));
+            return Err(invalid_request(format!("{key} is changed twice")));
         }
     }
     Ok(Command::SetQuotas { entity, changes: changes.into_iter().collect() })

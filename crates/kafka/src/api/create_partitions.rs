@@ -1,6 +1,5 @@
 //! CreatePartitions (key 37; KIP-195): gives topics more partitions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::acl::ResourceType;
@@ -9,41 +8,30 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use kafka_protocol::protocol::StrBytes;
 use metadata::{Command, Metadata};
 
 use super::admin::{invalid_assignment, node_ids};
 use super::create_topics::{Failure, command_result, deadline};
+use super::{code_and_message, invalid_request, repeated};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::TOPIC_READY_WAIT;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: CreatePartitionsRequest) -> Outcome {
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
-    for topic in &request.topics {
-        *times.entry(topic.name.as_str()).or_default() += 1;
-    }
+pub(crate) async fn answer(call: Arc<Call>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+    let repeated = repeated(request.topics.iter().map(|topic| &topic.name));
     let results = request.topics.iter().map(|topic| async {
-        let added = match times.get(topic.name.as_str()) {
-            Some(1) => add(&call, &request, topic).await,
-            _ => Err((ResponseError::InvalidRequest, "the request contains this topic more than once".to_owned())),
+        let added = if repeated.contains(&topic.name) {
+            Err(invalid_request("the request contains this topic more than once"))
+        } else {
+            add(&call, &request, topic).await
         };
+        let (code, message) = code_and_message(added);
         let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
-        match added {
-            Ok(()) => result,
-            Err((error, message)) => {
-                result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
-            }
-        }
+        result.with_error_code(code).with_error_message(message)
     });
-    context.answer(CreatePartitionsResponse::default().with_results(join_all(results).await))
+    CreatePartitionsResponse::default().with_results(join_all(results).await)
 }
 
-async fn add(
-    call: &Arc<Call>,
-    request: &CreatePartitionsRequest,
-    topic: &CreatePartitionsTopic,
-) -> Result<(), Failure> {
+async fn add(call: &Call, request: &CreatePartitionsRequest, topic: &CreatePartitionsTopic) -> Result<(), Failure> {
     call.caller.authorize(ResourceType::Topic, &topic.name)?;
     let command = check(&call.broker.metadata(), topic)?;
     if !request.validate_only {

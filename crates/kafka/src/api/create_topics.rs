@@ -9,21 +9,19 @@ use base::{ErrorCode, GroupId, Millis, NodeId, TopicId};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use metadata::{Command, CommandResult, Metadata};
 use stream::topic::{self, TopicError};
 
 use super::admin::{invalid_assignment, node_ids};
 use super::describe_configs::values_of;
+use super::repeated;
 use crate::access::changes;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::limits::TOPIC_READY_WAIT;
 use crate::topics::{Uuid, View};
@@ -46,18 +44,15 @@ pub(crate) struct NewTopic {
 /// Why a request about a topic fails.
 pub(crate) type Failure = (ResponseError, String);
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, mut request: CreateTopicsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
     for topic in request.topics.iter_mut().filter(|it| it.num_partitions == -1 && it.assignments.is_empty()) {
         topic.num_partitions = call.default_partitions().cast_signed();
     }
     let deadline = deadline(request.timeout_ms);
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
-    for topic in &request.topics {
-        *times.entry(topic.name.as_str()).or_default() += 1;
-    }
+    let repeated = repeated(request.topics.iter().map(|topic| &topic.name));
     let view = call.view(false);
     let checked = request.topics.iter().map(|topic| {
-        if times.get(topic.name.as_str()).is_some_and(|times| *times > 1) {
+        if repeated.contains(&topic.name) {
             return Err((ResponseError::InvalidRequest, "the request contains this topic more than once".to_owned()));
         }
         call.caller.authorize_creation(&topic.name)?;
@@ -88,11 +83,11 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, mut request: Creat
         Err((error, message)) => CreatableTopicResult::default()
             .with_name(topic.name.clone())
             .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_string(message)))
+            .with_error_message(Some(message.into()))
             .with_configs(None),
     };
     let topics = request.topics.iter().zip(results).map(describe).collect();
-    context.answer(CreateTopicsResponse::default().with_topics(topics))
+    CreateTopicsResponse::default().with_topics(topics)
 }
 
 fn success(topic: NewTopic, id: Option<TopicId>, metadata: &Metadata) -> CreatableTopicResult {
@@ -102,12 +97,12 @@ fn success(topic: NewTopic, id: Option<TopicId>, metadata: &Metadata) -> Creatab
     let config = |setting: &topic::Setting| {
         let (_, value, source) = values_of(metadata, &topic.name, &topic.config, setting)[0];
         CreatableTopicConfigs::default()
-            .with_name(StrBytes::from_static_str(setting.key))
-            .with_value(Some(StrBytes::from_string(value.to_owned())))
+            .with_name(setting.key.into())
+            .with_value(Some(value.to_owned().into()))
             .with_config_source(source)
     };
     CreatableTopicResult::default()
-        .with_name(TopicName(StrBytes::from_string(topic.name.clone())))
+        .with_name(TopicName(topic.name.clone().into()))
         .with_topic_id(id.map_or(Uuid::nil(), |id| Uuid::from_bytes(id.0)))
         .with_error_message(None)
         .with_num_partitions(i32::try_from(topic.partitions).unwrap_or(i32::MAX))
@@ -143,13 +138,8 @@ fn check(topic: &CreatableTopic, view: &View) -> Result<NewTopic, Failure> {
         topic::check_config(&entry.name, value).map_err(refuse(ResponseError::InvalidConfig))?;
         config.insert(entry.name.to_string(), value.to_string());
     }
-    Ok(NewTopic {
-        name: name.to_owned(),
-        partitions,
-        replication_factor,
-        assignments,
-        config: config.into_iter().collect(),
-    })
+    let config = config.into_iter().collect();
+    Ok(NewTopic { name: name.to_owned(), partitions, replication_factor, assignments, config })
 }
 
 /// The nodes of each partition, if the client names them.
@@ -169,7 +159,7 @@ fn assignments(topic: &CreatableTopic, view: &View) -> Result<Vec<Vec<NodeId>>, 
 }
 
 /// Creates one topic.
-pub(crate) async fn create(call: &Arc<Call>, topic: NewTopic, deadline: Millis) -> Result<TopicId, Failure> {
+pub(crate) async fn create(call: &Call, topic: NewTopic, deadline: Millis) -> Result<TopicId, Failure> {
     let topic_id = new_topic_id().map_err(|error| {
         (ResponseError::UnknownServerError, format!("the operating system returned no random bytes: {error}"))
     })?;
@@ -185,11 +175,7 @@ pub(crate) async fn create(call: &Arc<Call>, topic: NewTopic, deadline: Millis) 
 }
 
 /// Has `__meta` apply a command, and waits until this node knows the outcome: what a client asks next is answered here.
-pub(crate) async fn command_result(
-    call: &Arc<Call>,
-    command: Command,
-    deadline: Millis,
-) -> Result<CommandResult, Failure> {
+pub(crate) async fn command_result(call: &Call, command: Command, deadline: Millis) -> Result<CommandResult, Failure> {
     let change = changes::of_command(&call.broker.metadata(), &command).map(|objects| call.caller.audit(objects));
     let result = propose(call, command, deadline).await;
     if let Some(change) = change {

@@ -14,35 +14,23 @@ use kafka_protocol::messages::delete_records_response::{
 
 use crate::api::create_topics::deadline;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::topics::TopicRef;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DeleteRecordsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let deadline = deadline(request.timeout_ms);
-    let topics = request.topics.into_iter().map(|topic| {
-        let call = call.clone();
-        async move {
-            let wanted = TopicRef::Name(topic.name.0.clone());
-            let partitions = topic.partitions.iter().map(|partition| delete(&call, &wanted, partition, deadline));
-            DeleteRecordsTopicResult::default().with_partitions(join_all(partitions).await).with_name(topic.name)
-        }
+    let topics = request.topics.iter().map(|topic| async {
+        let wanted = TopicRef::Name(topic.name.0.clone());
+        let partitions = topic.partitions.iter().map(|partition| async {
+            let response = DeleteRecordsPartitionResult::default().with_partition_index(partition.partition_index);
+            match start_at(&call, &wanted, partition, deadline).await {
+                Ok(low_watermark) => response.with_low_watermark(low_watermark),
+                Err(error) => response.with_low_watermark(-1).with_error_code(error.code()),
+            }
+        });
+        DeleteRecordsTopicResult::default().with_partitions(join_all(partitions).await).with_name(topic.name.clone())
     });
-    context.answer(DeleteRecordsResponse::default().with_topics(join_all(topics).await))
-}
-
-async fn delete(
-    call: &Call,
-    topic: &TopicRef,
-    partition: &DeleteRecordsPartition,
-    deadline: Millis,
-) -> DeleteRecordsPartitionResult {
-    let result = start_at(call, topic, partition, deadline).await;
-    let response = DeleteRecordsPartitionResult::default().with_partition_index(partition.partition_index);
-    match result {
-        Ok(low_watermark) => response.with_low_watermark(low_watermark),
-        Err(error) => response.with_low_watermark(-1).with_error_code(error.code()),
-    }
+    DeleteRecordsResponse::default().with_topics(join_all(topics).await)
 }
 
 async fn start_at(

@@ -7,31 +7,28 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use metadata::Command;
 
+use super::code_and_message;
 use crate::access::NOT_AUTHORIZED;
 use crate::api::create_topics::{command_result, deadline};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, Uuid};
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DeleteTopicsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let deadline = deadline(request.timeout_ms);
     let by_state = request.topics.iter().map(|topic| TopicRef::either(topic.name.as_ref(), topic.topic_id));
     let by_name = request.topic_names.iter().map(|name| TopicRef::Name(name.0.clone()));
     let wanted: Vec<TopicRef> = by_state.chain(by_name).collect();
     let responses = join_all(wanted.into_iter().map(|topic| delete(&call, topic, deadline))).await;
-    context.answer(DeleteTopicsResponse::default().with_responses(responses))
+    DeleteTopicsResponse::default().with_responses(responses)
 }
 
-async fn delete(call: &Arc<Call>, wanted: TopicRef, deadline: Millis) -> DeletableTopicResult {
+async fn delete(call: &Call, wanted: TopicRef, deadline: Millis) -> DeletableTopicResult {
     let found = call.view(true).topic(&wanted).map(|topic| (topic.name.clone(), topic.topic_id));
     let (name, topic_id) = match &wanted {
         TopicRef::Name(name) => (Some(name.clone()), found.as_ref().map_or(Uuid::nil(), |f| Uuid::from_bytes(f.1.0))),
-        TopicRef::Id(id) => {
-            (found.as_ref().ok().map(|(name, _)| StrBytes::from_string(name.clone())), Uuid::from_bytes(id.0))
-        }
+        TopicRef::Id(id) => (found.as_ref().ok().map(|(name, _)| name.clone().into()), Uuid::from_bytes(id.0)),
     };
     let result = match found {
         Ok((name, _)) => command_result(call, Command::DeleteTopic { name }, deadline).await.map(drop),
@@ -39,10 +36,6 @@ async fn delete(call: &Arc<Call>, wanted: TopicRef, deadline: Millis) -> Deletab
         Err(error) => Err((error, "this topic does not exist".to_owned())),
     };
     let response = DeletableTopicResult::default().with_name(name.map(TopicName)).with_topic_id(topic_id);
-    match result {
-        Ok(()) => response.with_error_message(None),
-        Err((error, message)) => {
-            response.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
-        }
-    }
+    let (code, message) = code_and_message(result);
+    response.with_error_code(code).with_error_message(message)
 }

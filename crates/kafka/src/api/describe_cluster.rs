@@ -4,25 +4,23 @@ use auth::acl::{CLUSTER_NAME, ResourceType};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::controller;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
 /// Kinds of listeners (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(crate) fn answer(call: &Call, context: Context, request: &DescribeClusterRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let response = DescribeClusterResponse::default();
     if request.endpoint_type != BROKERS {
         let error = match request.endpoint_type {
             CONTROLLERS => ResponseError::MismatchedEndpointType,
             _ => ResponseError::UnsupportedEndpointType,
         };
-        let message = StrBytes::from_static_str("muster's nodes are brokers: use bootstrap.servers");
-        return context.answer(response.with_error_code(error.code()).with_error_message(Some(message)));
+        let message = "muster's nodes are brokers: use bootstrap.servers".into();
+        return response.with_error_code(error.code()).with_error_message(Some(message));
     }
     let view = call.view(false);
     let brokers = view.metadata.nodes.keys().filter_map(|&node| {
@@ -32,11 +30,11 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeClusterReq
         Some(described.with_host(broker.host).with_port(broker.port).with_rack(broker.rack))
     });
     let mut response = response
-        .with_cluster_id(StrBytes::from_string(view.metadata.cluster.to_string()))
+        .with_cluster_id(view.metadata.cluster.to_string().into())
         .with_controller_id(controller(call))
         .with_brokers(brokers.collect());
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = call.caller.operations(ResourceType::Cluster, CLUSTER_NAME);
     }
-    context.answer(response)
+    response
 }

@@ -18,7 +18,6 @@ use crate::api::admin::broker_configs::SOURCE_ALL_BROKERS;
 use crate::api::admin::{broker_configs, features};
 use crate::api::create_topics::{Failure, SOURCE_TOPIC};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::View;
 
 /// Kinds of resources that have settings (Kafka's `ConfigResource.Type`).
@@ -35,7 +34,7 @@ const SOURCE_DEFAULT: i8 = 5;
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE_LOGGER: i8 = 6;
 
-pub(crate) fn answer(call: &Call, context: Context, request: &DescribeConfigsRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
     let view = call.view(false);
     // An answer is much longer than its question: who repeats one gets one answer.
     let mut asked = BTreeSet::new();
@@ -56,7 +55,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeConfigsReq
         let mut configs = match described {
             Ok(configs) => configs,
             Err((error, message)) => {
-                return result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)));
+                return result.with_error_code(error.code()).with_error_message(Some(message.into()));
             }
         };
         if let Some(keys) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
@@ -68,7 +67,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeConfigsReq
         }
         result.with_error_message(None).with_configs(configs)
     });
-    context.answer(DescribeConfigsResponse::default().with_results(results.collect()))
+    DescribeConfigsResponse::default().with_results(results.collect())
 }
 
 /// All settings but those of topics and groups count as the cluster's.
@@ -97,7 +96,7 @@ fn of_topic(view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult
         config(setting.key, setting.value_type, value.to_owned().into(), source)
             .with_read_only(fixed)
             .with_synonyms(synonyms)
-            .with_documentation(Some(StrBytes::from_string(documentation(setting, setting.effect()))))
+            .with_documentation(Some(documentation(setting, setting.effect()).into()))
     });
     Ok(configs.collect())
 }
@@ -170,12 +169,9 @@ fn of_broker(call: &Call, view: &View, name: &str) -> Result<Vec<DescribeConfigs
     let Some(broker) = node.map(|node| view.broker(node)) else { return Ok(dynamic) };
     let broker = broker.ok_or_else(|| (ResponseError::InvalidRequest, format!("there is no broker {name}")))?;
     let host = if broker.host.contains(':') { format!("[{}]", &*broker.host) } else { broker.host.to_string() };
+    let listeners = format!("{}://{host}:{}", listener_name(&view.metadata), broker.port);
     let own = [
-        (
-            "advertised.listeners",
-            ValueType::String,
-            format!("{}://{host}:{}", listener_name(&view.metadata), broker.port),
-        ),
+        ("advertised.listeners", ValueType::String, listeners),
         ("broker.id", ValueType::Int, broker.id.to_string()),
         ("node.id", ValueType::Int, broker.id.to_string()),
     ];
@@ -183,11 +179,8 @@ fn of_broker(call: &Call, view: &View, name: &str) -> Result<Vec<DescribeConfigs
     // Only its own is known to a node, which is the one that clients ask.
     let me = call.broker.session().and_then(|session| view.metadata.sessions.get(&session)).map(|it| it.node);
     let directory = (me == node).then(|| ("log.dirs", ValueType::String, call.config.data_dir.display().to_string()));
-    let own = own
-        .into_iter()
-        .chain(rack)
-        .chain(directory)
-        .map(|(key, value_type, value)| (key, value_type, value, SOURCE_NODE));
+    let own = own.into_iter().chain(rack).chain(directory);
+    let own = own.map(|(key, value_type, value)| config(key, value_type, value.into(), SOURCE_NODE));
 
     let defaults = [
         ("auto.leader.rebalance.enable", ValueType::Boolean, "true".to_owned()),
@@ -202,10 +195,8 @@ fn of_broker(call: &Call, view: &View, name: &str) -> Result<Vec<DescribeConfigs
         ("socket.request.max.bytes", ValueType::Int, call.config.frame_bytes_max.to_string()),
         ("unclean.leader.election.enable", ValueType::Boolean, "false".to_owned()),
     ];
-    let defaults = defaults.map(|(key, value_type, value)| (key, value_type, value, SOURCE_DEFAULT));
-    let configs = own.chain(defaults).map(|(key, value_type, value, source)| {
-        config(key, value_type, StrBytes::from_string(value), source).with_read_only(true)
-    });
+    let defaults = defaults.map(|(key, value_type, value)| config(key, value_type, value.into(), SOURCE_DEFAULT));
+    let configs = own.chain(defaults).map(|config| config.with_read_only(true));
     Ok(configs.chain(dynamic).collect())
 }
 
@@ -225,7 +216,7 @@ pub(super) fn config(
         ValueType::List => 7,
     };
     DescribeConfigsResourceResult::default()
-        .with_name(StrBytes::from_static_str(key))
+        .with_name(key.into())
         .with_value(Some(value.clone()))
         .with_config_source(source)
         .with_synonyms(vec![synonym(key, value, source)])
@@ -235,6 +226,5 @@ pub(super) fn config(
 
 /// A place where the value of a setting can come from, with the value there.
 pub(super) fn synonym(key: &'static str, value: StrBytes, source: i8) -> DescribeConfigsSynonym {
-    let name = StrBytes::from_static_str(key);
-    DescribeConfigsSynonym::default().with_name(name).with_value(Some(value)).with_source(source)
+    DescribeConfigsSynonym::default().with_name(key.into()).with_value(Some(value)).with_source(source)
 }

@@ -12,11 +12,10 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use stream::ActiveProducer;
 
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::topics::TopicRef;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeProducersRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: DescribeProducersRequest) -> DescribeProducersResponse {
     // Each partition once: otherwise a short request could ask for a response of any size.
     let mut wanted: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
@@ -36,7 +35,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeP
         }
         topics.push(TopicResponse::default().with_name(name).with_partitions(partitions));
     }
-    context.answer(DescribeProducersResponse::default().with_topics(topics))
+    DescribeProducersResponse::default().with_topics(topics)
 }
 
 pub(super) async fn producers(call: &Call, group: GroupId) -> Result<Vec<ActiveProducer>, ResponseError> {

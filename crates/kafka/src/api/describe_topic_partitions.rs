@@ -9,15 +9,13 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::find;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::KAFKA_DESCRIBED_PARTITIONS_MAX;
 use crate::topics::TopicRef;
 
-pub(crate) fn answer(call: &Call, context: Context, request: &DescribeTopicPartitionsRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let view = call.view(false);
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
@@ -25,7 +23,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeTopicParti
     if cursor.is_some_and(|(name, index)| index < 0 || !(names.is_empty() || names.contains(name))) {
         let invalid = Topic::default().with_error_code(ResponseError::InvalidRequest.code());
         let topics = request.topics.iter().map(|topic| invalid.clone().with_name(Some(topic.name.clone())));
-        return context.answer(response.with_topics(topics.collect()));
+        return response.with_topics(topics.collect());
     }
     if names.is_empty() {
         names.extend(view.metadata.topics.keys().map(String::as_str));
@@ -35,7 +33,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeTopicParti
     let mut left =
         usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, KAFKA_DESCRIBED_PARTITIONS_MAX);
     for &name in names.range(start.0..) {
-        let topic_name = TopicName(StrBytes::from_string(name.to_owned()));
+        let topic_name = TopicName(name.to_owned().into());
         let found = find(call, &view, &TopicRef::Name(topic_name.0.clone()), true, false);
         let mut rest = found.partitions.into_iter().filter(|it| (name, it.partition_index) >= start);
         let partitions: Vec<Partition> = rest.by_ref().take(left).map(partition).collect();
@@ -56,7 +54,7 @@ pub(crate) fn answer(call: &Call, context: Context, request: &DescribeTopicParti
             break;
         }
     }
-    context.answer(response)
+    response
 }
 
 fn partition(partition: MetadataResponsePartition) -> Partition {

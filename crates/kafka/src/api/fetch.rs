@@ -87,14 +87,14 @@ fn bytes_max(request: &FetchRequest) -> usize {
 
 pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mut request: FetchRequest) -> Outcome {
     let (by_id, connection) = (context.version >= TOPIC_IDS_SINCE, &client.connection);
-    let session = connection.sessions().expand(&mut request, by_id, call.sessions.lease(connection.host));
+    let session = connection.sessions.lock().expand(&mut request, by_id, call.sessions.lease(connection.host));
     let session = match session {
         Ok(session) => session,
         Err(error) => return context.answer(FetchResponse::default().with_error_code(error.code())),
     };
     let view = call.view(by_id);
     let meter = call.meters.of(&view.metadata, call.caller.user(), &client.id, QuotaKind::FetchedBytes);
-    let mut asked = asked(&call, &view, &request, context.version);
+    let mut asked = asked(&call, &view, &request);
     let applied = view.metadata.applied;
     racks::choose(&call, view, &request.rack_id, &mut asked);
     // Only the quota of bytes withholds records: a client at its quota of time would never get any.
@@ -116,14 +116,13 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mu
     if let Some(meter) = meter {
         meter.charge(fetched.iter().flat_map(|fetched| &fetched.result).map(|batches| size(batches) as u64).sum());
     }
-    let mut response = respond(&call, context, &request, &asked, &fetched).with_session_id(session);
-    connection.sessions().trim(&mut response);
+    let mut response = respond(&call, &request, &asked, &fetched).with_session_id(session);
+    connection.sessions.lock().trim(&mut response);
     response.throttle_time_ms = client.throttle(delay);
     let batches =
         fetched.into_iter().flat_map(|fetched| fetched.result).filter(|batches| !batches.is_empty()).collect();
     let version = context.version;
-    let mut answer =
-        context.answer_by::<FetchResponse>(version, move |out| splice::encode(response, batches, version, out));
+    let mut answer = context.answer_by::<FetchResponse>(move |out| splice::encode(response, batches, version, out));
     answer.lease = Some(lease);
     Outcome::Answer(answer)
 }
@@ -157,7 +156,6 @@ async fn reserve(lease: &mut Lease, asked: &[RequestedPartition], bytes_max: usi
 /// Of each partition's records, the response has only the first batch: [`splice`] puts all in.
 fn respond(
     call: &Call,
-    context: Context,
     request: &FetchRequest,
     asked: &[RequestedPartition],
     fetched: &[FetchedPartition],
@@ -170,13 +168,13 @@ fn respond(
         .map(|t| FetchableTopicResponse::default().with_topic(t.topic.clone()).with_topic_id(t.topic_id));
     let mut responses: Vec<FetchableTopicResponse> = named.collect();
     for (asked, fetched) in asked.iter().zip(fetched) {
-        let data = describe(call, &view, context.version, asked, fetched, &mut leaders);
+        let data = describe(call, &view, asked, fetched, &mut leaders);
         if let Some(topic) = responses.get_mut(asked.topic) {
             topic.partitions.push(data);
         }
     }
     let mut response = FetchResponse::default().with_responses(responses);
-    if context.version >= ENDPOINTS_SINCE {
+    if call.version >= ENDPOINTS_SINCE {
         let endpoint = |node| {
             let broker = view.broker(node)?;
             let endpoint = NodeEndpoint::default().with_node_id(BrokerId(broker.id)).with_host(broker.host);
@@ -187,11 +185,11 @@ fn respond(
     response
 }
 
-fn asked(call: &Call, view: &View, request: &FetchRequest, version: i16) -> Vec<RequestedPartition> {
+fn asked(call: &Call, view: &View, request: &FetchRequest) -> Vec<RequestedPartition> {
     let isolation = isolation(request.isolation_level);
     let mut out = Vec::new();
     for (at, topic) in request.topics.iter().enumerate() {
-        let reference = TopicRef::of(&topic.topic, topic.topic_id, version, TOPIC_IDS_SINCE);
+        let reference = TopicRef::of(&topic.topic, topic.topic_id, call.version, TOPIC_IDS_SINCE);
         let found = view.topic(&reference);
         let batch_bytes_max =
             found.map_or(0, |topic| WriteRules::of(&view.metadata.topic_config(topic)).batch_bytes_max);
@@ -427,7 +425,6 @@ fn size(batches: &[Bytes]) -> usize {
 fn describe(
     call: &Call,
     view: &View,
-    version: i16,
     asked: &RequestedPartition,
     fetched: &FetchedPartition,
     leaders: &mut BTreeSet<NodeId>,
@@ -462,7 +459,7 @@ fn describe(
         Err((group, _)) => *group,
     };
     let moved = matches!(error, ResponseError::NotLeaderOrFollower | ResponseError::FencedLeaderEpoch);
-    match group.filter(|_| moved && version >= LEADERS_SINCE).and_then(|group| call.leader(view, group)) {
+    match group.filter(|_| moved && call.version >= LEADERS_SINCE).and_then(|group| call.leader(view, group)) {
         None => data,
         Some(leader) => {
             leaders.insert(leader.node);

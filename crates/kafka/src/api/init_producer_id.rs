@@ -4,32 +4,28 @@
 //! only then the timeout, and the id and epoch that a client may send along (KIP-360), mean something.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use coordinator::{Init, Producer, TransactionsReply, TransactionsRequest};
+use engine::{ProducerIdFrom, producer_id};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use tracing::error;
 
 use crate::api::transactions;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::PRODUCER_ID_WAIT;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: InitProducerIdRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let given = match &request.transactional_id {
         Some(id) => of_transactional(&call, id, &request).await,
         None => new_id(&call, &request).await.map(|id| Producer { id, epoch: 0 }),
     };
-    let response = match given {
-        Ok(producer) => InitProducerIdResponse::default()
-            .with_producer_id(ProducerId(producer.id))
-            .with_producer_epoch(producer.epoch),
-        Err(error) => InitProducerIdResponse::default()
-            .with_error_code(error.code())
-            .with_producer_id(ProducerId(-1))
-            .with_producer_epoch(-1),
-    };
-    context.answer(response)
+    let producer = given.unwrap_or(Producer { id: -1, epoch: -1 });
+    InitProducerIdResponse::default()
+        .with_error_code(given.err().map_or(0, |error| error.code()))
+        .with_producer_id(ProducerId(producer.id))
+        .with_producer_epoch(producer.epoch)
 }
 
 async fn of_transactional(call: &Call, id: &str, request: &InitProducerIdRequest) -> Result<Producer, ResponseError> {
@@ -52,7 +48,8 @@ async fn new_id(call: &Call, request: &InitProducerIdRequest) -> Result<i64, Res
     // A node that has just started has no session yet; all clients ask again after this error.
     call.wait_until(PRODUCER_ID_WAIT, |_| call.broker.session().is_some()).await;
     let session = call.broker.session().ok_or(ResponseError::CoordinatorLoadInProgress)?;
-    call.producer_ids.next(session).ok_or_else(|| {
+    let given = call.producer_ids_given.fetch_add(1, Ordering::Relaxed);
+    producer_id(session, ProducerIdFrom::Listener, given).ok_or_else(|| {
         error!(%session, "this process has given out all its producer ids: restart the node");
         ResponseError::UnknownServerError
     })

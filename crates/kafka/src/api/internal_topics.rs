@@ -1,6 +1,5 @@
 //! Kafka's internal topics. Asking for one must not create an empty topic, which would look like a cluster without groups.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use auth::acl::{AclOperation, ResourceType};
@@ -14,7 +13,7 @@ pub(crate) const NAMES: [&str; 3] = [OFFSETS_TOPIC, "__transaction_state", "__sh
 
 /// Creates `__consumer_offsets` for the first client that may read it. Monitors expect it to exist, so this does not depend on
 /// whether topics are created on first use. After a failure the topic is unknown, and the client asks again.
-pub(crate) async fn provide_offsets(call: &Arc<Call>) {
+pub(crate) async fn provide_offsets(call: &Call) {
     if call.broker.metadata().topics.contains_key(OFFSETS_TOPIC)
         || !call.caller.may(AclOperation::Read, ResourceType::Topic, OFFSETS_TOPIC)
         || command_result(call, Command::CreateOffsetsTopic, TOPIC_READY_WAIT).await.is_err()

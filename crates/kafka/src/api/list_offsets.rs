@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use base::GroupId;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ListOffsetsRequest;
@@ -14,23 +13,18 @@ use stream::{Isolation, ListQuery};
 
 use crate::api::fetch::isolation;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::offset_lookup::{FoundOffset, OffsetLookupError, find_offset};
 use crate::topics::{TopicRef, View};
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListOffsetsRequest) -> Outcome {
-    context.answer(respond(call, context, request).await)
-}
-
-pub(super) async fn respond(call: Arc<Call>, context: Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(crate) async fn answer(call: Arc<Call>, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let view = call.view(false);
     let isolation = isolation(request.isolation_level);
     let topics = request.topics.into_iter().map(|topic| {
         let (call, view, name) = (&call, &view, topic.name);
         async move {
             let reference = TopicRef::Name(name.0.clone());
-            let one = |partition| lookup(call, view, &reference, partition, (context.version, isolation));
+            let one = |partition| lookup(call, view, &reference, partition, isolation);
             let partitions = join_all(topic.partitions.iter().map(one)).await;
             ListOffsetsTopicResponse::default().with_name(name).with_partitions(partitions)
         }
@@ -47,13 +41,9 @@ async fn lookup(
     view: &View,
     topic: &TopicRef,
     partition: &ListOffsetsPartition,
-    (version, isolation): (i16, Isolation),
+    isolation: Isolation,
 ) -> ListOffsetsPartitionResponse {
-    let result = match view.partition(topic, partition.partition_index) {
-        Ok(group) => find(call, group, partition, (version, isolation)).await,
-        Err(error) => Err(error),
-    };
-    let (error_code, found) = match result {
+    let (error_code, found) = match find(call, view, topic, partition, isolation).await {
         Ok(found) => (0, found),
         Err(error) => (error.code(), FoundOffset::NONE),
     };
@@ -62,16 +52,18 @@ async fn lookup(
         .with_error_code(error_code)
         .with_timestamp(found.timestamp)
         .with_offset(found.offset);
-    if version >= LEADER_EPOCHS_SINCE { response.with_leader_epoch(found.leader_epoch) } else { response }
+    if call.version >= LEADER_EPOCHS_SINCE { response.with_leader_epoch(found.leader_epoch) } else { response }
 }
 
 async fn find(
     call: &Call,
-    group: GroupId,
+    view: &View,
+    topic: &TopicRef,
     partition: &ListOffsetsPartition,
-    (version, isolation): (i16, Isolation),
+    isolation: Isolation,
 ) -> Result<FoundOffset, ResponseError> {
-    let query = match (partition.timestamp, version) {
+    let group = view.partition(topic, partition.partition_index)?;
+    let query = match (partition.timestamp, call.version) {
         (-1, _) => ListQuery::Latest,
         (-2, _) => ListQuery::Earliest,
         (-3, 7..) => ListQuery::MaxTimestamp,

@@ -30,8 +30,8 @@ pub(crate) fn decode(body: &mut Bytes) -> Option<ListOffsetsRequest> {
 }
 
 pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListOffsetsRequest) -> Outcome {
-    let response = super::list_offsets::respond(call, context, request).await;
-    Outcome::Answer(context.answer_by::<ListOffsetsResponse>(0, move |out| {
+    let response = super::list_offsets::answer(call, request).await;
+    Outcome::Answer(context.answer_by::<ListOffsetsResponse>(move |out| {
         encode(&response, &mut out.own);
         Ok(())
     }))

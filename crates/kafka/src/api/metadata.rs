@@ -12,7 +12,6 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use metadata::{OFFSETS_TOPIC, OwnTopic, PartitionRecord, TopicRecord};
 use tracing::info;
 
@@ -20,7 +19,6 @@ use crate::api::admin::broker_ids;
 use crate::api::create_topics::{self, NewTopic};
 use crate::api::internal_topics;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::TOPIC_READY_WAIT;
 use crate::topics::{TopicRef, Uuid, View, broker_id};
 
@@ -30,10 +28,10 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// Since when a topic in the answer may have no name, because it was asked for by an unknown id.
 const NULL_NAMES_SINCE: i16 = 12;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: MetadataRequest) -> Outcome {
-    let wanted = wanted(&request, context.version);
+pub(crate) async fn answer(call: Arc<Call>, request: MetadataRequest) -> MetadataResponse {
+    let wanted = wanted(&request, call.version);
     // Until version 4 clients could not say, and meant yes.
-    let creates = call.creates_topics() && (request.allow_auto_topic_creation || context.version < 4);
+    let creates = call.creates_topics() && (request.allow_auto_topic_creation || call.version < 4);
     if wanted.iter().flatten().any(|topic| matches!(topic, TopicRef::Name(name) if name.as_str() == OFFSETS_TOPIC)) {
         internal_topics::provide_offsets(&call).await;
     }
@@ -47,7 +45,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: MetadataR
         None => visible.map(|topic| describe(&call, &view, topic, operations)).collect(),
         Some(wanted) => wanted.iter().map(|topic| find(&call, &view, topic, operations, creates)).collect(),
     };
-    if context.version < NULL_NAMES_SINCE {
+    if call.version < NULL_NAMES_SINCE {
         topics.iter_mut().for_each(|topic| topic.name = Some(topic.name.take().unwrap_or_default()));
     }
     // Every node that is named has to be listed, even if it went down a moment ago: kafka-python would never ask again.
@@ -64,13 +62,13 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: MetadataR
     });
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
-        .with_cluster_id(Some(StrBytes::from_string(view.metadata.cluster.to_string())))
+        .with_cluster_id(Some(view.metadata.cluster.to_string().into()))
         .with_controller_id(controller)
         .with_topics(topics);
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = call.caller.operations(ResourceType::Cluster, CLUSTER_NAME);
     }
-    context.answer(response)
+    response
 }
 
 /// The leader of `__meta` if it is up, or -1.
@@ -87,7 +85,7 @@ fn wanted(request: &MetadataRequest, version: i16) -> Option<Vec<TopicRef>> {
 
 /// Creates the topics that do not exist, and waits a moment for their leaders. After a failure the
 /// answer has the topic as unknown, or without a leader, and clients ask again.
-async fn create_missing(call: &Arc<Call>, wanted: &Option<Vec<TopicRef>>) {
+async fn create_missing(call: &Call, wanted: &Option<Vec<TopicRef>>) {
     let view = call.view(false);
     let mut missing: BTreeSet<&str> = wanted
         .iter()
@@ -160,7 +158,7 @@ fn describe(call: &Call, view: &View, topic: &TopicRecord, operations: bool) -> 
         if operations { call.caller.operations(ResourceType::Topic, &topic.name) } else { OPERATIONS_UNKNOWN };
     let operations = if view.metadata.check_writable(&topic.name).is_ok() { operations } else { operations & !WRITE };
     MetadataResponseTopic::default()
-        .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
+        .with_name(Some(TopicName(topic.name.clone().into())))
         .with_topic_id(Uuid::from_bytes(topic.topic_id.0))
         .with_is_internal(view.metadata.own_topic(&topic.name) == Some(OwnTopic::Offsets))
         .with_partitions(partitions.collect())

@@ -23,9 +23,30 @@ pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod transactions;
 
+use std::collections::HashSet;
+use std::hash::Hash;
+
+use itertools::Itertools;
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+
+use self::create_topics::Failure;
+
 /// Each name once, in order: by repeating one, a short request could ask for a response of any size.
-fn distinct<T: Ord + Clone>(mut names: Vec<T>) -> Vec<T> {
-    let mut seen = std::collections::BTreeSet::new();
-    names.retain(|name| seen.insert(name.clone()));
-    names
+fn distinct<T: Eq + Hash + Clone>(names: Vec<T>) -> Vec<T> {
+    names.into_iter().unique().collect()
+}
+
+/// The names that occur more than once.
+fn repeated<T: Eq + Hash>(names: impl Iterator<Item = T>) -> HashSet<T> {
+    names.duplicates().collect()
+}
+
+fn invalid_request(message: impl Into<String>) -> Failure {
+    (ResponseError::InvalidRequest, message.into())
+}
+
+/// The error code, 0 for none, and the reason.
+fn code_and_message(result: Result<(), Failure>) -> (i16, Option<StrBytes>) {
+    result.map_or_else(|(error, message)| (error.code(), Some(message.into())), |()| (0, None))
 }

@@ -13,10 +13,9 @@ use stream::{BatchHeader, Isolation};
 
 use super::fetch::carry_out;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::TopicRef;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: OffsetForLeaderEpochRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let mut topics = Vec::new();
     for topic in request.topics {
         let (name, mut partitions) = (TopicRef::Name(topic.topic.0.clone()), Vec::new());
@@ -34,7 +33,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: OffsetFor
         }
         topics.push(OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions));
     }
-    context.answer(OffsetForLeaderEpochResponse::default().with_topics(topics))
+    OffsetForLeaderEpochResponse::default().with_topics(topics)
 }
 
 /// The first offset of a later epoch, or the high watermark. `None`: there has been no such epoch.

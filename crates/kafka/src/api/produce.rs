@@ -1,6 +1,7 @@
 //! Produce (key 0): checks batches, hands them to the engine, answers when it does.
 
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -18,7 +19,6 @@ use kafka_protocol::messages::produce_response::{
     TopicProduceResponse,
 };
 use kafka_protocol::messages::{BrokerId, ProduceRequest};
-use kafka_protocol::protocol::StrBytes;
 use metadata::TopicRecord;
 use stream::topic::{WriteRefused, WriteRules};
 use stream::{BatchError, BatchHeader, batch};
@@ -118,7 +118,7 @@ pub(crate) async fn start(
         let mut leaders = BTreeSet::new();
         let mut responses = Vec::with_capacity(topics.len());
         for (name, topic_id, done) in topics {
-            let describe = |done| describe(&call, &view, context.version, done, &mut leaders);
+            let describe = |done| describe(&call, &view, done, &mut leaders);
             let partitions = done.into_iter().map(describe).collect();
             let topic = TopicProduceResponse::default().with_name(name).with_topic_id(topic_id);
             responses.push(topic.with_partition_responses(partitions));
@@ -153,14 +153,7 @@ fn refusal(error: ResponseError, message: impl Into<String>) -> Failure {
 }
 
 fn failed(index: i32, group: Option<GroupId>, refused: Failure) -> BoxFuture<'static, PartitionResult> {
-    std::future::ready(PartitionResult {
-        index,
-        group,
-        append_time: -1,
-        result: Err(refused),
-        record_errors: Vec::new(),
-    })
-    .boxed()
+    ready(PartitionResult { index, group, append_time: -1, result: Err(refused), record_errors: Vec::new() }).boxed()
 }
 
 fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Failure> {
@@ -199,20 +192,11 @@ fn write_partition(
             let record_errors = rules.refused_records(&records, wall, *record_errors_left);
             *record_errors_left -= record_errors.len();
             // As in Kafka, one wrong timestamp decides the error code of the batch.
-            let error = record_errors
-                .iter()
-                .map(|(_, error)| *error)
-                .find(|error| *error != BatchError::KeyMissing)
-                .unwrap_or(error);
+            let wrong_time = record_errors.iter().find(|(_, error)| *error != BatchError::KeyMissing);
+            let error = wrong_time.map_or(error, |(_, error)| *error);
             let result = Err(refusal(errors::batch(&error), error.to_string()));
-            return std::future::ready(PartitionResult {
-                index,
-                group: Some(group),
-                append_time: -1,
-                result,
-                record_errors,
-            })
-            .boxed();
+            return ready(PartitionResult { index, group: Some(group), append_time: -1, result, record_errors })
+                .boxed();
         }
         Err(error) => return failed(index, Some(group), refusal(errors::batch(&error), error.to_string())),
     };
@@ -282,7 +266,6 @@ fn outcome(reply: Result<Reply, RequestError>) -> Result<Offsets, Failure> {
 fn describe(
     call: &Call,
     view: &View,
-    version: i16,
     done: PartitionResult,
     leaders: &mut BTreeSet<base::NodeId>,
 ) -> PartitionProduceResponse {
@@ -294,18 +277,18 @@ fn describe(
         Err(failure) => failure,
     };
     let record_error = |(index, error): &(i32, BatchError)| {
-        let message = Some(StrBytes::from_string(error.to_string()));
+        let message = Some(error.to_string().into());
         BatchIndexAndErrorMessage::default().with_batch_index(*index).with_batch_index_error_message(message)
     };
     let response = response
         .with_record_errors(done.record_errors.iter().map(record_error).collect())
         .with_error_code(error.code())
-        .with_error_message(Some(StrBytes::from_string(message)))
+        .with_error_message(Some(message.into()))
         .with_base_offset(-1)
         .with_log_start_offset(-1);
     let leader = done.group.and_then(|group| call.leader(view, group));
     match leader {
-        Some(leader) if error == ResponseError::NotLeaderOrFollower && version >= LEADERS_SINCE => {
+        Some(leader) if error == ResponseError::NotLeaderOrFollower && call.version >= LEADERS_SINCE => {
             leaders.insert(leader.node);
             let current = LeaderIdAndEpoch::default().with_leader_id(BrokerId(leader.id));
             response.with_current_leader(current.with_leader_epoch(leader.epoch))

@@ -1,9 +1,9 @@
 //! Requests that are well-formed and mean nothing, for tests: random bytes would seldom get past the check of their shape.
 
 use base::SplitMix64;
-use kafka_protocol::messages::ApiKey;
 
-use super::{Field, Shape, schema};
+use super::{Field, Shape};
+use crate::versions::Supported;
 
 /// Few, so that requests meet the topics and groups of earlier ones.
 const TEXTS: &[&str] = &[
@@ -25,12 +25,11 @@ const TEXTS: &[&str] = &[
 const NUMBERS: &[i64] = &[0, 0, 0, 1, 1, 1, -1, -1, -1, 2, 4, -2, 7_000, i64::MAX, i64::MIN];
 
 /// A frame without its length.
-pub(crate) fn request(api: ApiKey, version: i16, random: &mut SplitMix64) -> Vec<u8> {
-    let (fields, flexible_since) = schema(api).unwrap_or_default();
-    let out = [(api as i16).to_be_bytes(), version.to_be_bytes(), [0, 0], [0, 1], [0xff, 0xff]].concat();
-    let mut writer = Writer { out, random, version, flexible: version >= flexible_since };
+pub(crate) fn request(kind: &Supported, version: i16, random: &mut SplitMix64) -> Vec<u8> {
+    let out = [(kind.api as i16).to_be_bytes(), version.to_be_bytes(), [0, 0], [0, 1], [0xff, 0xff]].concat();
+    let mut writer = Writer { out, random, version, flexible: kind.is_flexible(version) };
     writer.fields(&[]);
-    writer.fields(fields);
+    writer.fields(kind.fields);
     writer.out
 }
 

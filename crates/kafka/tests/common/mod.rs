@@ -340,7 +340,7 @@ impl State {
         partition.lead(TERM);
         let mut replica = Replica {
             partition,
-            reader: Arc::new(PartitionReader::new()),
+            reader: Arc::new(PartitionReader::default()),
             log: Vec::new(),
             proposed: VecDeque::new(),
             next_index: 3,

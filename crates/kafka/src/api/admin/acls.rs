@@ -16,13 +16,12 @@ use kafka_protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
     DescribeAclsResponse,
 };
-use kafka_protocol::protocol::StrBytes;
 use metadata::Command;
 
 use super::{catch_up, code_and_message};
 use crate::api::create_topics::{Failure, command_result};
+use crate::api::invalid_request;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::TOPIC_READY_WAIT;
 
 /// The only type of principal.
@@ -40,11 +39,11 @@ fn authorize(call: &Call) -> Result<(), Failure> {
     Ok(authorized?)
 }
 
-pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeAclsRequest) -> Outcome {
+pub(crate) async fn describe(call: Arc<Call>, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let (code, message) = code_and_message(authorize(&call));
     let response = DescribeAclsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {
-        return context.answer(response);
+        return response;
     }
     // Without a majority, what this node knows will do.
     let _ = catch_up(&call, TOPIC_READY_WAIT).await;
@@ -66,17 +65,14 @@ pub(crate) async fn describe(call: Arc<Call>, context: Context, request: Describ
         let resource = DescribeAclsResource::default().with_resource_type(resource_type).with_resource_name(name);
         resource.with_pattern_type(pattern_type).with_acls(acls)
     });
-    context.answer(response.with_resources(resources.collect()))
+    response.with_resources(resources.collect())
 }
 
-pub(crate) async fn create(call: Arc<Call>, context: Context, request: CreateAclsRequest) -> Outcome {
+pub(crate) async fn create(call: Arc<Call>, request: CreateAclsRequest) -> CreateAclsResponse {
     let (authorized, mut results) = (authorize(&call), Vec::new());
     for creations in request.creations.chunks(ACL_CHANGES_MAX) {
-        let check = |it| {
-            authorized
-                .clone()
-                .and_then(|()| parse(it).map_err(|error| (ResponseError::InvalidRequest, error.to_string())))
-        };
+        let check =
+            |it| authorized.clone().and_then(|()| parse(it).map_err(|error| invalid_request(error.to_string())));
         let checked: Vec<Result<Acl, Failure>> = creations.iter().map(check).collect();
         let acls: Vec<Acl> = checked.iter().flatten().cloned().collect();
         let created = match acls.is_empty() {
@@ -88,10 +84,10 @@ pub(crate) async fn create(call: Arc<Call>, context: Context, request: CreateAcl
             AclCreationResult::default().with_error_code(code).with_error_message(message)
         }));
     }
-    context.answer(CreateAclsResponse::default().with_results(results))
+    CreateAclsResponse::default().with_results(results)
 }
 
-pub(crate) async fn delete(call: Arc<Call>, context: Context, request: DeleteAclsRequest) -> Outcome {
+pub(crate) async fn delete(call: Arc<Call>, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let ready = match authorize(&call) {
         Ok(()) => catch_up(&call, REQUEST_DEADLINE_DEFAULT).await,
         refused => refused,
@@ -113,7 +109,7 @@ pub(crate) async fn delete(call: Arc<Call>, context: Context, request: DeleteAcl
         let result = DeleteAclsFilterResult::default().with_error_code(code).with_error_message(message);
         results.push(result.with_matching_acls(deleted));
     }
-    context.answer(DeleteAclsResponse::default().with_filter_results(results))
+    DeleteAclsResponse::default().with_filter_results(results)
 }
 
 /// Why an ACL or a filter in a request is invalid.
@@ -175,7 +171,7 @@ fn encoded(acl: &Acl) -> DeleteAclsMatchingAcl {
         .with_resource_name(acl.name.clone().into())
         .with_pattern_type(acl.pattern_type as i8)
         .with_principal(format!("{USER}{}", acl.user).into())
-        .with_host(acl.host.map_or(StrBytes::from_static_str(WILDCARD), |host| host.to_string().into()))
+        .with_host(acl.host.map_or(WILDCARD.into(), |host| host.to_string().into()))
         .with_operation(acl.operation as i8)
         .with_permission_type(acl.permission as i8)
 }

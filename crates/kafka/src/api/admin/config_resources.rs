@@ -7,16 +7,15 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use crate::api::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::api::distinct;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn answer(call: &Call, context: Context, request: ListConfigResourcesRequest) -> Outcome {
+pub(crate) fn answer(call: &Call, request: &ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     if let Err(denied) = call.caller.authorize_cluster() {
-        return context.answer(ListConfigResourcesResponse::default().with_error_code(denied.code()));
+        return ListConfigResourcesResponse::default().with_error_code(denied.code());
     }
-    let kinds = match context.version {
+    let kinds = match call.version {
         0 => vec![CLIENT_METRICS],
         _ if request.resource_types.is_empty() => vec![TOPIC, BROKER, BROKER_LOGGER],
-        _ => distinct(request.resource_types),
+        _ => distinct(request.resource_types.clone()),
     };
     let (view, response) = (call.view(false), ListConfigResourcesResponse::default());
     let mut resources = Vec::new();
@@ -25,13 +24,11 @@ pub(crate) fn answer(call: &Call, context: Context, request: ListConfigResources
             TOPIC => view.metadata.topics.keys().cloned().collect(),
             BROKER | BROKER_LOGGER => view.brokers(|_| true).map(|broker| broker.id.to_string()).collect(),
             CLIENT_METRICS | GROUP => Vec::new(),
-            _ => return context.answer(response.with_error_code(ResponseError::UnsupportedVersion.code())),
+            _ => return response.with_error_code(ResponseError::UnsupportedVersion.code()),
         };
-        resources.extend(
-            names
-                .into_iter()
-                .map(|name| ConfigResource::default().with_resource_type(kind).with_resource_name(name.into())),
-        );
+        for name in names {
+            resources.push(ConfigResource::default().with_resource_type(kind).with_resource_name(name.into()));
+        }
     }
-    context.answer(response.with_config_resources(resources))
+    response.with_config_resources(resources)
 }

@@ -16,14 +16,13 @@ use crate::access::Denied;
 use crate::api::create_topics::{Failure, deadline};
 use crate::api::metadata::is_in_sync;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::{PARTITION_CHANGES_MAX, PREFERRED_ELECTION_WAIT};
 
 /// Kafka's `ElectionType`.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ElectLeadersRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: ElectLeadersRequest) -> ElectLeadersResponse {
     let (began, deadline, kind) = (Instant::now(), deadline(request.timeout_ms), request.election_type);
     let (call, current) = (&call, &authorize_and_catch_up(&call, deadline).await);
     let metadata = &call.broker.metadata();
@@ -31,9 +30,9 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ElectLead
     let denied = call.caller.authorize_cluster().err();
     // Version 0 has errors only for partitions.
     let response =
-        ElectLeadersResponse::default().with_error_code(denied.filter(|_| context.version > 0).map_or(0, Denied::code));
+        ElectLeadersResponse::default().with_error_code(denied.filter(|_| call.version > 0).map_or(0, Denied::code));
     if all && denied.is_some() {
-        return context.answer(response);
+        return response;
     }
     let named = request.topic_partitions.map(|topics| topics.into_iter().map(|it| (it.topic, it.partitions)));
     let elections = futures::stream::iter(named_or_all(metadata, named)).map(|(topic, index)| async move {
@@ -53,7 +52,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ElectLead
     results.retain(|(_, result)| !all || result.error_code != ResponseError::ElectionNotNeeded.code());
     let topics = by_topic(results)
         .map(|(topic, rows)| ReplicaElectionResult::default().with_topic(topic).with_partition_result(rows));
-    context.answer(response.with_replica_election_results(topics.collect()))
+    response.with_replica_election_results(topics.collect())
 }
 
 fn refuse_unclean(has_leader: bool) -> Failure {

@@ -9,7 +9,6 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use super::code_and_message;
 use crate::api::create_topics::Failure;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
 /// The release of Kafka whose protocol this listener speaks. Consoles decide by it which requests they send.
 pub(crate) const PROTOCOL_RELEASE: &str = "4.1-IV1";
@@ -25,9 +24,9 @@ pub(crate) const FEATURES: [(&str, i16); 3] = [
 ];
 
 /// All updates succeed, or none.
-pub(crate) fn update(call: &Call, context: Context, request: &UpdateFeaturesRequest) -> Outcome {
+pub(crate) fn update(call: &Call, request: &UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     if let Err(denied) = call.caller.authorize_cluster() {
-        return context.answer(UpdateFeaturesResponse::default().with_error_code(denied.code()));
+        return UpdateFeaturesResponse::default().with_error_code(denied.code());
     }
     let (code, message) = code_and_message(match call.broker.metadata().too_early(ClusterVersion::V3) {
         Some(reason) => Err((ResponseError::InvalidUpdateVersion, reason)),
@@ -37,7 +36,7 @@ pub(crate) fn update(call: &Call, context: Context, request: &UpdateFeaturesRequ
     let results =
         updated.map(|it| UpdatableFeatureResult::default().with_feature(it.feature.clone()).with_error_message(None));
     let response = UpdateFeaturesResponse::default().with_error_code(code).with_error_message(message);
-    context.answer(response.with_results(results.collect()))
+    response.with_results(results.collect())
 }
 
 fn check(update: &FeatureUpdateKey) -> Result<(), Failure> {

@@ -19,15 +19,14 @@ use kafka_protocol::messages::{
 use super::{by_topic, named_or_all, partition};
 use crate::access::Denied;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
-pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeLogDirsRequest) -> Outcome {
+pub(crate) async fn describe(call: Arc<Call>, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     if let Err(denied) = call.caller.authorize_cluster() {
-        return context.answer(DescribeLogDirsResponse::default().with_error_code(denied.code()));
+        return DescribeLogDirsResponse::default().with_error_code(denied.code());
     }
     let path = &call.config.data_dir;
     let directory = DescribeLogDirsResult::default().with_log_dir(path.display().to_string().into());
-    let answer = |directory| context.answer(DescribeLogDirsResponse::default().with_results(vec![directory]));
+    let answer = |directory| DescribeLogDirsResponse::default().with_results(vec![directory]);
     let sizes = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReplicaSizes).await;
     let Ok(Reply::ReplicaSizes(sizes)) = sizes else {
         // Not a storage error, for which balancers would empty the node.
@@ -55,7 +54,7 @@ async fn space(path: PathBuf) -> Option<(i64, i64)> {
 }
 
 /// Succeeds for replicas that are where they are asked to be.
-pub(crate) fn alter(call: &Call, context: Context, request: &AlterReplicaLogDirsRequest) -> Outcome {
+pub(crate) fn alter(call: &Call, request: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     let metadata = call.broker.metadata();
     let denied = call.caller.authorize_cluster().err();
     let mut rows = Vec::new();
@@ -77,5 +76,5 @@ pub(crate) fn alter(call: &Call, context: Context, request: &AlterReplicaLogDirs
     }
     let topics = by_topic(rows)
         .map(|(topic, rows)| AlterReplicaLogDirTopicResult::default().with_topic_name(topic).with_partitions(rows));
-    context.answer(AlterReplicaLogDirsResponse::default().with_results(topics.collect()))
+    AlterReplicaLogDirsResponse::default().with_results(topics.collect())
 }

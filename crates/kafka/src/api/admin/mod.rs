@@ -16,10 +16,10 @@ use base::{Millis, NodeId};
 use engine::{Request, Target};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerId, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use metadata::{Metadata, PartitionRecord};
 use tokio::time::Instant;
 
+use super::code_and_message;
 use super::create_topics::Failure;
 use crate::call::Call;
 use crate::errors;
@@ -69,11 +69,6 @@ fn partition<'a>(metadata: &'a Metadata, topic: &str, index: i32) -> Result<&'a 
     // Without the name, which may be long and would be repeated for each partition.
     let unknown = || (ResponseError::UnknownTopicOrPartition, "there is no such partition".to_owned());
     group.and_then(|group| metadata.partitions.get(group)).ok_or_else(unknown)
-}
-
-/// The error code, 0 for none, and the reason.
-fn code_and_message(result: Result<(), Failure>) -> (i16, Option<StrBytes>) {
-    result.map_or_else(|(error, message)| (error.code(), Some(message.into())), |()| (0, None))
 }
 
 pub(super) fn invalid_assignment(reason: impl ToString) -> Failure {

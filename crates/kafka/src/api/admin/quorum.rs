@@ -12,7 +12,6 @@ use kafka_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumRe
 use crate::access::listener_name;
 use crate::api::create_topics::Failure;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::topics::broker_id;
 
@@ -20,12 +19,12 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Since when the answer has the voters' addresses.
 const NODES_SINCE: i16 = 2;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeQuorumRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let mut response = DescribeQuorumResponse::default();
     let quorum = match ask(&call, &request).await {
         Ok(quorum) => quorum,
         Err((error, message)) => {
-            return context.answer(response.with_error_code(error.code()).with_error_message(Some(message.into())));
+            return response.with_error_code(error.code()).with_error_message(Some(message.into()));
         }
     };
     let members = |voter: bool| quorum.members.iter().filter(move |it| it.voter == voter);
@@ -36,7 +35,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeQ
         .with_high_watermark(offset_after(quorum.commit))
         .with_current_voters(states(true))
         .with_observers(states(false));
-    if context.version >= NODES_SINCE {
+    if call.version >= NODES_SINCE {
         let view = call.view(false);
         response.nodes.extend(members(true).filter_map(|voter| {
             let broker = view.broker(voter.node)?;
@@ -48,7 +47,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeQ
         }));
     }
     let topic = TopicData::default().with_topic_name(TopicName(METADATA_TOPIC.into())).with_partitions(vec![partition]);
-    context.answer(response.with_topics(vec![topic]))
+    response.with_topics(vec![topic])
 }
 
 async fn ask(call: &Call, request: &DescribeQuorumRequest) -> Result<Quorum, Failure> {

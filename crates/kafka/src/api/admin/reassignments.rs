@@ -25,11 +25,13 @@ use super::{
 };
 use crate::api::create_topics::{Failure, command_result, deadline};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::PARTITION_CHANGES_MAX;
 
 /// Answers once the reassignments are recorded. The replicas move afterwards.
-pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterPartitionReassignmentsRequest) -> Outcome {
+pub(crate) async fn alter(
+    call: Arc<Call>,
+    request: AlterPartitionReassignmentsRequest,
+) -> AlterPartitionReassignmentsResponse {
     let (began, deadline) = (Instant::now(), deadline(request.timeout_ms));
     let may_resize = request.allow_replication_factor_change;
     let (code, message) = code_and_message(authorize_and_catch_up(&call, deadline).await);
@@ -38,7 +40,7 @@ pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterParti
         .with_error_code(code)
         .with_error_message(message);
     if code != 0 {
-        return context.answer(response);
+        return response;
     }
     let (call, metadata) = (&call, &call.broker.metadata());
     let asked = request.topics.into_iter().flat_map(|topic| std::iter::repeat(topic.name).zip(topic.partitions));
@@ -52,7 +54,7 @@ pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterParti
     let results: Vec<_> = changes.buffered(PARTITION_CHANGES_MAX).collect().await;
     let topics = by_topic(results)
         .map(|(topic, rows)| ReassignableTopicResponse::default().with_name(topic).with_partitions(rows));
-    context.answer(response.with_responses(topics.collect()))
+    response.with_responses(topics.collect())
 }
 
 fn check(
@@ -73,7 +75,7 @@ fn check(
     Ok(Command::Reassign { group, wanted: Reassignment::To(nodes) })
 }
 
-async fn record(call: &Arc<Call>, command: Command, deadline: Millis) -> Result<(), Failure> {
+async fn record(call: &Call, command: Command, deadline: Millis) -> Result<(), Failure> {
     command_result(call, command, deadline).await.map(drop).map_err(|(error, message)| match error {
         // The command's only precondition, and its only argument that can be wrong.
         ResponseError::PolicyViolation => (ResponseError::NoReassignmentInProgress, message),
@@ -82,11 +84,14 @@ async fn record(call: &Arc<Call>, command: Command, deadline: Millis) -> Result<
     })
 }
 
-pub(crate) async fn list(call: Arc<Call>, context: Context, request: ListPartitionReassignmentsRequest) -> Outcome {
+pub(crate) async fn list(
+    call: Arc<Call>,
+    request: ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
     let (code, message) = code_and_message(authorize_and_catch_up(&call, deadline(request.timeout_ms)).await);
     let response = ListPartitionReassignmentsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {
-        return context.answer(response);
+        return response;
     }
     let metadata = call.broker.metadata();
     let named = request.topics.map(|topics| topics.into_iter().map(|it| (it.name, it.partition_indexes)));
@@ -102,5 +107,5 @@ pub(crate) async fn list(call: Arc<Call>, context: Context, request: ListPartiti
     });
     let topics = by_topic(ongoing)
         .map(|(topic, rows)| OngoingTopicReassignment::default().with_name(topic).with_partitions(rows));
-    context.answer(response.with_topics(topics.collect()))
+    response.with_topics(topics.collect())
 }

@@ -22,7 +22,6 @@ use super::{catch_up, code_and_message};
 use crate::api::create_topics::{Failure, command_result};
 use crate::api::distinct;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::TOPIC_READY_WAIT;
 
 /// The code of a mechanism, and its new credential unless it is deleted.
@@ -38,13 +37,12 @@ fn code_of(mechanism: ScramMechanism) -> i8 {
 /// A client without a login sees no users.
 pub(crate) async fn describe(
     call: Arc<Call>,
-    context: Context,
     request: DescribeUserScramCredentialsRequest,
-) -> Outcome {
+) -> DescribeUserScramCredentialsResponse {
     let (code, message) = code_and_message(call.caller.authorize_cluster().map_err(Failure::from));
     let response = DescribeUserScramCredentialsResponse::default().with_error_code(code).with_error_message(message);
     if code != 0 {
-        return context.answer(response);
+        return response;
     }
     let _ = catch_up(&call, TOPIC_READY_WAIT).await;
     let users = &call.broker.metadata().access.users;
@@ -65,11 +63,14 @@ pub(crate) async fn describe(
                 .with_error_message(Some("no user of this name has a password".into())),
         }
     });
-    context.answer(response.with_results(results.collect()))
+    response.with_results(results.collect())
 }
 
 /// All alterations of one user succeed, or none.
-pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterUserScramCredentialsRequest) -> Outcome {
+pub(crate) async fn alter(
+    call: Arc<Call>,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
     let mut users: BTreeMap<&StrBytes, Vec<Alteration>> = BTreeMap::new();
     request.deletions.iter().for_each(|it| users.entry(&it.name).or_default().push((it.mechanism, None)));
     request.upsertions.iter().for_each(|it| users.entry(&it.name).or_default().push((it.mechanism, Some(it))));
@@ -79,10 +80,10 @@ pub(crate) async fn alter(call: Arc<Call>, context: Context, request: AlterUserS
         let result = AlterUserScramCredentialsResult::default().with_user(user.clone());
         results.push(result.with_error_code(code).with_error_message(message));
     }
-    context.answer(AlterUserScramCredentialsResponse::default().with_results(results))
+    AlterUserScramCredentialsResponse::default().with_results(results)
 }
 
-async fn alter_user(call: &Arc<Call>, user: &str, alterations: Vec<Alteration<'_>>) -> Result<(), Failure> {
+async fn alter_user(call: &Call, user: &str, alterations: Vec<Alteration<'_>>) -> Result<(), Failure> {
     let for_admins = |denied| (ResponseError::from(denied), "log in as an admin to manage users".to_owned());
     call.caller.authorize_cluster().map_err(for_admins)?;
     let unacceptable = |reason| (ResponseError::UnacceptableCredential, reason);

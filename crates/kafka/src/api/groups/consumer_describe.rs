@@ -14,14 +14,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Failure, ask, text, unexpected};
 use crate::api::distinct;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, Uuid, View};
 
 /// Which protocol a member uses (KIP-1099).
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ConsumerGroupDescribeRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
     let mut groups = Vec::new();
     for group_id in distinct(request.group_ids) {
         let describe = GroupsRequest::ConsumerDescribe { group: text(&group_id) };
@@ -35,7 +34,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ConsumerG
         }
         groups.push(group.with_group_id(group_id));
     }
-    context.answer(ConsumerGroupDescribeResponse::default().with_groups(groups))
+    ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
 fn refused(failure: &Failure) -> DescribedGroup {
@@ -51,25 +50,25 @@ fn success(view: &View, group: ConsumerDescribed) -> DescribedGroup {
         }
     }
     DescribedGroup::default()
-        .with_group_state(StrBytes::from_static_str(group.group_state.as_str()))
+        .with_group_state(group.group_state.as_str().into())
         .with_group_epoch(group.group_epoch)
         .with_assignment_epoch(group.assignment_epoch)
-        .with_assignor_name(StrBytes::from_string(group.assignor_name))
+        .with_assignor_name(group.assignor_name.into())
         .with_members(group.members.into_iter().map(|(id, it)| member(view, id, it)).collect())
 }
 
 fn member(view: &View, id: String, member: ConsumerMember) -> Member {
     let ConsumerMember { metadata, target, current } = member;
-    let names = metadata.subscribed_topic_names.into_iter().map(|name| TopicName(StrBytes::from_string(name)));
+    let names = metadata.subscribed_topic_names.into_iter().map(|name| TopicName(name.into()));
     Member::default()
-        .with_member_id(StrBytes::from_string(id))
+        .with_member_id(id.into())
         .with_instance_id(metadata.instance_id.map(StrBytes::from_string))
         .with_rack_id(metadata.rack_id.map(StrBytes::from_string))
         .with_member_epoch(current.member_epoch)
-        .with_client_id(StrBytes::from_string(metadata.client_id))
-        .with_client_host(StrBytes::from_string(metadata.client_host))
+        .with_client_id(metadata.client_id.into())
+        .with_client_host(metadata.client_host.into())
         .with_subscribed_topic_names(names.collect())
-        .with_subscribed_topic_regex(Some(StrBytes::from_string(metadata.subscribed_topic_regex)))
+        .with_subscribed_topic_regex(Some(metadata.subscribed_topic_regex.into()))
         .with_assignment(assignment(view, current.assigned))
         .with_target_assignment(assignment(view, target))
         .with_member_type(if metadata.classic.is_some() { CLASSIC_MEMBER } else { CONSUMER_MEMBER })
@@ -79,9 +78,8 @@ fn member(view: &View, id: String, member: ConsumerMember) -> Member {
 fn assignment(view: &View, assignment: coordinator::Assignment) -> Assignment {
     let topics = assignment.into_iter().filter_map(|(id, partitions)| {
         let name = view.topic(&TopicRef::Id(id)).ok()?.name.clone();
-        let topic = TopicPartitions::default()
-            .with_topic_id(Uuid::from_bytes(id.0))
-            .with_topic_name(TopicName(StrBytes::from_string(name)));
+        let topic =
+            TopicPartitions::default().with_topic_id(Uuid::from_bytes(id.0)).with_topic_name(TopicName(name.into()));
         Some(topic.with_partitions(partitions.into_iter().collect()))
     });
     Assignment::default().with_topic_partitions(topics.collect())

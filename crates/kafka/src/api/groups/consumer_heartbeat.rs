@@ -1,42 +1,39 @@
 //! ConsumerGroupHeartbeat (key 68; KIP-848): a member joins, stays or leaves, and is told which partitions to read.
 
+use std::sync::Arc;
+
 use auth::acl::ResourceType;
 use base::TopicId;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{Assignment, ConsumerHeartbeat, ConsumerHeartbeatReply, GroupError, GroupsReply, GroupsRequest};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, consumer_group_heartbeat_request as request,
     consumer_group_heartbeat_response as response,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use super::{Failure, ask, text, unexpected};
 use crate::call::Call;
 use crate::client::Client;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::Uuid;
 
 /// Since when members choose their own ids (KIP-1082).
 const OWN_MEMBER_ID_SINCE: i16 = 1;
 
-pub(crate) fn start(
-    call: &Call,
-    context: Context,
-    client: &Client,
+pub(crate) async fn answer(
+    call: Arc<Call>,
+    client: Client,
     request: ConsumerGroupHeartbeatRequest,
-) -> BoxFuture<'static, Outcome> {
+) -> ConsumerGroupHeartbeatResponse {
     let mut topics = request.subscribed_topic_names.iter().flatten();
     let authorized = call.caller.authorize(ResourceType::Group, &request.group_id);
     if let Err(denied) =
         authorized.and_then(|()| topics.try_for_each(|it| call.caller.authorize(ResourceType::Topic, it)))
     {
-        return std::future::ready(context.answer(refused(&Failure::Denied(denied)))).boxed();
+        return refused(&Failure::Denied(denied));
     }
-    if context.version >= OWN_MEMBER_ID_SINCE && request.member_id.is_empty() {
+    if call.version >= OWN_MEMBER_ID_SINCE && request.member_id.is_empty() {
         let invalid = GroupError::InvalidRequest { reason: "the member id is empty".to_owned() };
-        return std::future::ready(context.answer(refused(&Failure::Refused(invalid)))).boxed();
+        return refused(&Failure::Refused(invalid));
     }
     let heartbeat = ConsumerHeartbeat {
         group_id: text(&request.group_id),
@@ -54,15 +51,12 @@ pub(crate) fn start(
         topic_partitions: request.topic_partitions.map(owned),
     };
     let heartbeat = GroupsRequest::ConsumerHeartbeat(Box::new(heartbeat));
-    let answer = ask(call, &request.group_id, REQUEST_DEADLINE_DEFAULT, heartbeat);
-    async move {
-        context.answer(match answer.await {
-            Ok(GroupsReply::ConsumerHeartbeat(reply)) => success(reply),
-            Ok(other) => refused(&unexpected(other)),
-            Err(failure) => refused(&failure),
-        })
+    let answer = ask(&call, &request.group_id, REQUEST_DEADLINE_DEFAULT, heartbeat);
+    match answer.await {
+        Ok(GroupsReply::ConsumerHeartbeat(reply)) => success(reply),
+        Ok(other) => refused(&unexpected(other)),
+        Err(failure) => refused(&failure),
     }
-    .boxed()
 }
 
 fn owned(topics: Vec<request::TopicPartitions>) -> Assignment {
@@ -83,7 +77,7 @@ fn success(reply: ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse {
         response::Assignment::default().with_topic_partitions(topics.collect())
     });
     ConsumerGroupHeartbeatResponse::default()
-        .with_member_id(Some(StrBytes::from_string(reply.member_id)))
+        .with_member_id(Some(reply.member_id.into()))
         .with_member_epoch(reply.member_epoch)
         .with_heartbeat_interval_ms(reply.heartbeat_interval_ms)
         .with_assignment(assignment)

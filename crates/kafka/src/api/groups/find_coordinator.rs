@@ -12,9 +12,8 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest};
 use kafka_protocol::protocol::StrBytes;
 use metadata::{Command, CoordinatorKind};
 
-use crate::api::create_topics::command_result;
+use crate::api::create_topics::{Failure, command_result};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::COORDINATOR_WAIT;
 use crate::topics::{BrokerAddress, View};
 
@@ -23,10 +22,8 @@ const SEVERAL_SINCE: i16 = 4;
 const CONSUMER_GROUPS: i8 = 0;
 const TRANSACTIONS: i8 = 1;
 
-type Failure = (ResponseError, String);
-
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: FindCoordinatorRequest) -> Outcome {
-    let several = context.version >= SEVERAL_SINCE;
+pub(crate) async fn answer(call: Arc<Call>, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    let several = call.version >= SEVERAL_SINCE;
     let keys = if several { request.coordinator_keys } else { vec![request.key] };
     let ready = match request.key_type {
         CONSUMER_GROUPS => Ok(CoordinatorKind::ConsumerGroups),
@@ -37,7 +34,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: FindCoord
     let authorize = |key: &str| call.caller.authorize(resource, key).map_err(Failure::from);
     let allowed: Vec<StrBytes> = keys.iter().filter(|key| authorize(key).is_ok()).cloned().collect();
     let ready = match ready {
-        Ok(kind) if !allowed.is_empty() => prepare(&call, kind, &allowed, context.version).await.map(|()| kind),
+        Ok(kind) if !allowed.is_empty() => prepare(&call, kind, &allowed).await.map(|()| kind),
         other => other,
     };
     let view = call.view(false);
@@ -53,29 +50,28 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: FindCoord
                 .with_node_id(BrokerId(-1))
                 .with_port(-1)
                 .with_error_code(error.code())
-                .with_error_message(Some(StrBytes::from_string(message))),
+                .with_error_message(Some(message.into())),
         }
     };
     let mut coordinators: Vec<Coordinator> = keys.into_iter().map(find).collect();
     if several {
-        return context.answer(FindCoordinatorResponse::default().with_coordinators(coordinators));
+        return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let only = coordinators.pop().unwrap_or_default();
-    let response = FindCoordinatorResponse::default()
+    FindCoordinatorResponse::default()
         .with_error_code(only.error_code)
         .with_error_message(only.error_message)
         .with_node_id(only.node_id)
         .with_host(only.host)
-        .with_port(only.port);
-    context.answer(response)
+        .with_port(only.port)
 }
 
 /// Makes the coordinators if there are none, and waits a moment for leaders of those asked for.
-async fn prepare(call: &Arc<Call>, kind: CoordinatorKind, keys: &[StrBytes], version: i16) -> Result<(), Failure> {
+async fn prepare(call: &Call, kind: CoordinatorKind, keys: &[StrBytes]) -> Result<(), Failure> {
     let metadata = call.broker.metadata();
     if !metadata.coordinators.contains_key(&kind) {
         if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
-            return Err((not_available(kind, version), format!("not available yet: {reason}")));
+            return Err((not_available(kind, call.version), format!("not available yet: {reason}")));
         }
         let command = Command::CreateCoordinators { kind, partitions: COORDINATOR_PARTITIONS };
         let created = command_result(call, command, COORDINATOR_WAIT).await;

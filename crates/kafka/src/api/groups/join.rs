@@ -1,10 +1,10 @@
 //! JoinGroup (key 11): a consumer joins its group, and waits until the others have done so too.
 
+use std::sync::Arc;
+
 use base::Millis;
 use base::limits::REQUEST_DEADLINE_MAX;
 use coordinator::{GroupError, GroupsReply, GroupsRequest, Join, Joined, JoinedMember, Protocol};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -12,7 +12,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Failure, ask_and_wait, text, unexpected};
 use crate::call::Call;
 use crate::client::Client;
-use crate::dispatch::{Context, Outcome};
 use crate::limits::GROUP_JOIN_SLACK;
 
 /// Since when a new member first asks for an id (KIP-394).
@@ -22,13 +21,8 @@ const NULL_PROTOCOL_SINCE: i16 = 7;
 /// Since when a leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
-pub(crate) fn start(
-    call: &Call,
-    context: Context,
-    client: &Client,
-    request: JoinGroupRequest,
-) -> BoxFuture<'static, Outcome> {
-    let version = context.version;
+pub(crate) async fn answer(call: Arc<Call>, client: Client, request: JoinGroupRequest) -> JoinGroupResponse {
+    let version = call.version;
     let rebalance_timeout_ms = if version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
     let patience = Millis(u64::try_from(rebalance_timeout_ms).unwrap_or(0) + GROUP_JOIN_SLACK.0);
     let protocol = |name: &StrBytes, metadata| Protocol { name: text(name), metadata };
@@ -46,39 +40,34 @@ pub(crate) fn start(
         can_skip_assignment: version >= SKIP_ASSIGNMENT_SINCE,
     };
     let deadline = patience.min(REQUEST_DEADLINE_MAX);
-    let answer = ask_and_wait(call, &request.group_id, deadline, GroupsRequest::Join(join));
-    let member = request.member_id;
-    async move {
-        let response = match answer.await {
-            Ok(GroupsReply::Joined(joined)) => success(joined),
-            Ok(other) => refused(&unexpected(other), member, version),
-            Err(failure) => refused(&failure, member, version),
-        };
-        context.answer(response)
+    let answer = ask_and_wait(&call, &request.group_id, deadline, GroupsRequest::Join(join));
+    match answer.await {
+        Ok(GroupsReply::Joined(joined)) => success(joined),
+        Ok(other) => refused(&unexpected(other), request.member_id, version),
+        Err(failure) => refused(&failure, request.member_id, version),
     }
-    .boxed()
 }
 
 fn success(joined: Joined) -> JoinGroupResponse {
     let member = |it: JoinedMember| {
         JoinGroupResponseMember::default()
-            .with_member_id(StrBytes::from_string(it.member))
+            .with_member_id(it.member.into())
             .with_group_instance_id(it.instance.map(StrBytes::from_string))
             .with_metadata(it.metadata)
     };
     JoinGroupResponse::default()
         .with_generation_id(joined.generation)
-        .with_protocol_type(Some(StrBytes::from_string(joined.protocol_type)))
-        .with_protocol_name(Some(StrBytes::from_string(joined.protocol)))
-        .with_leader(StrBytes::from_string(joined.leader))
+        .with_protocol_type(Some(joined.protocol_type.into()))
+        .with_protocol_name(Some(joined.protocol.into()))
+        .with_leader(joined.leader.into())
         .with_skip_assignment(joined.skip_assignment)
-        .with_member_id(StrBytes::from_string(joined.member))
+        .with_member_id(joined.member.into())
         .with_members(joined.members.into_iter().map(member).collect())
 }
 
 fn refused(failure: &Failure, member: StrBytes, version: i16) -> JoinGroupResponse {
     let member = match failure {
-        Failure::Refused(GroupError::MemberIdRequired { member }) => StrBytes::from_string(member.clone()),
+        Failure::Refused(GroupError::MemberIdRequired { member }) => member.clone().into(),
         _ => member,
     };
     JoinGroupResponse::default()

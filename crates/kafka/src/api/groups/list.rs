@@ -1,11 +1,12 @@
 //! ListGroups (key 16): the groups that this node coordinates. Tools ask every node.
 
+use std::sync::Arc;
+
 use auth::acl::{AclOperation, ResourceType};
 use base::ErrorCode;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{GroupsReply, GroupsRequest, Listed};
-use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -13,35 +14,28 @@ use metadata::CoordinatorKind;
 
 use super::{Failure, ask_at, unexpected};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
-pub(crate) fn start(call: &Call, context: Context, request: ListGroupsRequest) -> BoxFuture<'static, Outcome> {
+pub(crate) async fn answer(call: Arc<Call>, request: ListGroupsRequest) -> ListGroupsResponse {
     let metadata = call.broker.metadata();
     let coordinators = metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).into_iter().flatten();
-    let ask = |coordinator: &_| ask_at(call, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
+    let ask = |coordinator: &_| ask_at(&call, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
     let answers = join_all(coordinators.map(ask).collect::<Vec<_>>());
-    let caller = call.caller.clone();
-    async move {
-        let (mut groups, mut error_code) = (Vec::new(), 0);
-        for answer in answers.await {
-            let failure = match answer {
-                Ok(GroupsReply::Listed(listed)) => {
-                    groups.extend(listed.into_iter().filter(|group| is_wanted(&request, group)).map(describe));
-                    continue;
-                }
-                // Another node coordinates those groups, and lists them.
-                Err(Failure::Failed(ErrorCode::NotLeader)) => continue,
-                Ok(other) => unexpected(other),
-                Err(failure) => failure,
-            };
-            error_code = failure.error().code();
+    let (mut groups, mut error_code) = (Vec::new(), 0);
+    for answer in answers.await {
+        match answer {
+            Ok(GroupsReply::Listed(listed)) => {
+                groups.extend(listed.into_iter().filter(|group| is_wanted(&request, group)).map(describe));
+            }
+            // Another node coordinates those groups, and lists them.
+            Err(Failure::Failed(ErrorCode::NotLeader)) => {}
+            Ok(other) => error_code = unexpected(other).error().code(),
+            Err(failure) => error_code = failure.error().code(),
         }
-        if !caller.may_on_cluster(AclOperation::Describe) {
-            groups.retain(|it| caller.sees(ResourceType::Group, &it.group_id));
-        }
-        context.answer(ListGroupsResponse::default().with_error_code(error_code).with_groups(groups))
     }
-    .boxed()
+    if !call.caller.may_on_cluster(AclOperation::Describe) {
+        groups.retain(|it| call.caller.sees(ResourceType::Group, &it.group_id));
+    }
+    ListGroupsResponse::default().with_error_code(error_code).with_groups(groups)
 }
 
 fn is_wanted(request: &ListGroupsRequest, group: &Listed) -> bool {
@@ -53,8 +47,8 @@ fn is_wanted(request: &ListGroupsRequest, group: &Listed) -> bool {
 
 fn describe(group: Listed) -> ListedGroup {
     ListedGroup::default()
-        .with_group_id(GroupId(StrBytes::from_string(group.group)))
-        .with_protocol_type(StrBytes::from_string(group.protocol_type))
-        .with_group_state(StrBytes::from_static_str(group.state.as_str()))
-        .with_group_type(StrBytes::from_static_str(group.kind.as_str()))
+        .with_group_id(GroupId(group.group.into()))
+        .with_protocol_type(group.protocol_type.into())
+        .with_group_state(group.state.as_str().into())
+        .with_group_type(group.kind.as_str().into())
 }

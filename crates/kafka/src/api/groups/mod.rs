@@ -1,7 +1,7 @@
 //! Consumer groups. Each is coordinated by one node, which clients find by FindCoordinator; the others answer "not
 //! coordinator", and clients look again.
 //!
-//! Handlers that change a group hand their request to the coordinator before they return, which [`crate::order`] relies on.
+//! Handlers that change a group hand their request to the coordinator before they first wait, which [`crate::order`] relies on.
 
 pub(crate) mod consumer_describe;
 pub(crate) mod consumer_heartbeat;
@@ -45,7 +45,7 @@ impl Failure {
     /// For responses that can say more than a code.
     fn message(&self) -> Option<StrBytes> {
         match self {
-            Failure::Refused(refusal) => Some(StrBytes::from_string(refusal.to_string())),
+            Failure::Refused(refusal) => Some(refusal.to_string().into()),
             Failure::Denied(_) => Some(NOT_AUTHORIZED.into()),
             Failure::Failed(_) => None,
         }

@@ -1,12 +1,11 @@
 //! OffsetCommit (key 8): a group remembers how far it has read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use auth::acl::ResourceType;
 use base::limits::{OFFSET_METADATA_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
 use coordinator::{Commit, CommittedOffset, GroupsRequest, TopicCommit};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -16,7 +15,6 @@ use super::{Failure, ask, member, text};
 use crate::access::Denied;
 use crate::call::Call;
 use crate::client::Client;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, View, partition_of};
 
 /// Since when clients know "no such group" and "stale member epoch" of a commit.
@@ -29,12 +27,7 @@ pub(crate) struct Times {
     pub(crate) expires: Option<i64>,
 }
 
-pub(crate) fn start(
-    call: &Call,
-    context: Context,
-    client: &Client,
-    request: OffsetCommitRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) async fn answer(call: Arc<Call>, client: Client, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let view = call.view(false);
     let authorized = call.caller.authorize(ResourceType::Group, &request.group_id);
     let committed = runtime::Clock.now().wall.0;
@@ -48,39 +41,31 @@ pub(crate) fn start(
     }
     let response = OffsetCommitResponse::default();
     if topics.is_empty() {
-        return std::future::ready(context.answer(response.with_topics(responses))).boxed();
+        return response.with_topics(responses);
     }
-    let member = member(
-        &request.group_id,
-        request.generation_id_or_member_epoch,
-        &request.member_id,
-        request.group_instance_id.as_ref(),
-    );
+    let instance = request.group_instance_id.as_ref();
+    let member = member(&request.group_id, request.generation_id_or_member_epoch, &request.member_id, instance);
     // A reset looks like the commit of a consumer that assigns partitions itself, which repeats it every few seconds.
     let resets = member.generation < 0 && client.connection.first_commit_to(&member.group);
     let change = resets.then(|| call.caller.audit(vec![member.group.clone()]));
     let commit = GroupsRequest::Commit(Commit { member, topics });
-    let answer = ask(call, &request.group_id, REQUEST_DEADLINE_DEFAULT, commit);
-    async move {
-        let failure = answer.await.err();
-        if let Some(change) = change {
-            change.end(failure.as_ref().map(Failure::error));
-        }
-        if let Some(failure) = failure {
-            let error = match failure.error() {
-                ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch
-                    if context.version < GROUP_NOT_FOUND_SINCE =>
-                {
-                    ResponseError::IllegalGeneration
-                }
-                error => error,
-            };
-            let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
-            partitions.filter(|it| it.error_code == 0).for_each(|it| it.error_code = error.code());
-        }
-        context.answer(response.with_topics(responses))
+    let failure = ask(&call, &request.group_id, REQUEST_DEADLINE_DEFAULT, commit).await.err();
+    if let Some(change) = change {
+        change.end(failure.as_ref().map(Failure::error));
     }
-    .boxed()
+    if let Some(failure) = failure {
+        let error = match failure.error() {
+            ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch
+                if call.version < GROUP_NOT_FOUND_SINCE =>
+            {
+                ResponseError::IllegalGeneration
+            }
+            error => error,
+        };
+        let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+        partitions.filter(|it| it.error_code == 0).for_each(|it| it.error_code = error.code());
+    }
+    response.with_topics(responses)
 }
 
 /// What of a topic can be committed, and the answer if it is.

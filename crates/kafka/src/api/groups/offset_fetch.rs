@@ -1,12 +1,13 @@
 //! OffsetFetch (key 9): how far groups have read. Partitions without a committed offset have -1, which is no error.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{CommittedOffset, GroupsReply, GroupsRequest, TopicOffsets};
-use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
+use itertools::Itertools;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
@@ -14,12 +15,10 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 use super::{ask, member, text, unexpected};
 use crate::api::distinct;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::View;
 
 /// Since when a failure has its own place in the answer, instead of one with each partition.
@@ -27,28 +26,17 @@ const OWN_ERROR_SINCE: i16 = 2;
 /// Since when one request may ask for several groups (KIP-709).
 const SEVERAL_SINCE: i16 = 8;
 
-pub(crate) fn start(call: &Call, context: Context, request: OffsetFetchRequest) -> BoxFuture<'static, Outcome> {
-    let (version, stable) = (context.version, request.require_stable);
-    let mut groups = if version >= SEVERAL_SINCE { request.groups } else { vec![only_group(request)] };
-    let mut seen = std::collections::BTreeSet::new();
-    groups.retain(|group| seen.insert(group.group_id.clone()));
-    let found: Vec<_> = groups.into_iter().map(|group| look_up(call, (version, stable), group)).collect();
-    async move {
-        let mut found = join_all(found).await;
-        context.answer(if version >= SEVERAL_SINCE {
-            OffsetFetchResponse::default().with_groups(found)
-        } else {
-            found.pop().map(of_only_group).unwrap_or_default()
-        })
+pub(crate) async fn answer(call: Arc<Call>, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let stable = request.require_stable;
+    if call.version < SEVERAL_SINCE {
+        return of_only_group(look_up(&call, stable, only_group(request)).await);
     }
-    .boxed()
+    let groups = request.groups.into_iter().unique_by(|group| group.group_id.clone());
+    let found = join_all(groups.map(|group| look_up(&call, stable, group)));
+    OffsetFetchResponse::default().with_groups(found.await)
 }
 
-fn look_up(
-    call: &Call,
-    (version, stable): (i16, bool),
-    group: OffsetFetchRequestGroup,
-) -> BoxFuture<'static, OffsetFetchResponseGroup> {
+async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
     let OffsetFetchRequestGroup { group_id, topics, member_id, member_epoch, .. } = group;
     let wanted = topics.map(|topics| {
         let mut wanted: BTreeMap<String, Vec<i32>> = BTreeMap::new();
@@ -68,39 +56,36 @@ fn look_up(
         false => GroupsRequest::Offsets { group, topics },
     };
     let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, request);
-    async move {
-        let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
-        let error = match answer.await {
-            Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),
-            Ok(GroupsReply::StableOffsets { offsets, undecided }) => {
-                let mut topics = describe(&view, wanted, offsets);
-                for topic in &mut topics {
-                    let undecided = undecided.get(&*topic.name.0);
-                    let waits = |index| undecided.is_some_and(|undecided| undecided.contains(&index));
-                    for partition in
-                        topic.partitions.iter_mut().filter(|it| it.error_code == 0 && waits(it.partition_index))
-                    {
-                        partition.error_code = ResponseError::UnstableOffsetCommit.code();
-                    }
+    let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
+    let error = match answer.await {
+        Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),
+        Ok(GroupsReply::StableOffsets { offsets, undecided }) => {
+            let mut topics = describe(&view, wanted, offsets);
+            for topic in &mut topics {
+                let undecided = undecided.get(&*topic.name.0);
+                let waits = |index| undecided.is_some_and(|undecided| undecided.contains(&index));
+                for partition in
+                    topic.partitions.iter_mut().filter(|it| it.error_code == 0 && waits(it.partition_index))
+                {
+                    partition.error_code = ResponseError::UnstableOffsetCommit.code();
                 }
-                return response.with_topics(topics);
             }
-            Ok(other) => unexpected(other).error(),
-            Err(failure) => failure.error(),
-        };
-        let error = match error {
-            // Of temporary errors, consumers before 3.9 know only this one here.
-            ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,
-            error => error,
-        };
-        if version >= OWN_ERROR_SINCE {
-            return response.with_error_code(error.code());
+            return response.with_topics(topics);
         }
-        let mut topics = describe(&view, wanted, BTreeMap::new());
-        topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.error_code = error.code());
-        response.with_topics(topics)
+        Ok(other) => unexpected(other).error(),
+        Err(failure) => failure.error(),
+    };
+    let error = match error {
+        // Of temporary errors, consumers before 3.9 know only this one here.
+        ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,
+        error => error,
+    };
+    if call.version >= OWN_ERROR_SINCE {
+        return response.with_error_code(error.code());
     }
-    .boxed()
+    let mut topics = describe(&view, wanted, BTreeMap::new());
+    topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.error_code = error.code());
+    response.with_topics(topics)
 }
 
 /// What is committed of what was asked for; of everything if `wanted` is `None`.
@@ -124,9 +109,7 @@ fn describe(
             .into_iter()
             .map(|index| partition(index, offsets.remove(&index)).with_error_code(code))
             .collect();
-        OffsetFetchResponseTopics::default()
-            .with_name(TopicName(StrBytes::from_string(name)))
-            .with_partitions(partitions)
+        OffsetFetchResponseTopics::default().with_name(TopicName(name.into())).with_partitions(partitions)
     };
     wanted.into_iter().map(topic).collect()
 }
@@ -137,7 +120,7 @@ fn partition(index: i32, committed: Option<CommittedOffset>) -> OffsetFetchRespo
         Some(committed) => response
             .with_committed_offset(committed.offset)
             .with_committed_leader_epoch(committed.leader_epoch)
-            .with_metadata(Some(StrBytes::from_string(committed.metadata))),
+            .with_metadata(Some(committed.metadata.into())),
         None => response.with_committed_offset(-1).with_committed_leader_epoch(-1),
     }
 }

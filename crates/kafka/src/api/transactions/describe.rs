@@ -8,15 +8,13 @@ use coordinator::{TransactionRecord, TransactionsReply, TransactionsRequest};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use metadata::Metadata;
 
 use super::ask;
 use crate::api::distinct;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeTransactionsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
     let refused = |error: ResponseError| TransactionState::default().with_error_code(error.code());
     let mut states = Vec::new();
     for id in distinct(request.transactional_ids) {
@@ -29,7 +27,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: DescribeT
         state.topics.retain(|it| call.caller.sees(ResourceType::Topic, &it.topic));
         states.push(state.with_transactional_id(id));
     }
-    context.answer(DescribeTransactionsResponse::default().with_transaction_states(states))
+    DescribeTransactionsResponse::default().with_transaction_states(states)
 }
 
 fn describe(metadata: &Metadata, record: &TransactionRecord) -> TransactionState {
@@ -40,10 +38,10 @@ fn describe(metadata: &Metadata, record: &TransactionRecord) -> TransactionState
         topics.entry(&partition.topic).or_default().push(partition.partition.cast_signed());
     }
     let topics = topics.into_iter().map(|(name, partitions)| {
-        TopicData::default().with_topic(TopicName(StrBytes::from_string(name.to_owned()))).with_partitions(partitions)
+        TopicData::default().with_topic(TopicName(name.to_owned().into())).with_partitions(partitions)
     });
     TransactionState::default()
-        .with_transaction_state(StrBytes::from_static_str(record.state().as_str()))
+        .with_transaction_state(record.state().as_str().into())
         .with_transaction_timeout_ms(record.timeout_ms)
         .with_transaction_start_time_ms(record.started)
         .with_producer_id(ProducerId(record.producer.id))

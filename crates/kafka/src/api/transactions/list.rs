@@ -14,7 +14,6 @@ use metadata::CoordinatorKind;
 
 use super::ask_at;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
 /// The states that Kafka knows. No transaction is ever in the last two here.
 const STATES: [&str; 8] = [
@@ -28,13 +27,13 @@ const STATES: [&str; 8] = [
     "PrepareEpochFence",
 ];
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: ListTransactionsRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let unknown = request.state_filters.iter().filter(|state| !STATES.contains(&state.as_str()));
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
-    context.answer(match list(&call, &request).await {
+    match list(&call, &request).await {
         Ok(listed) => response.with_transaction_states(listed),
         Err(error) => response.with_error_code(error.code()),
-    })
+    }
 }
 
 async fn list(call: &Call, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ResponseError> {
@@ -72,7 +71,7 @@ fn filter(request: &ListTransactionsRequest) -> Result<impl Fn(&ListedTransactio
 
 fn describe(transaction: ListedTransaction) -> TransactionState {
     TransactionState::default()
-        .with_transactional_id(TransactionalId(StrBytes::from_string(transaction.id)))
+        .with_transactional_id(TransactionalId(transaction.id.into()))
         .with_producer_id(ProducerId(transaction.producer_id))
-        .with_transaction_state(StrBytes::from_static_str(transaction.state.as_str()))
+        .with_transaction_state(transaction.state.as_str().into())
 }

@@ -14,8 +14,6 @@ use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, GroupId};
 use coordinator::{Producer, TransactionsReply, TransactionsRequest};
 use engine::{Reply, Request, Target};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use metadata::CoordinatorKind;
 
@@ -23,39 +21,24 @@ use crate::access::{Caller, Denied};
 use crate::call::Call;
 use crate::errors;
 
+type Answer = Result<TransactionsReply, ResponseError>;
+
 /// Asks the coordinator of a transactional id: this node, or, for what the leaders of partitions want to know, whichever it is.
-pub(crate) fn ask(
-    call: &Call,
-    id: &str,
-    anywhere: bool,
-    request: TransactionsRequest,
-) -> BoxFuture<'static, Result<TransactionsReply, ResponseError>> {
-    if let Err(denied) = call.caller.authorize(ResourceType::TransactionalId, id) {
-        return std::future::ready(Err(denied.into())).boxed();
-    }
-    let Some(group) = call.broker.metadata().coordinator(CoordinatorKind::Transactions, id) else {
-        return std::future::ready(Err(ResponseError::NotCoordinator)).boxed();
-    };
+pub(crate) async fn ask(call: &Call, id: &str, anywhere: bool, request: TransactionsRequest) -> Answer {
+    call.caller.authorize(ResourceType::TransactionalId, id)?;
+    let group = call.broker.metadata().coordinator(CoordinatorKind::Transactions, id);
+    let group = group.ok_or(ResponseError::NotCoordinator)?;
     let target = if anywhere { Target::Leader(group) } else { Target::Here };
-    ask_at(call, group, target, request)
+    ask_at(call, group, target, request).await
 }
 
-fn ask_at(
-    call: &Call,
-    group: GroupId,
-    target: Target,
-    request: TransactionsRequest,
-) -> BoxFuture<'static, Result<TransactionsReply, ResponseError>> {
-    let reply = call.broker.request(target, REQUEST_DEADLINE_DEFAULT, Request::Transactions { group, request });
-    async move {
-        match reply.await {
-            Ok(Reply::Transactions(TransactionsReply::Refused(refused))) => Err(errors::transaction(refused)),
-            Ok(Reply::Transactions(reply)) => Ok(reply),
-            Ok(_) => Err(errors::coordinator(ErrorCode::Internal)),
-            Err(error) => Err(errors::coordinator(error.code)),
-        }
+async fn ask_at(call: &Call, group: GroupId, target: Target, request: TransactionsRequest) -> Answer {
+    match call.broker.request(target, REQUEST_DEADLINE_DEFAULT, Request::Transactions { group, request }).await {
+        Ok(Reply::Transactions(TransactionsReply::Refused(refused))) => Err(errors::transaction(refused)),
+        Ok(Reply::Transactions(reply)) => Ok(reply),
+        Ok(_) => Err(errors::coordinator(ErrorCode::Internal)),
+        Err(error) => Err(errors::coordinator(error.code)),
     }
-    .boxed()
 }
 
 /// Offsets in a transaction need rights on its id and on the group.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use coordinator::{Commit, GroupsRequest, InPartitions, InTransaction, TransactionsReply, TransactionsRequest};
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use coordinator::{
+    Commit, GroupsRequest, InPartitions, InTransaction, TopicCommit, TransactionsReply, TransactionsRequest,
+};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::txn_offset_commit_response::{
@@ -17,16 +17,11 @@ use super::{ask, authorize_offsets, producer};
 use crate::api::groups::offset_commit::{Times, check};
 use crate::api::groups::{ask as ask_group, member};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 
 /// Since when the group joins the transaction by itself (KIP-890's second protocol).
 const JOINS_SINCE: i16 = 5;
 
-pub(crate) fn start(
-    call: &Arc<Call>,
-    context: Context,
-    request: TxnOffsetCommitRequest,
-) -> BoxFuture<'static, Outcome> {
+pub(crate) async fn answer(call: Arc<Call>, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let view = call.view(false);
     let authorized = authorize_offsets(&call.caller, &request.transactional_id, &request.group_id);
     let times = Times { committed: runtime::Clock.now().wall.0, expires: None };
@@ -52,17 +47,13 @@ pub(crate) fn start(
         responses
             .push(TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions));
     }
-    let call = call.clone();
-    async move {
-        if !topics.is_empty()
-            && let Err(error) = commit(&call, context, &request, topics).await.map_err(known_to_producers)
-        {
-            let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
-            partitions.filter(|it| it.error_code == 0).for_each(|it| it.error_code = error.code());
-        }
-        context.answer(TxnOffsetCommitResponse::default().with_topics(responses))
+    if !topics.is_empty()
+        && let Err(error) = commit(&call, &request, topics).await.map_err(known_to_producers)
+    {
+        let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+        partitions.filter(|it| it.error_code == 0).for_each(|it| it.error_code = error.code());
     }
-    .boxed()
+    TxnOffsetCommitResponse::default().with_topics(responses)
 }
 
 /// Producers take any error that they do not expect of this request as fatal.
@@ -74,22 +65,15 @@ fn known_to_producers(error: ResponseError) -> ResponseError {
     }
 }
 
-async fn commit(
-    call: &Call,
-    context: Context,
-    request: &TxnOffsetCommitRequest,
-    topics: Vec<coordinator::TopicCommit>,
-) -> Result<(), ResponseError> {
+async fn commit(call: &Call, request: &TxnOffsetCommitRequest, topics: Vec<TopicCommit>) -> Result<(), ResponseError> {
     let metadata = call.broker.metadata();
     let group = metadata.coordinator(CoordinatorKind::ConsumerGroups, &request.group_id);
     let group = group.ok_or(ResponseError::NotCoordinator)?;
     let id = request.transactional_id.to_string();
     let producer = producer(request.producer_id, request.producer_epoch);
     let asked = InPartitions { id: id.clone(), producer, partitions: vec![group] };
-    let question = match context.version >= JOINS_SINCE {
-        true => TransactionsRequest::Add(asked),
-        false => TransactionsRequest::Verify(asked),
-    };
+    let question =
+        if call.version >= JOINS_SINCE { TransactionsRequest::Add(asked) } else { TransactionsRequest::Verify(asked) };
     let TransactionsReply::Belongs { number } = ask(call, &id, true, question).await? else {
         return Err(ResponseError::UnknownServerError);
     };

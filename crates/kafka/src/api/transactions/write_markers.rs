@@ -18,11 +18,10 @@ use kafka_protocol::messages::{TopicName, WriteTxnMarkersRequest, WriteTxnMarker
 
 use crate::api::describe_producers::producers;
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::errors;
 use crate::topics::partition_of;
 
-pub(crate) async fn answer(call: Arc<Call>, context: Context, request: WriteTxnMarkersRequest) -> Outcome {
+pub(crate) async fn answer(call: Arc<Call>, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let mut markers = Vec::new();
     for marker in &request.markers {
         let mut topics = Vec::new();
@@ -37,7 +36,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, request: WriteTxnM
         }
         markers.push(WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics));
     }
-    context.answer(WriteTxnMarkersResponse::default().with_markers(markers))
+    WriteTxnMarkersResponse::default().with_markers(markers)
 }
 
 async fn abort(call: &Call, asked: &WritableTxnMarker, topic: &TopicName, index: i32) -> Result<(), ResponseError> {
