@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::agent::AgentLink;
 use crate::backend::{
-    self, AGENT_SOCKET, Backend, CONSOLE_SOCKET, Control, ControlCommand, ControlError, PID_FILE, connect_socket,
+    AGENT_SOCKET, CONSOLE_SOCKET, Control, ControlCommand, ControlError, PID_FILE, connect_socket, qemu,
 };
 use crate::console::LineSplitter;
 use crate::launch::{Connections, Host, open, token};
@@ -65,30 +65,20 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
         end_shim(&record, &directory)?;
         return Ok(Found::Gone { detail: "the hypervisor was gone when muster was started again".to_owned() });
     };
-    let connected = match (backend::by_kind(&record.hypervisor), process.shim()) {
-        (None, _) => Err(TakeoverError::UnknownHypervisor(record.hypervisor.clone())),
-        (Some(backend), Some(shim)) => {
+    let connected = match &mut process.shim {
+        _ if record.hypervisor != qemu::KIND => Err(TakeoverError::UnknownHypervisor(record.hypervisor.clone())),
+        Some(shim) => {
             shim.attach(&directory, host.leases.slot(record.id(), record.epoch()));
-            Ok(connect_when_running(backend, &directory, shim.pauses()).await?)
+            Ok(connect_when_running(&directory, shim.paused.subscribe()).await?)
         }
-        (Some(_), None) if record.shim.is_some() => Err(TakeoverError::ShimGone),
-        (Some(backend), None) => connect_now(backend, &directory).await,
+        None if record.shim.is_some() => Err(TakeoverError::ShimGone),
+        None => connect_now(&directory).await,
     };
     match connected {
-        Ok((control, console, agent)) => {
-            record.process = Some(process.identity().clone());
+        Ok(connections) => {
+            record.process = Some(process.identity.clone());
             let name = record.hypervisor.clone();
-            Ok(Found::Alive(Box::new(Running::new(
-                record,
-                name,
-                true,
-                directory,
-                process,
-                control,
-                console,
-                agent,
-                host.secrets.clone(),
-            ))))
+            Ok(Found::Alive(Box::new(Running::new(host, record, name, true, process, connections))))
         }
         Err(error) => {
             let reason = error.to_string();
@@ -112,41 +102,32 @@ fn find(record: &Record, directory: &Path) -> io::Result<Option<Process>> {
     if let Some(shim) = &record.shim
         && let Some(held) = Held::recorded(&shim.process, directory)?
     {
-        process.set_shim(Shim::new(Process::watch(held)?, shim.cgroup.clone()));
+        process.shim = Some(Box::new(Shim::new(Process::watch(held)?, shim.cgroup.clone())));
     }
     Ok(Some(process))
 }
 
-async fn connect_now(backend: &dyn Backend, directory: &Path) -> Result<Connections, TakeoverError> {
-    let connections = retry(|| open(backend, directory)).await.map_err(TakeoverError::Connect)?;
-    match connections.0.call(ControlCommand::Status).await?.as_str() {
+async fn connect_now(directory: &Path) -> Result<Connections, TakeoverError> {
+    let connections = retry(|| open(directory)).await.map_err(TakeoverError::Connect)?;
+    match connections.control.call(ControlCommand::Status).await?.as_str() {
         "running" => Ok(connections),
         other => Err(TakeoverError::NotRunning { status: other.to_owned() }),
     }
 }
 
 /// A paused hypervisor accepts no connection. So control and agent are connected in the background, once it runs.
-async fn connect_when_running(
-    backend: &'static dyn Backend,
-    directory: &Path,
-    mut pauses: watch::Receiver<bool>,
-) -> io::Result<Connections> {
+async fn connect_when_running(directory: &Path, mut pauses: watch::Receiver<bool>) -> io::Result<Connections> {
     let console = connect_socket(directory, CONSOLE_SOCKET).await?;
     let (near, far) = UnixStream::pair()?;
     let _ = tokio::time::timeout(STATUS_WITHIN, pauses.wait_for(|paused| !paused)).await;
-    let control = Control::deferred(reconnect(backend, directory.to_owned(), pauses, far));
-    Ok((control, console, AgentLink::new(near)))
+    let control = Control::deferred(reconnect(directory.to_owned(), pauses, far));
+    Ok(Connections { control, console, agent: AgentLink::new(near) })
 }
 
-async fn reconnect(
-    backend: &dyn Backend,
-    directory: PathBuf,
-    mut pauses: watch::Receiver<bool>,
-    mut link: UnixStream,
-) -> Control {
+async fn reconnect(directory: PathBuf, mut pauses: watch::Receiver<bool>, mut link: UnixStream) -> Control {
     loop {
         let _ = pauses.wait_for(|paused| !paused).await;
-        if let Ok(control) = backend.connect(&directory).await
+        if let Ok(control) = Control::connect(&directory).await
             && let Ok(status) = control.call(ControlCommand::Status).await
             && let Ok(mut agent) = connect_socket(&directory, AGENT_SOCKET).await
         {
@@ -173,8 +154,8 @@ async fn retry<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn() -> F) ->
 
 /// The last console lines of a guest that ended while no daemon ran.
 pub(crate) fn unread_console(directory: &Path) -> Vec<String> {
-    let (mut splitter, mut lines) = (LineSplitter::default(), Vec::new());
-    splitter.push(&std::fs::read(directory.join(UNREAD_CONSOLE_FILE)).unwrap_or_default(), |line| lines.push(line));
+    let mut splitter = LineSplitter::default();
+    let mut lines = splitter.push(&std::fs::read(directory.join(UNREAD_CONSOLE_FILE)).unwrap_or_default());
     lines.extend(splitter.finish());
     lines
 }

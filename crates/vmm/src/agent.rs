@@ -11,7 +11,6 @@ use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use wire::agent::{AGENT_PROTOCOL_VERSION, AgentHello, AgentMessage, FrameReader, HostMessage, encode_frame};
 
-use crate::event::AgentInfo;
 use crate::guest::Calls;
 
 /// Messages that wait in either direction.
@@ -55,12 +54,9 @@ impl AgentLink {
         }
     }
 
-    /// The next message; never completes once the port is closed. Dropping the future loses nothing.
-    pub(crate) async fn next(&mut self) -> AgentMessage {
-        match self.from_guest.recv().await {
-            Some(message) => message,
-            None => std::future::pending().await,
-        }
+    /// The next message, or none once the port is closed. Dropping the future loses nothing.
+    pub(crate) async fn next(&mut self) -> Option<AgentMessage> {
+        self.from_guest.recv().await
     }
 }
 
@@ -128,15 +124,13 @@ pub(crate) fn printable(text: &str) -> String {
     clean
 }
 
-/// What a guest says about itself.
-pub(crate) fn agent_info(hello: &AgentHello) -> AgentInfo {
-    AgentInfo {
+/// What a guest says about itself, with [`printable`] texts.
+pub(crate) fn agent_info(hello: &AgentHello) -> AgentHello {
+    AgentHello {
         version: printable(&hello.version),
         boot_id: printable(&hello.boot_id),
         kernel: printable(&hello.kernel),
-        cpus: hello.cpus,
-        memory_mib: hello.memory_mib,
-        uptime_ms: hello.uptime_ms,
+        ..*hello
     }
 }
 
@@ -156,7 +150,7 @@ mod tests {
 
         guest.write_all(b"login: \xff").await.unwrap();
         guest.write_all(&encode_frame(&AgentMessage::Pong { nonce: 5 }).unwrap()).await.unwrap();
-        assert_eq!(link.next().await, AgentMessage::Pong { nonce: 5 });
+        assert_eq!(link.next().await.unwrap(), AgentMessage::Pong { nonce: 5 });
     }
 
     #[tokio::test(start_paused = true)]
@@ -167,7 +161,7 @@ mod tests {
         guest.write_all(&frame[..frame.len() - 1]).await.unwrap();
         guest.write_all(&encode_frame(&AgentMessage::StopAck).unwrap()[..13]).await.unwrap();
         guest.write_all(&encode_frame(&AgentMessage::Pong { nonce: 2 }).unwrap()).await.unwrap();
-        assert_eq!(link.next().await, AgentMessage::Pong { nonce: 2 });
+        assert_eq!(link.next().await.unwrap(), AgentMessage::Pong { nonce: 2 });
     }
 
     #[test]

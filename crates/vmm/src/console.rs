@@ -21,8 +21,9 @@ pub(crate) struct LineSplitter {
 }
 
 impl LineSplitter {
-    /// Adds `bytes` and passes each complete line to `line`.
-    pub(crate) fn push(&mut self, bytes: &[u8], mut line: impl FnMut(String)) {
+    /// Adds `bytes` and returns the lines that they complete.
+    pub(crate) fn push(&mut self, bytes: &[u8]) -> Vec<String> {
+        let mut lines = Vec::new();
         for part in bytes.split_inclusive(|&byte| byte == b'\n') {
             let mut rest = part;
             while self.partial.len() + rest.len() > CONSOLE_LINE_BYTES_MAX {
@@ -33,13 +34,14 @@ impl LineSplitter {
                 if matches!(rest, b"\n" | b"\r\n") {
                     break;
                 }
-                line(self.take());
+                lines.push(self.take());
             }
             self.partial.extend_from_slice(rest);
             if rest.last() == Some(&b'\n') {
-                line(self.take());
+                lines.push(self.take());
             }
         }
+        lines
     }
 
     /// The unfinished last line, at the end of the stream.
@@ -66,7 +68,7 @@ mod tests {
         let mut splitter = LineSplitter::default();
         let mut lines = Vec::new();
         for part in parts {
-            splitter.push(part, |line| lines.push(line));
+            lines.extend(splitter.push(part));
         }
         lines.extend(splitter.finish());
         lines

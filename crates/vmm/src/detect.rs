@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use base::limits::{VM_CPUS_EMULATED_MAX, VM_CPUS_MAX};
 use rustix::fs::{Access, access};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::backend::{self, Backend};
-use crate::event::{Accelerator, Hypervisor};
-use crate::image::{ImageError, has_busybox};
+use crate::backend::qemu;
+use crate::event::Hypervisor;
+use crate::image::{ImageError, read_busybox};
 use crate::kvm;
 
 /// A refusal is checked again after this long even if no file has changed: the cause may lie elsewhere, such as in a
@@ -49,8 +48,6 @@ pub enum DetectError {
     Interrupted { cause: String },
 }
 
-type Outcome = Result<(&'static dyn Backend, Hypervisor), DetectError>;
-
 /// The result of the last check, and the files it depended on.
 #[derive(Default)]
 pub(crate) struct HypervisorCheck(Mutex<Option<Checked>>);
@@ -58,7 +55,7 @@ pub(crate) struct HypervisorCheck(Mutex<Option<Checked>>);
 struct Checked {
     files: Vec<Option<FileState>>,
     at: Instant,
-    outcome: Outcome,
+    outcome: Result<Hypervisor, DetectError>,
 }
 
 /// Tells a file from the one that was there before, and its permissions too.
@@ -73,7 +70,7 @@ struct FileState {
 
 impl HypervisorCheck {
     /// The hypervisor to use, `program` if given, or why there is none.
-    pub(crate) async fn current(&self, program: Option<&Path>) -> Outcome {
+    pub(crate) async fn current(&self, program: Option<&Path>) -> Result<Hypervisor, DetectError> {
         // Held during the check: callers that come meanwhile want the same answer.
         let mut last = self.0.lock().await;
         let known = last.take();
@@ -85,10 +82,8 @@ impl HypervisorCheck {
                 _ => Checked { files, at: Instant::now(), outcome: detect(program.as_deref()) },
             }
         });
-        match check.await {
-            Ok(checked) => last.insert(checked).outcome.clone(),
-            Err(error) => Err(DetectError::Interrupted { cause: error.to_string() }),
-        }
+        let checked = check.await.map_err(|error| DetectError::Interrupted { cause: error.to_string() })?;
+        last.insert(checked).outcome.clone()
     }
 }
 
@@ -103,7 +98,7 @@ impl Checked {
 /// # Errors
 /// Why this host cannot run VMs, and what to do about it.
 pub fn find_hypervisor() -> Result<Hypervisor, DetectError> {
-    detect(None).map(|(_, hypervisor)| hypervisor)
+    detect(None)
 }
 
 /// The packages that are needed to make disks, and are not installed.
@@ -113,22 +108,14 @@ pub fn missing_disk_tools() -> Vec<&'static str> {
     tools.filter(|(program, _)| crate::disks::find_tool(program).is_none()).map(|(_, package)| package).collect()
 }
 
-fn detect(program: Option<&Path>) -> Outcome {
-    let mut refusal = DetectError::NotInstalled;
-    for backend in backend::ALL {
-        match backend.detect(program) {
-            Ok(hypervisor) if has_busybox() => return Ok((backend, hypervisor)),
-            Ok(_) => return Err(DetectError::NoBusybox),
-            Err(reason) => refusal = reason,
-        }
-    }
-    Err(refusal)
+fn detect(program: Option<&Path>) -> Result<Hypervisor, DetectError> {
+    let hypervisor = qemu::detect(program)?;
+    if read_busybox().is_ok() { Ok(hypervisor) } else { Err(DetectError::NoBusybox) }
 }
 
 fn files(program: Option<&Path>) -> Vec<Option<FileState>> {
-    let programs = backend::ALL.into_iter().map(|backend| backend.program(program));
     let others = crate::image::BUSYBOX_PATHS.into_iter().chain([kvm::DEVICE]).map(|path| Some(PathBuf::from(path)));
-    programs.chain(others).map(|path| file_state(&path?)).collect()
+    std::iter::once(qemu::program(program)).chain(others).map(|path| file_state(&path?)).collect()
 }
 
 fn file_state(path: &Path) -> Option<FileState> {
@@ -136,12 +123,4 @@ fn file_state(path: &Path) -> Option<FileState> {
     let changed = data.is_file().then(|| (data.ctime(), data.ctime_nsec()));
     let accessible = data.is_file() || access(path, Access::READ_OK | Access::WRITE_OK).is_ok();
     Some(FileState { device: data.dev(), inode: data.ino(), changed, accessible })
-}
-
-/// How many virtual CPUs one VM can have.
-pub(crate) fn cpus_max(accelerator: Accelerator) -> u32 {
-    match accelerator {
-        Accelerator::Kvm => VM_CPUS_MAX,
-        Accelerator::Tcg => VM_CPUS_EMULATED_MAX,
-    }
 }

@@ -1,6 +1,7 @@
 //! Why a request to [`Vmm`](crate::Vmm) was refused, and why an image could not be made.
 
-use base::{ErrorCode, VmEpoch, VmId, VmIncarnation};
+use base::{VmEpoch, VmId, VmIncarnation};
+use itertools::Itertools;
 
 /// A request that was refused: nothing was begun.
 #[derive(Debug, thiserror::Error)]
@@ -63,30 +64,7 @@ pub enum VmmError {
     },
 }
 
-impl VmmError {
-    /// The code with which the API reports this.
-    #[must_use]
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            VmmError::Stale { .. } => ErrorCode::StaleEpoch,
-            VmmError::AlreadyRan(..) => ErrorCode::FailedPrecondition,
-            VmmError::NotFound(_) => ErrorCode::NotFound,
-            VmmError::Invalid { .. } => ErrorCode::InvalidArgument,
-            VmmError::Busy(_) => ErrorCode::Busy,
-            VmmError::ShuttingDown(_) => ErrorCode::ShuttingDown,
-            VmmError::Io { .. } | VmmError::Unknown { .. } => ErrorCode::Internal,
-        }
-    }
-}
-
 /// An error with all its causes, on one line.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
+    std::iter::successors(Some(error), |&error| error.source()).join(": ")
 }

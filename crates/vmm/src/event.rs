@@ -1,8 +1,8 @@
 //! Requests to start a VM, and the events that report what happens to it.
 
-use base::{VmEpoch, VmId, VmIncarnation};
-use std::fmt;
 use std::path::PathBuf;
+
+use base::{VmEpoch, VmId, VmIncarnation};
 
 /// Start this VM. One (epoch, incarnation) is started at most once; see [`Vmm::start`](crate::Vmm::start).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,8 +59,8 @@ pub enum VmEventKind {
     },
     /// The guest agent has connected, and has set the guest up.
     Ready {
-        /// What the guest claims of itself.
-        agent: AgentInfo,
+        /// What the guest claims of itself, which is never trusted. Each text is at most 256 bytes.
+        agent: wire::agent::AgentHello,
     },
     /// The guest agent no longer answers. [`Ready`](Self::Ready) follows if it does again.
     Unready {
@@ -80,8 +80,6 @@ pub enum VmEventKind {
         reason: ExitReason,
         /// The same in words, with the hypervisor's output if it failed.
         detail: String,
-        /// The hypervisor's exit code, if it ended by itself and was our child.
-        exit_code: Option<i32>,
     },
     /// The verdict of the program's health check, or other trouble of a guest that still runs.
     Health {
@@ -109,25 +107,9 @@ pub enum VmEventKind {
     Removed,
 }
 
-/// What a guest says about itself: shown to users, never trusted. Each text is at most 256 bytes.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct AgentInfo {
-    /// The agent's release.
-    pub version: String,
-    /// The random id of this boot of the guest.
-    pub boot_id: String,
-    /// The guest kernel's release.
-    pub kernel: String,
-    /// Processors that the guest sees.
-    pub cpus: u32,
-    /// Memory that the guest sees, in MiB.
-    pub memory_mib: u64,
-    /// The guest's uptime when its agent connected, in milliseconds.
-    pub uptime_ms: u64,
-}
-
-/// Why a VM ended without having been told to stop.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// Why a VM ended without having been told to stop. The cluster stores its text, so no variant may be renamed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
+#[strum(serialize_all = "kebab-case")]
 pub enum ExitReason {
     /// The guest powered itself off.
     GuestShutdown,
@@ -157,34 +139,6 @@ pub enum ExitReason {
     UncleanShutdown,
 }
 
-impl ExitReason {
-    /// The stable text: lower case, words joined by `-`.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            ExitReason::GuestShutdown => "guest-shutdown",
-            ExitReason::GuestReset => "guest-reset",
-            ExitReason::GuestPanicked => "guest-panicked",
-            ExitReason::BootFailed => "boot-failed",
-            ExitReason::GuestOutOfMemory => "guest-out-of-memory",
-            ExitReason::AgentTimeout => "agent-timeout",
-            ExitReason::Killed => "killed",
-            ExitReason::HypervisorFailed => "hypervisor-failed",
-            ExitReason::Lost => "lost",
-            ExitReason::Superseded => "superseded",
-            ExitReason::HostShutdown => "host-shutdown",
-            ExitReason::HostDiskFull => "host-disk-full",
-            ExitReason::UncleanShutdown => compute::UNCLEAN_SHUTDOWN,
-        }
-    }
-}
-
-impl fmt::Display for ExitReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
 /// A VM that [`Vmm::adopt`](crate::Vmm::adopt) took over from an earlier daemon.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AdoptedVm {
@@ -201,7 +155,8 @@ pub struct AdoptedVm {
 }
 
 /// How QEMU or another hypervisor runs guest code.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Accelerator {
     /// Directly on the processor, through the host kernel.
     Kvm,
@@ -209,17 +164,9 @@ pub enum Accelerator {
     Tcg,
 }
 
-impl fmt::Display for Accelerator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Accelerator::Kvm => "kvm",
-            Accelerator::Tcg => "tcg",
-        })
-    }
-}
-
 /// A hypervisor found on this host.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{kind} {version} ({accelerator})")]
 pub struct Hypervisor {
     /// What it is: `qemu`.
     pub kind: &'static str,
@@ -235,8 +182,13 @@ pub struct Hypervisor {
     pub has_sandbox: bool,
 }
 
-impl fmt::Display for Hypervisor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} ({})", self.kind, self.version, self.accelerator)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cluster_recognizes_exit_reasons() {
+        assert_eq!(ExitReason::GuestShutdown.to_string(), compute::GUEST_SHUTDOWN);
+        assert_eq!(ExitReason::UncleanShutdown.to_string(), compute::UNCLEAN_SHUTDOWN);
     }
 }

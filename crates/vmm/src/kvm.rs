@@ -61,9 +61,7 @@ pub(crate) fn has_late_result() -> bool {
 /// How long the loop took, or why KVM cannot be used and what to do about it. Blocks for up to two seconds.
 pub(crate) fn self_test() -> Result<Duration, KvmError> {
     let late = LATE.lock().take();
-    if let Err(error) = std::fs::OpenOptions::new().read(true).write(true).open(DEVICE) {
-        return Err(cannot_open(error));
-    }
+    std::fs::OpenOptions::new().read(true).write(true).open(DEVICE).map_err(cannot_open)?;
     if let Some(took) = late {
         return judge(took);
     }
@@ -88,10 +86,7 @@ fn cannot_open(error: io::Error) -> KvmError {
 }
 
 fn judge(took: Duration) -> Result<Duration, KvmError> {
-    if took <= LOOP_TIME_MAX {
-        return Ok(took);
-    }
-    Err(KvmError::Emulated { took })
+    if took <= LOOP_TIME_MAX { Ok(took) } else { Err(KvmError::Emulated { took }) }
 }
 
 #[cfg(target_arch = "x86_64")]

@@ -6,9 +6,12 @@ use std::fs::{File, OpenOptions, Permissions};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::time::Duration;
 
+use base::limits::{VM_CPUS_EMULATED_MAX, VM_CPUS_MAX};
 use base::{VmEpoch, VmId, VmIncarnation};
+use compute::{ImageRef, VmOptions};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -17,13 +20,13 @@ pub(crate) use self::error::LaunchError;
 use crate::agent::AgentLink;
 use crate::backend::qemu_disks::Machine;
 use crate::backend::{
-    AGENT_SOCKET, Backend, CONSOLE_SOCKET, CONTROL_SOCKET, Control, ControlCommand, Guest, PID_FILE, connect_socket,
+    AGENT_SOCKET, CONSOLE_SOCKET, CONTROL_SOCKET, Control, ControlCommand, Guest, PID_FILE, connect_socket, qemu,
 };
 use crate::confinement::cgroup::{self, Cgroup};
 use crate::confinement::{self, Restriction, user};
-use crate::detect::{DetectError, HypervisorCheck, cpus_max};
+use crate::detect::{DetectError, HypervisorCheck};
 use crate::disks::{self, Disk};
-use crate::event::{Hypervisor, StartVm};
+use crate::event::{Accelerator, Hypervisor, StartVm};
 use crate::image::{BootFiles, IMAGE_MINIMAL, ImageStore, Progress};
 use crate::leases::Leases;
 use crate::process::Process;
@@ -40,6 +43,10 @@ const CONTROL_WITHIN: Duration = Duration::from_secs(20);
 /// Between tries to connect.
 const CONNECT_PAUSE: Duration = Duration::from_millis(5);
 
+/// Gives the absolute path of an image's file, after fetching it from another node if need be; or why it cannot.
+pub type ImageSource =
+    Box<dyn Fn(ImageRef, Progress) -> Pin<Box<dyn Future<Output = Result<PathBuf, String>> + Send>> + Send + Sync>;
+
 /// What all supervisors of a host share.
 pub(crate) struct Host {
     pub(crate) vms: PathBuf,
@@ -47,7 +54,7 @@ pub(crate) struct Host {
     pub(crate) volumes: crate::disks::VolumeStore,
     pub(crate) qemu: Option<PathBuf>,
     pub(crate) images: ImageStore,
-    pub(crate) image_source: std::sync::OnceLock<crate::ImageSource>,
+    pub(crate) image_source: std::sync::OnceLock<ImageSource>,
     pub(crate) hypervisor: HypervisorCheck,
     pub(crate) tsc_khz: OnceCell<u64>,
     pub(crate) leases: Leases,
@@ -57,7 +64,7 @@ pub(crate) struct Host {
 
 impl Host {
     /// The hypervisor to use, or why this host cannot run VMs and what to do about it.
-    pub(crate) async fn hypervisor(&self) -> Result<(&'static dyn Backend, Hypervisor), DetectError> {
+    pub(crate) async fn hypervisor(&self) -> Result<Hypervisor, DetectError> {
         self.hypervisor.current(self.qemu.as_deref()).await
     }
 
@@ -75,7 +82,6 @@ impl Host {
 /// the next start needs their ports and disks.
 struct Launch<'a> {
     spec: &'a StartVm,
-    backend: &'static dyn Backend,
     hypervisor: Hypervisor,
     directory: &'a Path,
     record: Record,
@@ -93,8 +99,11 @@ impl Drop for Launch<'_> {
 
 /// Starts the VM that `spec` describes. On failure nothing is left running, and the error says why.
 pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> Result<Running, LaunchError> {
-    let (backend, hypervisor) = host.hypervisor().await?;
-    let cpus_max = cpus_max(hypervisor.accelerator);
+    let hypervisor = host.hypervisor().await?;
+    let cpus_max = match hypervisor.accelerator {
+        Accelerator::Kvm => VM_CPUS_MAX,
+        Accelerator::Tcg => VM_CPUS_EMULATED_MAX,
+    };
     if spec.cpus > cpus_max {
         return Err(LaunchError::TooManyCpus { hypervisor, max: cpus_max, requested: spec.cpus });
     }
@@ -117,15 +126,12 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
     };
     let mut record = Record::new(spec.id, &spec.name, spec.epoch, spec.incarnation);
     record.live = true;
-    record.hypervisor = backend.kind().to_owned();
-    let log = OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(directory.join(LOG_FILE))
-        .map_err(LaunchError::io("open the log"))?;
-    let mut launch = Launch { spec, backend, hypervisor, directory, record, shim: None, process: None };
-    let process = match spec.options {
-        Some(_) => launch.spawn_under_shim(guest, log).await?,
+    record.hypervisor = qemu::KIND.to_owned();
+    let log = OpenOptions::new().create(true).append(true).open(directory.join(LOG_FILE));
+    let log = log.map_err(LaunchError::io("open the log"))?;
+    let mut launch = Launch { spec, hypervisor, directory, record, shim: None, process: None };
+    let process = match &spec.options {
+        Some(options) => launch.spawn_under_shim(guest, options, log).await?,
         None => launch.spawn(&guest, log)?,
     };
     let running = launch.begin(host, process).await;
@@ -141,7 +147,10 @@ async fn prepare(
 ) -> Result<(Option<BootFiles>, Vec<Disk>), LaunchError> {
     let options = spec.options.as_deref();
     let image = match options.and_then(|options| options.image.as_ref()) {
-        Some(image) => Some(host.image_file(image, progress.clone()).await?),
+        Some(image) => {
+            let source = host.image_source.get().ok_or(LaunchError::NoImageSource)?;
+            Some(source(image.clone(), progress.clone()).await.map_err(LaunchError::ImportedImage)?)
+        }
         None => None,
     };
     let built_in = if image.is_some() { IMAGE_MINIMAL } else { &spec.image };
@@ -159,16 +168,21 @@ async fn prepare(
 impl Launch<'_> {
     fn spawn(&self, guest: &Guest<'_>, log: File) -> Result<Process, LaunchError> {
         self.record.write(self.directory).map_err(LaunchError::io("write the record"))?;
-        let mut command = self.backend.command(&self.hypervisor, guest);
+        let mut command = qemu::command(&self.hypervisor, guest);
         command.stdout(log.try_clone().map_err(LaunchError::io("open the log"))?).stderr(log);
         Process::spawn(command).map_err(|error| LaunchError::Spawn { program: self.hypervisor.path.clone(), error })
     }
 
-    async fn spawn_under_shim(&mut self, guest: Guest<'_>, log: File) -> Result<Process, LaunchError> {
+    async fn spawn_under_shim(
+        &mut self,
+        guest: Guest<'_>,
+        options: &VmOptions,
+        log: File,
+    ) -> Result<Process, LaunchError> {
         let directory = self.directory;
         let shim =
             self.shim.insert(Shim::spawn(directory, guest.token, log).map_err(LaunchError::io("start the shim"))?);
-        let identity = shim.process.identity().clone();
+        let identity = shim.process.identity.clone();
         let cgroup = Cgroup::create(guest.token, &identity).await;
         let user = user::choose(identity.pid);
         shim.cgroup = cgroup.as_ref().ok().and_then(Cgroup::to_remove);
@@ -176,19 +190,25 @@ impl Launch<'_> {
         self.record.shim = Some(recorded.clone());
         self.record.write(directory).map_err(LaunchError::io("write the record"))?;
 
-        let guest = Guest { user: user.clone().ok(), ..guest };
-        let command = self.backend.command(&self.hypervisor, &guest);
+        let guest = Guest { user: user.ok(), ..guest };
+        let command = qemu::command(&self.hypervisor, &guest);
         let plan = Plan {
             program: command.get_program().to_owned(),
             arguments: command.get_args().map(ToOwned::to_owned).collect(),
-            network: crate::network::config(self.spec, directory),
+            network: guestnet::Config {
+                directory: directory.to_owned(),
+                epoch: self.spec.epoch.0,
+                publish: options.network.publish.iter().map(ToString::to_string).collect(),
+                egress: options.network.egress.clone(),
+                name_servers: None,
+            },
             user: guest.user,
         };
         let pid = shim.run(&plan).await?;
         let process = Process::started_in(pid, directory).map_err(LaunchError::io("watch the hypervisor"))?;
         let mut process =
             process.ok_or_else(|| explain(&self.hypervisor, HypervisorFailure::Exited(None), directory))?;
-        process.set_shim(self.shim.take().expect("it was stored above"));
+        process.shim = Some(Box::new(self.shim.take().expect("it was stored above")));
 
         confinement::prefer_as_oom_victim(pid);
         let volumes = guest.disks.iter().filter(|disk| disk.volume.is_some()).map(|disk| disk.path.as_path());
@@ -203,26 +223,16 @@ impl Launch<'_> {
     async fn begin(mut self, host: &Host, process: Process) -> Result<Running, LaunchError> {
         let directory = self.directory;
         let process = self.process.insert(process);
-        self.record.process = Some(process.identity().clone());
+        self.record.process = Some(process.identity.clone());
         self.record.write(directory).map_err(LaunchError::io("write the record"))?;
         let explain = |failure| explain(&self.hypervisor, failure, directory);
-        let (control, console, agent) = connect(self.backend, directory, process).await.map_err(explain)?;
-        if let Some(shim) = process.shim() {
+        let connections = connect(directory, process).await.map_err(explain)?;
+        if let Some(shim) = &mut process.shim {
             shim.attach(directory, host.leases.slot(self.spec.id, self.spec.epoch));
         }
-        resume(&control, process).await.map_err(explain)?;
+        resume(&connections.control, process).await.map_err(explain)?;
         let process = self.process.take().expect("it was stored above");
-        Ok(Running::new(
-            self.record.clone(),
-            self.hypervisor.to_string(),
-            false,
-            directory.to_owned(),
-            process,
-            control,
-            console,
-            agent,
-            host.secrets.clone(),
-        ))
+        Ok(Running::new(host, self.record.clone(), self.hypervisor.to_string(), false, process, connections))
     }
 }
 
@@ -258,26 +268,24 @@ fn clear(directory: &Path) -> std::io::Result<()> {
     for file in
         [CONTROL_SOCKET, CONSOLE_SOCKET, AGENT_SOCKET, PID_FILE, LOG_FILE, shim::SOCKET, shim::UNREAD_CONSOLE_FILE]
     {
-        match std::fs::remove_file(directory.join(file)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        disks::unless_missing(std::fs::remove_file(directory.join(file)))?;
     }
     Ok(())
 }
 
-pub(crate) type Connections = (Control, tokio::net::UnixStream, AgentLink);
+/// The daemon's connections to a hypervisor.
+pub(crate) struct Connections {
+    pub(crate) control: Control,
+    pub(crate) console: tokio::net::UnixStream,
+    pub(crate) agent: AgentLink,
+}
 
 /// Waits until the hypervisor has opened its sockets, or has ended instead.
-async fn connect(
-    backend: &dyn Backend,
-    directory: &Path,
-    process: &mut Process,
-) -> Result<Connections, HypervisorFailure> {
+async fn connect(directory: &Path, process: &mut Process) -> Result<Connections, HypervisorFailure> {
     let deadline = Instant::now() + CONTROL_WITHIN;
     let connecting = async {
         loop {
-            match open(backend, directory).await {
+            match open(directory).await {
                 Ok(connections) => return Ok(connections),
                 Err(error) if Instant::now() > deadline => {
                     return Err(HypervisorFailure::NoControlSocket { limit: CONTROL_WITHIN, error });
@@ -292,11 +300,11 @@ async fn connect(
     }
 }
 
-pub(crate) async fn open(backend: &dyn Backend, directory: &Path) -> std::io::Result<Connections> {
-    let control = backend.connect(directory).await?;
+pub(crate) async fn open(directory: &Path) -> std::io::Result<Connections> {
+    let control = Control::connect(directory).await?;
     let console = connect_socket(directory, CONSOLE_SOCKET).await?;
     let agent = AgentLink::new(connect_socket(directory, AGENT_SOCKET).await?);
-    Ok((control, console, agent))
+    Ok(Connections { control, console, agent })
 }
 
 /// Adds the hypervisor's name and the end of its output to `failure`.

@@ -6,7 +6,7 @@ use std::path::Path;
 use base::VmId;
 use tokio::time::Instant;
 
-use crate::backend::{self, ControlCommand, PID_FILE};
+use crate::backend::{Control, ControlCommand, PID_FILE};
 use crate::confinement::cgroup;
 use crate::launch::token_prefix;
 use crate::process::Held;
@@ -47,7 +47,7 @@ fn end_one(directory: &Path, id: VmId) -> io::Result<bool> {
 /// Ends the shim of `record` if it still runs, and removes its cgroup.
 pub(crate) fn end_shim(record: &Record, directory: &Path) -> io::Result<()> {
     let Some(shim) = &record.shim else { return Ok(()) };
-    Held::recorded(&shim.process, directory)?.iter().try_for_each(end)?;
+    Held::recorded(&shim.process, directory)?.iter().try_for_each(Held::end)?;
     cgroup::remove(shim.cgroup.as_deref());
     Ok(())
 }
@@ -65,13 +65,12 @@ fn end_guest(hypervisor: &Held, directory: &Path) -> io::Result<()> {
             tracing::warn!(directory = %directory.display(), %error, "{UNCLEAN}");
         }
     }
-    end(hypervisor)
+    hypervisor.end()
 }
 
 /// Presses the power button until the hypervisor has exited.
 async fn power_off(hypervisor: &Held, directory: &Path, disks: LastingDisks) -> io::Result<()> {
-    let [backend] = backend::ALL;
-    let control = backend.connect(directory).await?;
+    let control = Control::connect(directory).await?;
     let mut press = Instant::now();
     let mut write_out = WriteOut::new(press + disks.grace);
     while !hypervisor.has_ended() {
@@ -87,10 +86,6 @@ async fn power_off(hypervisor: &Held, directory: &Path, disks: LastingDisks) -> 
         tokio::time::sleep(TICK).await;
     }
     Ok(())
-}
-
-fn end(process: &Held) -> io::Result<()> {
-    if process.end() { Ok(()) } else { Err(io::Error::other(format!("process {} cannot be killed", process.pid()))) }
 }
 
 /// The hypervisor that runs in `directory` although no readable record names it.
@@ -109,7 +104,7 @@ pub(crate) fn read_or_repair(directory: &Path, id: VmId) -> io::Result<Option<Re
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(vm = %id, %error, "the record of this VM is removed; the VM starts without it");
             if let Some(process) = unrecorded(directory, id)? {
-                tracing::warn!(vm = %id, pid = process.pid(), "ending a hypervisor that has no readable record");
+                tracing::warn!(vm = %id, pid = process.pid, "ending a hypervisor that has no readable record");
                 end_guest(&process, directory)?;
             }
             Record::discard(directory).map(|()| None)
@@ -149,7 +144,7 @@ mod tests {
             let directory = record::directory(vms.path(), id);
             let process = hypervisor(&directory, id);
             let mut record = Record::new(id, "web", VmEpoch(1), VmIncarnation(1));
-            (record.live, record.process) = (true, Some(process.identity().clone()));
+            (record.live, record.process) = (true, Some(process.identity.clone()));
             match (id, &mut record.process) {
                 // Its daemon was killed before it could record the process.
                 (VmId(2), process) => *process = None,
@@ -163,7 +158,7 @@ mod tests {
         assert_eq!(end_leftovers(vms.path()).unwrap(), 2);
         assert_eq!(end_leftovers(vms.path()).unwrap(), 0);
         assert_eq!(end_leftovers(&vms.path().join("none")).unwrap(), 0);
-        let identity = processes[2].identity().clone();
+        let identity = processes[2].identity.clone();
         assert!(
             Held::recorded(&identity, &record::directory(vms.path(), VmId(3))).unwrap().is_some(),
             "a stranger died"

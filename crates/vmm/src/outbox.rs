@@ -64,21 +64,17 @@ impl Outbox {
         if self.waiting.is_empty() {
             return std::future::pending().await;
         }
-        match self.events.reserve().await {
-            Ok(permit) => {
-                if let Some(event) = self.waiting.pop_front() {
-                    if let VmEventKind::Console { lines, .. } = &event.kind {
-                        self.console_bytes -= lines.iter().map(|line| line.len() + LINE_OVERHEAD_BYTES).sum::<usize>();
-                    }
-                    permit.send(event);
-                }
-            }
+        let Ok(permit) = self.events.reserve().await else {
             // The receiver is gone for good.
-            Err(_) => {
-                self.waiting.clear();
-                self.console_bytes = 0;
-            }
+            self.waiting.clear();
+            self.console_bytes = 0;
+            return;
+        };
+        let Some(event) = self.waiting.pop_front() else { return };
+        if let VmEventKind::Console { lines, .. } = &event.kind {
+            self.console_bytes -= lines.iter().map(|line| line.len() + LINE_OVERHEAD_BYTES).sum::<usize>();
         }
+        permit.send(event);
     }
 
     pub(crate) fn is_empty(&self) -> bool {

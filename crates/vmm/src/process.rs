@@ -37,12 +37,12 @@ pub(crate) struct ProcessIdentity {
 
 /// A running process.
 pub(crate) struct Process {
-    identity: ProcessIdentity,
+    pub(crate) identity: ProcessIdentity,
     fd: AsyncFd<OwnedFd>,
     /// Present if we are its parent, who must collect its exit status.
     child: Option<Child>,
     /// Its parent, if that is a shim.
-    shim: Option<Box<Shim>>,
+    pub(crate) shim: Option<Box<Shim>>,
 }
 
 impl Process {
@@ -54,7 +54,7 @@ impl Process {
             .id()
             .ok_or_else(|| io::Error::other("the process ended before it was seen"))
             // A child that ended already is a zombie until we wait for it, so this holds the right process.
-            .and_then(|pid| Process::hold(open_pidfd(pid)?, pid));
+            .and_then(|pid| Process::watch(Held { fd: open_pidfd(pid)?, pid }));
         match held {
             Ok(process) => Ok(Process { child: Some(child), ..process }),
             Err(error) => {
@@ -64,28 +64,16 @@ impl Process {
         }
     }
 
-    fn hold(fd: OwnedFd, pid: u32) -> io::Result<Process> {
+    /// Watches a process, whoever started it.
+    pub(crate) fn watch(Held { fd, pid }: Held) -> io::Result<Process> {
         let identity = ProcessIdentity { pid, start_ticks: start_ticks(pid)?, host_boot_id: host_boot_id()? };
         Ok(Process { identity, fd: crate::sys::watch(fd)?, child: None, shim: None })
-    }
-
-    /// Watches a process that an earlier daemon started.
-    pub(crate) fn watch(held: Held) -> io::Result<Process> {
-        Process::hold(held.fd, held.pid)
     }
 
     /// Watches the process that a shim has just started in `directory`; none if it has ended already.
     pub(crate) fn started_in(pid: u32, directory: &Path) -> io::Result<Option<Process>> {
         let held = Held::open(pid, || works_in(pid, directory))?;
         Ok(unless_gone(held.map(Process::watch).transpose())?.flatten())
-    }
-
-    pub(crate) fn set_shim(&mut self, shim: Shim) {
-        self.shim = Some(Box::new(shim));
-    }
-
-    pub(crate) fn shim(&mut self) -> Option<&mut Shim> {
-        self.shim.as_deref_mut()
     }
 
     /// Whether its shim has paused it for lack of a lease. It then answers nothing, and can only be killed.
@@ -95,11 +83,7 @@ impl Process {
 
     /// Follows [`is_paused`](Self::is_paused). Closed if there is no shim.
     pub(crate) fn pauses(&self) -> watch::Receiver<bool> {
-        self.shim.as_ref().map_or_else(|| watch::channel(false).1, |shim| shim.pauses())
-    }
-
-    pub(crate) fn identity(&self) -> &ProcessIdentity {
-        &self.identity
+        self.shim.as_ref().map_or_else(|| watch::channel(false).1, |shim| shim.paused.subscribe())
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -139,17 +123,14 @@ impl Process {
         if let Err(error) = self.fd.readable().await {
             tracing::error!(pid = self.identity.pid, %error, "cannot watch the hypervisor");
         }
-        match &mut self.child {
-            Some(child) => child.wait().await.ok(),
-            None => None,
-        }
+        self.child.as_mut()?.wait().await.ok()
     }
 }
 
 /// A process that this host's records speak of, held by a pidfd.
 pub(crate) struct Held {
     fd: OwnedFd,
-    pid: u32,
+    pub(crate) pid: u32,
 }
 
 impl Held {
@@ -188,17 +169,13 @@ impl Held {
         })
     }
 
-    pub(crate) fn pid(&self) -> u32 {
-        self.pid
-    }
-
     pub(crate) fn has_ended(&self) -> bool {
         poll(&mut [PollFd::new(&self.fd, PollFlags::IN)], Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
     }
 
-    /// Kills the process and waits until it is gone; false if it is still there after [`GONE_WITHIN`].
-    pub(crate) fn end(&self) -> bool {
-        end(&self.fd)
+    /// Kills the process and waits until it is gone; fails if it is still there after [`GONE_WITHIN`].
+    pub(crate) fn end(&self) -> io::Result<()> {
+        if end(&self.fd) { Ok(()) } else { Err(io::Error::other(format!("process {} cannot be killed", self.pid))) }
     }
 }
 
@@ -232,13 +209,15 @@ fn works_in(pid: u32, directory: &Path) -> io::Result<bool> {
 
 fn start_ticks(pid: u32) -> io::Result<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    parse_start_ticks(&stat).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "/proc/PID/stat is not as known"))
+    stat_field(&stat, 22).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "/proc/PID/stat is not as known"))
 }
 
+/// A field of `/proc/PID/stat` from the third on, numbered as in proc_pid_stat(5).
+///
 /// The second field is the program's name in parentheses, which may hold anything: count from its last one.
-fn parse_start_ticks(stat: &str) -> Option<u64> {
+pub(crate) fn stat_field(stat: &str, number: usize) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_ascii_whitespace().nth(19)?.parse().ok()
+    fields.split_ascii_whitespace().nth(number - 3)?.parse().ok()
 }
 
 fn host_boot_id() -> io::Result<String> {
@@ -265,8 +244,8 @@ mod tests {
     fn a_programs_name_does_not_shift_the_fields() {
         let fields: Vec<String> = (3..=52).map(|field| field.to_string()).collect();
         let stat = format!("1 (evil) name) ) {}", fields.join(" "));
-        assert_eq!(parse_start_ticks(&stat), Some(22));
-        assert_eq!(parse_start_ticks("garbage"), None);
+        assert_eq!(stat_field(&stat, 22), Some(22));
+        assert_eq!(stat_field("garbage", 22), None);
     }
 
     #[tokio::test]
@@ -274,7 +253,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let elsewhere = tempfile::tempdir().unwrap();
         let mut process = sleeper(directory.path());
-        let identity = process.identity().clone();
+        let identity = process.identity.clone();
         let find = |identity: &ProcessIdentity, at: &Path| Held::recorded(identity, at).unwrap().is_some();
         assert!(find(&identity, directory.path()));
         assert!(!find(&identity, elsewhere.path()), "works elsewhere");

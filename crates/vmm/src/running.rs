@@ -6,20 +6,20 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
-use tokio::net::UnixStream;
 use tokio::net::unix::OwnedReadHalf;
 use tokio::time::Instant;
-use wire::agent::AgentMessage;
+use wire::agent::{AgentHello, AgentMessage};
 
 use crate::agent::AgentLink;
 use crate::backend::{Control, ControlEvent};
 use crate::console::{LineSplitter, pause_after};
 use crate::dead_end::{ConsoleTail, DeadEnd, KERNEL_PANIC};
-use crate::event::{AgentInfo, ExitReason};
-use crate::guest::{News, Session, Terminal};
-use crate::launch::{LOG_FILE, log_quote};
+use crate::event::ExitReason;
+use crate::guest::{Guest, News, Session, Terminal};
+use crate::launch::{Connections, Host, LOG_FILE, log_quote};
 use crate::process::Process;
 use crate::record::Record;
+use crate::shim::if_present;
 use crate::write_out::LastingDisks;
 
 /// How long to read what is left in a hypervisor's sockets after it has exited.
@@ -44,7 +44,7 @@ pub(crate) struct Running {
     /// It was reported as ready.
     pub(crate) ready: bool,
     /// The guest's hello, once it came.
-    pub(crate) info: Option<AgentInfo>,
+    pub(crate) info: Option<AgentHello>,
     /// When the hypervisor was started or taken over.
     pub(crate) since: Instant,
     /// When the agent was last heard.
@@ -94,22 +94,19 @@ pub(crate) enum Happening {
 }
 
 impl Running {
-    #[allow(clippy::too_many_arguments)] // The parts of a launch, each of its own type, put together in two places.
     pub(crate) fn new(
+        host: &Host,
         record: Record,
         hypervisor: String,
         adopted: bool,
-        directory: PathBuf,
         process: Process,
-        control: Control,
-        console: UnixStream,
-        agent: AgentLink,
-        secrets: crate::guest::Secrets,
+        Connections { control, console, agent }: Connections,
     ) -> Running {
+        let directory = host.directory(record.id());
         let now = Instant::now();
         let (console, keyboard) = console.into_split();
-        let session =
-            Session::start(&directory, agent.calls.clone(), Terminal::new(keyboard), process.pauses(), secrets);
+        let guest = Guest::new(Terminal::new(keyboard), agent.calls.clone());
+        let session = Session::start(&directory, guest, process.pauses(), host.secrets.clone());
         Running {
             record,
             hypervisor,
@@ -141,19 +138,10 @@ impl Running {
     pub(crate) async fn next(&mut self) -> Happening {
         let console = async {
             tokio::time::sleep_until(self.console_due).await;
-            match &mut self.console {
-                Some(stream) => stream.read(&mut self.chunk).await,
-                None => std::future::pending().await,
-            }
-        };
-        let control = async {
-            match self.cause.control_closed {
-                None => self.control.events.recv().await,
-                Some(_) => std::future::pending().await,
-            }
+            if_present(self.console.as_mut().map(|stream| stream.read(&mut self.chunk))).await
         };
         tokio::select! {
-            event = control => {
+            event = self.control.events.recv(), if self.cause.control_closed.is_none() => {
                 if event == Some(ControlEvent::DiskFull) {
                     self.process.kill();
                 }
@@ -167,8 +155,7 @@ impl Running {
                     if !self.ready {
                         self.tail.push(&self.chunk[..count], Instant::now());
                     }
-                    let mut lines = Vec::new();
-                    self.lines.push(&self.chunk[..count], |line| lines.push(line));
+                    let lines = self.lines.push(&self.chunk[..count]);
                     self.cause.read_console(&lines);
                     Happening::Lines(lines)
                 }
@@ -177,7 +164,7 @@ impl Running {
                     Happening::Noted
                 }
             },
-            message = self.agent.next() => Happening::Agent(message),
+            Some(message) = self.agent.next() => Happening::Agent(message),
             Some(news) = self.session.news.recv() => Happening::News(news),
             status = self.process.wait() => Happening::Ended(status),
         }
@@ -187,9 +174,7 @@ impl Running {
     pub(crate) fn on_output(&mut self, output: &[u8]) -> Vec<String> {
         let parts: Vec<_> = output.split(|&byte| byte == b'\n').collect();
         self.session.guest.console.show(&parts.join(&b"\r\n"[..]));
-        let mut lines = Vec::new();
-        self.program_lines.push(output, |line| lines.push(line));
-        lines
+        self.program_lines.push(output)
     }
 
     /// After the end: the rest of the console, and the hypervisor's last events.
@@ -204,28 +189,25 @@ impl Running {
         let deadline = Instant::now() + DRAIN_WITHIN;
         while let Some(stream) = &mut self.console {
             match tokio::time::timeout_at(deadline, stream.read(&mut self.chunk)).await {
-                Ok(Ok(count)) if count > 0 => self.lines.push(&self.chunk[..count], |line| lines.push(line)),
+                Ok(Ok(count)) if count > 0 => lines.extend(self.lines.push(&self.chunk[..count])),
                 _ => self.console = None,
             }
         }
         lines.extend(self.lines.finish());
         self.cause.read_console(&lines);
         while self.cause.control_closed.is_none() {
-            match tokio::time::timeout_at(deadline, self.control.events.recv()).await {
-                Ok(event) => self.cause.note(event),
-                Err(_) => break,
-            }
+            let Ok(event) = tokio::time::timeout_at(deadline, self.control.events.recv()).await else { break };
+            self.cause.note(event);
         }
         lines
     }
 
     /// Why it ended: as a reason for the event, and in words.
     pub(crate) fn verdict(&self, status: Option<ExitStatus>) -> (ExitReason, String) {
-        let (reason, text) = self.cause.verdict(status);
-        let detail = match reason {
-            ExitReason::HypervisorFailed => format!("{} {text}{}", self.hypervisor, log_quote(&self.directory)),
-            _ => text,
-        };
+        let (reason, mut detail) = self.cause.verdict(status);
+        if reason == ExitReason::HypervisorFailed {
+            detail = format!("{} {detail}{}", self.hypervisor, log_quote(&self.directory));
+        }
         (reason, detail)
     }
 
@@ -309,10 +291,8 @@ impl Cause {
         }
         if self.given_up {
             let reason = self.control_closed.as_deref().unwrap_or_default();
-            return (
-                ExitReason::HypervisorFailed,
-                format!("stopped responding on its control connection ({reason}) and was killed"),
-            );
+            let detail = format!("stopped responding on its control connection ({reason}) and was killed");
+            return (ExitReason::HypervisorFailed, detail);
         }
         if let Some(signal) = status.and_then(|status| status.signal()) {
             return (ExitReason::Killed, format!("the hypervisor was killed by signal {signal}"));

@@ -3,7 +3,6 @@
 //! No handler waits for an image, a launch, the guest or a consumer of events. All of that is awaited in one place
 //! ([`Supervisor::run`]), so that a request to stop is handled at any time.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::process::ExitStatus;
 use std::sync::Arc;
@@ -134,7 +133,6 @@ pub(crate) struct Supervisor {
     host: Arc<Host>,
     record: Record,
     outbox: Outbox,
-    requests: mpsc::Receiver<Request>,
     progress: mpsc::Receiver<String>,
     progress_to: mpsc::Sender<String>,
     phase: Phase,
@@ -148,20 +146,12 @@ pub(crate) struct Supervisor {
 
 impl Supervisor {
     /// A supervisor of a VM that does not run. `record` fences what may come; `ran` says that its start was begun.
-    pub(crate) fn new(
-        host: Arc<Host>,
-        record: Record,
-        ran: bool,
-        events: mpsc::Sender<VmEvent>,
-        requests: mpsc::Receiver<Request>,
-    ) -> Supervisor {
+    pub(crate) fn new(host: Arc<Host>, record: Record, ran: bool, events: mpsc::Sender<VmEvent>) -> Supervisor {
         let (progress_to, progress) = mpsc::channel(PROGRESS_QUEUE);
-        let outbox = Outbox::new(record.id(), events);
         Supervisor {
             host,
+            outbox: Outbox::new(record.id(), events),
             record,
-            outbox,
-            requests,
             progress,
             progress_to,
             phase: Phase::Idle,
@@ -173,44 +163,39 @@ impl Supervisor {
         }
     }
 
-    /// Takes over a VM that runs.
-    pub(crate) fn take_over(&mut self, running: Box<Running>) {
-        self.set_running(running);
-    }
-
     /// Reports that the VM of the record ended while nobody watched.
     pub(crate) fn report_lost(&mut self, detail: String) {
-        for line in crate::adoption::unread_console(&self.host.directory(self.record.id())) {
-            self.outbox.push_line(self.record.epoch(), self.record.incarnation(), line);
-        }
-        self.settle();
-        self.report(match setup::load_exit(&self.host.directory(self.record.id())) {
+        let directory = self.host.directory(self.record.id());
+        self.report_lines(crate::adoption::unread_console(&directory));
+        self.report_end(match setup::load_exit(&directory) {
             Some(Exit { code, reason }) => VmEventKind::Finished { code, reason },
-            None => VmEventKind::Exited { reason: ExitReason::Lost, detail, exit_code: None },
+            None => VmEventKind::Exited { reason: ExitReason::Lost, detail },
         });
     }
 
     /// Serves until the VM is removed, the host shuts down, or the `Vmm` is dropped. In the last case the guest runs
     /// on, for the next daemon to adopt.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, mut requests: mpsc::Receiver<Request>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         while !self.finished {
-            match self.next(&mut ticks).await {
+            match self.next(&mut requests, &mut ticks).await {
                 Input::Request(None) => return,
                 Input::Request(Some(request)) => self.handle(request),
                 Input::Progress(what) => self.report(VmEventKind::Preparing { what }),
-                Input::Launched(outcome) => self.launched(outcome),
+                Input::Launched(Ok(running)) => self.set_running(running),
+                Input::Launched(Err(error)) => self.report_end(VmEventKind::Failed { reason: chain(&error) }),
                 Input::Happening(Happening::Ended(status)) => self.ended(status).await,
-                Input::Happening(happening) => self.happened(happening),
+                Input::Happening(Happening::Lines(lines)) => self.report_lines(lines),
+                Input::Happening(Happening::Agent(message)) => self.heard(&message),
+                Input::Happening(Happening::News(news)) => self.on_news(news),
                 Input::Tick => self.tick(),
-                Input::Pumped => {}
+                Input::Happening(Happening::Noted) | Input::Pumped => {}
             }
         }
-        let outbox = &mut self.outbox;
         let drain = async {
-            while !outbox.is_empty() {
-                outbox.pump().await;
+            while !self.outbox.is_empty() {
+                self.outbox.pump().await;
             }
         };
         if tokio::time::timeout(DRAIN_WITHIN, drain).await.is_err() {
@@ -218,7 +203,7 @@ impl Supervisor {
         }
     }
 
-    async fn next(&mut self, ticks: &mut Interval) -> Input {
+    async fn next(&mut self, requests: &mut mpsc::Receiver<Request>, ticks: &mut Interval) -> Input {
         let phase = async {
             match &mut self.phase {
                 Phase::Idle => std::future::pending().await,
@@ -227,7 +212,7 @@ impl Supervisor {
             }
         };
         tokio::select! {
-            request = self.requests.recv() => Input::Request(request),
+            request = requests.recv() => Input::Request(request),
             Some(what) = self.progress.recv() => Input::Progress(what),
             input = phase => input,
             () = self.outbox.pump() => Input::Pumped,
@@ -244,22 +229,13 @@ impl Supervisor {
     fn handle(&mut self, request: Request) {
         match request {
             Request::Start(spec, reply) => {
-                let accepted = self.start(spec);
-                let _ = reply.send(accepted);
+                let _ = reply.send(self.start(spec));
             }
             Request::Stop { epoch, grace, reply } => {
-                let accepted = self.fence_epoch(epoch);
-                if accepted.is_ok() {
-                    self.stop(grace);
-                }
-                let _ = reply.send(accepted);
+                let _ = reply.send(self.stop(epoch, grace));
             }
             Request::Remove { epoch, reply } => {
-                let accepted = self.fence_epoch(epoch);
-                if accepted.is_ok() {
-                    self.remove();
-                }
-                let _ = reply.send(accepted);
+                let _ = reply.send(self.remove(epoch));
             }
             Request::Shutdown { spare_shims: true, .. } if self.record.shim.is_some() => self.finished = true,
             Request::Shutdown { grace, .. } => self.shut_down(grace),
@@ -304,8 +280,7 @@ impl Supervisor {
         match self.phase {
             Phase::Idle => self.launch(spec),
             Phase::Launching(_) => {
-                self.phase = Phase::Idle;
-                self.exited(ExitReason::Superseded, "it was replaced by a newer start".to_owned(), None);
+                self.exited(ExitReason::Superseded, "it was replaced by a newer start".to_owned());
                 self.launch(spec);
             }
             Phase::Running(_) => self.discard(Purpose::Supersede { spec, cancelled: false }),
@@ -324,31 +299,30 @@ impl Supervisor {
         self.phase = Phase::Launching(Box::pin(async move { launch(&host, &spec, progress).await.map(Box::new) }));
     }
 
-    fn stop(&mut self, grace: Duration) {
+    fn stop(&mut self, epoch: VmEpoch, grace: Duration) -> Result<(), VmmError> {
+        self.fence_epoch(epoch)?;
         match self.phase {
             Phase::Idle => self.report(VmEventKind::Stopped { graceful: true }),
-            Phase::Launching(_) => {
-                self.phase = Phase::Idle;
-                self.settle();
-                self.report(VmEventKind::Stopped { graceful: false });
-            }
+            Phase::Launching(_) => self.report_end(VmEventKind::Stopped { graceful: false }),
             Phase::Running(_) => self.end(Purpose::Stop, EndStep::Asked, grace),
         }
+        Ok(())
     }
 
-    fn remove(&mut self) {
+    fn remove(&mut self, epoch: VmEpoch) -> Result<(), VmmError> {
+        self.fence_epoch(epoch)?;
         match self.phase {
             Phase::Running(_) => self.discard(Purpose::Remove),
             _ => self.removed(),
         }
+        Ok(())
     }
 
     fn shut_down(&mut self, grace: Duration) {
         match self.phase {
             Phase::Idle => self.finished = true,
             Phase::Launching(_) => {
-                self.phase = Phase::Idle;
-                self.exited(ExitReason::HostShutdown, "this node is shutting down".to_owned(), None);
+                self.exited(ExitReason::HostShutdown, "this node is shutting down".to_owned());
                 self.finished = true;
             }
             Phase::Running(_) => self.end(Purpose::Shutdown, EndStep::Asked, grace),
@@ -442,52 +416,47 @@ impl Supervisor {
     /// The process is gone: reports why, and goes on with what it was ended for.
     async fn ended(&mut self, status: Option<ExitStatus>) {
         let Phase::Running(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else { return };
-        for line in running.drain().await {
-            self.outbox.push_line(self.record.epoch(), self.record.incarnation(), line);
-        }
-        let exit_code = status.and_then(|status| status.code());
+        self.report_lines(running.drain().await);
         let (reason, detail) = running.verdict(status);
         let ending = self.ending.take();
         let unclean = running.lasting.is_some() && running.ready && reason != ExitReason::GuestShutdown;
         if unclean {
             tracing::warn!(vm = %self.record.id(), "{UNCLEAN}");
-            self.outbox.push_line(self.record.epoch(), self.record.incarnation(), format!("muster: {UNCLEAN}"));
+            self.report_lines(vec![format!("muster: {UNCLEAN}")]);
         }
         match ending.map(|ending| (ending.purpose, ending.step)) {
             None => match (running.boot_failure(), reason) {
                 // The agent has given up, and would do so again. A crash may be a matter of timing.
-                (Some(cause), ExitReason::GuestShutdown) => self.start_failed(cause),
+                (Some(cause), ExitReason::GuestShutdown) => self.report_end(VmEventKind::Failed { reason: cause }),
                 (Some(cause), ExitReason::GuestPanicked | ExitReason::GuestReset) => {
-                    self.exited(ExitReason::BootFailed, cause, exit_code)
+                    self.exited(ExitReason::BootFailed, cause)
                 }
-                _ => self.exited(reason, detail, exit_code),
+                _ => self.exited(reason, detail),
             },
             // A program's exit code would promise that its data is durable.
             Some((Purpose::Stop | Purpose::Finish(_), _)) if unclean => {
-                self.exited(ExitReason::UncleanShutdown, detail, exit_code)
+                self.exited(ExitReason::UncleanShutdown, detail)
             }
             Some((Purpose::Stop, step)) => {
-                self.settle();
                 let graceful = step == EndStep::Asked && reason == ExitReason::GuestShutdown;
-                self.report(VmEventKind::Stopped { graceful });
+                self.report_end(VmEventKind::Stopped { graceful });
             }
             Some((Purpose::Shutdown, _)) => {
                 let reason = if unclean { ExitReason::UncleanShutdown } else { ExitReason::HostShutdown };
-                self.exited(reason, format!("this node is shutting down; {detail}"), exit_code);
+                self.exited(reason, format!("this node is shutting down; {detail}"));
                 self.finished = true;
             }
             Some((Purpose::Finish(Exit { code, reason }), _)) => {
-                self.settle();
-                self.report(VmEventKind::Finished { code, reason });
+                self.report_end(VmEventKind::Finished { code, reason })
             }
             Some((Purpose::Remove, _)) => {
                 if unclean {
-                    self.exited(ExitReason::UncleanShutdown, detail, exit_code);
+                    self.exited(ExitReason::UncleanShutdown, detail);
                 }
                 self.removed();
             }
             Some((Purpose::Supersede { spec, cancelled }, _)) => {
-                self.exited(ExitReason::Superseded, "it was replaced by a newer start".to_owned(), exit_code);
+                self.exited(ExitReason::Superseded, "it was replaced by a newer start".to_owned());
                 if cancelled {
                     self.record = Record::new(spec.id, &spec.name, spec.epoch, spec.incarnation);
                     self.save();
@@ -496,35 +465,35 @@ impl Supervisor {
                     self.launch(spec);
                 }
             }
-            Some((Purpose::BootFailure(cause), _)) => self.start_failed(format!("the guest did not boot: {cause}")),
+            Some((Purpose::BootFailure(cause), _)) => {
+                self.report_end(VmEventKind::Failed { reason: format!("the guest did not boot: {cause}") });
+            }
             Some((Purpose::AgentTimeout, _)) => {
                 let detail = format!("the guest agent did not connect within {HELLO_WITHIN:?}");
-                self.exited(ExitReason::AgentTimeout, detail, exit_code);
+                self.exited(ExitReason::AgentTimeout, detail);
             }
         }
     }
 
-    fn exited(&mut self, reason: ExitReason, detail: String, exit_code: Option<i32>) {
-        self.settle();
-        self.report(VmEventKind::Exited { reason, detail, exit_code });
+    fn exited(&mut self, reason: ExitReason, detail: String) {
+        self.report_end(VmEventKind::Exited { reason, detail });
     }
 
-    /// Nothing runs any more, and the record says so.
-    fn settle(&mut self) {
+    /// Abandons a launch if there is one, records that nothing runs any more, and reports the incarnation's last event.
+    fn report_end(&mut self, kind: VmEventKind) {
+        self.phase = Phase::Idle;
         self.record.live = false;
         self.record.process = None;
         self.record.shim = None;
         self.save();
+        self.report(kind);
     }
 
     fn removed(&mut self) {
         self.phase = Phase::Idle;
         let directory = self.host.directory(self.record.id());
-        match std::fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::error!(directory = %directory.display(), %error, "cannot delete a VM's files");
-            }
-            _ => {}
+        if let Err(error) = crate::disks::unless_missing(std::fs::remove_dir_all(&directory)) {
+            tracing::error!(directory = %directory.display(), %error, "cannot delete a VM's files");
         }
         self.host.leases.forget(self.record.id());
         self.report(VmEventKind::Removed);
@@ -541,20 +510,8 @@ impl Supervisor {
 
     // ---- What happens ----
 
-    fn launched(&mut self, outcome: Result<Box<Running>, LaunchError>) {
-        match outcome {
-            Ok(running) => self.set_running(running),
-            Err(error) => self.start_failed(chain(&error)),
-        }
-    }
-
-    fn start_failed(&mut self, reason: String) {
-        self.phase = Phase::Idle;
-        self.settle();
-        self.report(VmEventKind::Failed { reason });
-    }
-
-    fn set_running(&mut self, running: Box<Running>) {
+    /// Takes charge of a guest that was launched or adopted.
+    pub(crate) fn set_running(&mut self, running: Box<Running>) {
         self.record = running.record.clone();
         self.host.guests.insert(self.record.id(), &running.session.guest);
         self.report(VmEventKind::Started {
@@ -566,16 +523,9 @@ impl Supervisor {
         self.phase = Phase::Running(running);
     }
 
-    fn happened(&mut self, happening: Happening) {
-        match happening {
-            Happening::Lines(lines) => {
-                for line in lines {
-                    self.outbox.push_line(self.record.epoch(), self.record.incarnation(), line);
-                }
-            }
-            Happening::Agent(message) => self.heard(&message),
-            Happening::News(news) => self.on_news(news),
-            Happening::Noted | Happening::Ended(_) => {}
+    fn report_lines(&mut self, lines: Vec<String>) {
+        for line in lines {
+            self.outbox.push_line(self.record.epoch(), self.record.incarnation(), line);
         }
     }
 
@@ -614,7 +564,7 @@ impl Supervisor {
             }
             News::Output(output) => {
                 let lines = running.on_output(&output);
-                self.happened(Happening::Lines(lines));
+                self.report_lines(lines);
             }
             _ if self.ending.is_some() => {}
             News::Healthy => {

@@ -3,7 +3,7 @@
 use base::VmId;
 
 use crate::Vmm;
-use crate::process::ProcessIdentity;
+use crate::process::{ProcessIdentity, stat_field};
 use crate::record::Record;
 
 /// The kernel's USER_HZ is 100 everywhere.
@@ -36,12 +36,11 @@ impl Vmm {
 
 /// Fields are numbered as in proc_pid_stat(5).
 fn parse(process: &ProcessIdentity, stat: &str, lines: &str) -> Option<Usage> {
-    let field = |number: usize| stat.rsplit_once(')')?.1.split_whitespace().nth(number - 3)?.parse::<u64>().ok();
     let line =
         |name| lines.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
-    (field(22)? == process.start_ticks).then_some(Usage {
+    (stat_field(stat, 22)? == process.start_ticks).then_some(Usage {
         pid: process.pid,
-        cpu_ms: (field(14)? + field(15)?) * TICK_MS,
+        cpu_ms: (stat_field(stat, 14)? + stat_field(stat, 15)?) * TICK_MS,
         memory_bytes: line("VmRSS:")? << 10,
         read_bytes: line("read_bytes:"),
         written_bytes: line("write_bytes:"),

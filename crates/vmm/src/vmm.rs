@@ -18,7 +18,7 @@ use crate::confinement::{self, Confinement};
 use crate::detect::{DetectError, HypervisorCheck};
 use crate::error::{VmmError, chain};
 use crate::event::{AdoptedVm, Hypervisor, StartVm, VmEvent};
-use crate::image::{ImageError, ImageStore, Progress};
+use crate::image::ImageStore;
 use crate::launch::Host;
 use crate::leases::Leases;
 use crate::leftover::read_or_repair;
@@ -51,13 +51,9 @@ impl VmmConfig {
     /// Everything under `data_dir`, in `vms` and `images`.
     #[must_use]
     pub fn new(data_dir: &std::path::Path, node: &str) -> VmmConfig {
-        VmmConfig {
-            vms: data_dir.join("vms"),
-            images: data_dir.join("images"),
-            node: node.to_owned(),
-            kernel: None,
-            qemu: None,
-        }
+        let vms = data_dir.join("vms");
+        let images = data_dir.join("images");
+        VmmConfig { vms, images, node: node.to_owned(), kernel: None, qemu: None }
     }
 }
 
@@ -111,7 +107,7 @@ impl Vmm {
     /// # Errors
     /// Why this host cannot run VMs, and what to do about it.
     pub async fn detect(&self) -> Result<Hypervisor, DetectError> {
-        self.host.hypervisor().await.map(|(_, hypervisor)| hypervisor)
+        self.host.hypervisor().await
     }
 
     /// Says where the files of imported images come from. Only the first call counts.
@@ -124,19 +120,6 @@ impl Vmm {
         self.host.secrets.0.get_or_init(|| source);
     }
 
-    /// Builds an image before it is needed. `progress` is told what is being done.
-    ///
-    /// # Errors
-    /// What is missing, and what to do about it.
-    pub async fn prepare_image(
-        &self,
-        image: &str,
-        progress: impl Fn(&str) + Send + Sync + 'static,
-    ) -> Result<(), ImageError> {
-        let progress: Progress = Arc::new(progress);
-        self.host.images.ensure(image, progress).await.map(drop)
-    }
-
     /// Does in advance what the first start of a microVM would have to wait for.
     ///
     /// # Errors
@@ -144,7 +127,7 @@ impl Vmm {
     pub async fn warm_up(&self) -> Result<(), String> {
         self.host.tsc_khz().await;
         let progress = |what: &str| tracing::info!(what, "preparing to run VMs");
-        self.prepare_image(crate::IMAGE_MINIMAL, progress).await.map_err(|error| chain(&error))
+        self.host.images.ensure(crate::IMAGE_MINIMAL, Arc::new(progress)).await.map(drop).map_err(|error| chain(&error))
     }
 
     /// Starts a VM. Returns once the request is accepted; then comes `Started` (and `Ready`, once the guest agent
@@ -267,7 +250,7 @@ impl Vmm {
             return Ok(None);
         }
         let (requests, queue) = mpsc::channel(REQUEST_QUEUE);
-        let mut supervisor = Supervisor::new(Arc::clone(&self.host), record.clone(), true, self.events.clone(), queue);
+        let mut supervisor = Supervisor::new(Arc::clone(&self.host), record.clone(), true, self.events.clone());
         let mut taken = None;
         if record.live {
             match adopt(&self.host, &record).await {
@@ -275,13 +258,13 @@ impl Vmm {
                     let pid = running.process.pid();
                     let (epoch, incarnation) = (record.epoch(), record.incarnation());
                     taken = Some(AdoptedVm { id, name: record.name, epoch, incarnation, pid });
-                    supervisor.take_over(running);
+                    supervisor.set_running(running);
                 }
                 Ok(Found::Gone { detail }) => supervisor.report_lost(detail),
                 Err(error) => return Err(VmmError::Unknown { id, reason: chain(&error) }),
             }
         }
-        let task = tokio::spawn(supervisor.run());
+        let task = tokio::spawn(supervisor.run(queue));
         self.vms.lock().insert(id, Handle { requests, task });
         Ok(taken)
     }
@@ -303,8 +286,8 @@ impl Vmm {
         let record =
             known.unwrap_or_else(|| Record::new(spec.id, &spec.name, VmEpoch::default(), VmIncarnation::default()));
         let (requests, queue) = mpsc::channel(REQUEST_QUEUE);
-        let supervisor = Supervisor::new(Arc::clone(&self.host), record, ran, self.events.clone(), queue);
-        let task = tokio::spawn(supervisor.run());
+        let supervisor = Supervisor::new(Arc::clone(&self.host), record, ran, self.events.clone());
+        let task = tokio::spawn(supervisor.run(queue));
         vms.insert(spec.id, Handle { requests: requests.clone(), task });
         Ok(requests)
     }

@@ -22,7 +22,6 @@ pub(crate) const WRITE_OUT_MAX: Duration = Duration::from_secs(600);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastingDisks {
     pub(crate) volume: bool,
-    kept_root: bool,
     /// How long the program that writes to them may take to stop.
     pub(crate) grace: Duration,
 }
@@ -31,12 +30,9 @@ impl LastingDisks {
     /// Reads the directory of a VM. Returns `None` if its guest has no such disk.
     pub(crate) fn of(directory: &Path) -> Option<LastingDisks> {
         let setup = setup::load(directory)?;
-        let disks = LastingDisks {
-            volume: setup.volumes.iter().any(|volume| !volume.read_only),
-            kept_root: disks::has_kept_root(directory),
-            grace: Duration::from_millis(setup.stop_grace_ms),
-        };
-        (disks.volume || disks.kept_root).then_some(disks)
+        let volume = setup.volumes.iter().any(|volume| !volume.read_only);
+        let grace = Duration::from_millis(setup.stop_grace_ms);
+        (volume || disks::has_kept_root(directory)).then_some(LastingDisks { volume, grace })
     }
 }
 

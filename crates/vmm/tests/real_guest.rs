@@ -76,7 +76,7 @@ impl Host {
         self.wait("Started", wanted).await.1
     }
 
-    async fn ready(&mut self) -> vmm::AgentInfo {
+    async fn ready(&mut self) -> wire::agent::AgentHello {
         let wanted = |kind: &VmEventKind| match kind {
             VmEventKind::Ready { agent } => Some(agent.clone()),
             _ => None,

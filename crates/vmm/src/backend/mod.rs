@@ -1,15 +1,11 @@
-//! Hypervisors behind one trait. A backend knows how to find its program, start it and control it. Supervising the
-//! process is the job of [`crate::supervisor`].
+//! Finds the hypervisor, starts it and controls it. Supervising the process is the job of [`crate::supervisor`].
 
-mod qemu;
+pub(crate) mod qemu;
 pub(crate) mod qemu_disks;
 pub(crate) mod qmp;
 
-use std::future::Future;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::pin::Pin;
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use compute::VmOptions;
@@ -17,9 +13,7 @@ use rustix::fs::{Mode, OFlags};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::detect::DetectError;
 use crate::disks::Disk;
-use crate::event::Hypervisor;
 use crate::image::BootFiles;
 
 /// Files that a hypervisor creates in its working directory.
@@ -70,18 +64,23 @@ pub(crate) enum ControlEvent {
     Closed { reason: String },
 }
 
-/// A command for the hypervisor.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// A command for the hypervisor, with its name in QMP.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::AsRefStr)]
 pub(crate) enum ControlCommand {
     /// Run the machine, which starts paused.
+    #[strum(serialize = "cont")]
     Resume,
     /// Press the power button.
+    #[strum(serialize = "system_powerdown")]
     PowerDown,
     /// Exit.
+    #[strum(serialize = "quit")]
     Quit,
     /// Query the machine's status.
+    #[strum(serialize = "query-status")]
     Status,
     /// Query how many writes, discards and flushes its disks have completed.
+    #[strum(serialize = "query-blockstats")]
     CountWrites,
 }
 
@@ -111,14 +110,16 @@ pub(crate) struct Control {
 }
 
 impl Control {
+    /// Opens the control interface of the hypervisor that runs in `directory`.
+    pub(crate) async fn connect(directory: &Path) -> io::Result<Control> {
+        qmp::connect(connect_socket(directory, CONTROL_SOCKET).await?).await
+    }
+
     /// Sends `command` and waits for the hypervisor's answer.
     pub(crate) async fn call(&self, command: ControlCommand) -> ControlAnswer {
         let (answer, answers) = oneshot::channel();
-        if self.commands.send((command, answer)).await.is_err() {
-            return Err(ControlError::Closed);
-        }
-        let answer = tokio::time::timeout(ANSWER_WITHIN, answers).await;
-        let answer = answer.map_err(|_| ControlError::Timeout)?;
+        self.commands.send((command, answer)).await.map_err(|_| ControlError::Closed)?;
+        let answer = tokio::time::timeout(ANSWER_WITHIN, answers).await.map_err(|_| ControlError::Timeout)?;
         answer.unwrap_or(Err(ControlError::Unanswered))
     }
 
@@ -154,33 +155,6 @@ impl Control {
         }
         answers
     }
-}
-
-pub(crate) type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Control>> + Send + 'a>>;
-
-/// One kind of hypervisor.
-pub(crate) trait Backend: Send + Sync {
-    /// Its name in records and reports.
-    fn kind(&self) -> &'static str;
-    /// The program that would be used: `path`, or the one found in PATH.
-    fn program(&self, path: Option<&Path>) -> Option<PathBuf>;
-    /// Tests whether it can run VMs on this host. Blocks for up to two seconds.
-    ///
-    /// # Errors
-    /// What is missing and how to install it.
-    fn detect(&self, path: Option<&Path>) -> Result<Hypervisor, DetectError>;
-    /// The command that runs `guest`, paused until [`ControlCommand::Resume`].
-    fn command(&self, hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command;
-    /// Opens the control interface of the hypervisor that runs in `directory`.
-    fn connect<'a>(&self, directory: &'a Path) -> Connecting<'a>;
-}
-
-/// Every backend, the preferred one first.
-pub(crate) static ALL: [&'static dyn Backend; 1] = [&qemu::Qemu];
-
-/// The backend of that name.
-pub(crate) fn by_kind(kind: &str) -> Option<&'static dyn Backend> {
-    ALL.into_iter().find(|backend| backend.kind() == kind)
 }
 
 /// Connects to the socket `name` in `directory`, however long the directory's path is: a socket address holds 108

@@ -16,13 +16,14 @@ use std::process::{Command, Stdio};
 use wire::agent::AGENT_PORT_NAME;
 
 use super::qemu_disks::{self, Machine};
-use super::{AGENT_SOCKET, Backend, CONSOLE_SOCKET, CONTROL_SOCKET, Connecting, Guest, PID_FILE, connect_socket, qmp};
+use super::{AGENT_SOCKET, CONSOLE_SOCKET, CONTROL_SOCKET, Guest, PID_FILE};
 use crate::detect::DetectError;
 use crate::event::{Accelerator, Hypervisor};
 use crate::kvm;
 use crate::shim::{CONSOLE_FD, NETWORK_FD};
 
-const KIND: &str = "qemu";
+/// QEMU's name in records and reports.
+pub(crate) const KIND: &str = "qemu";
 const PROGRAM: &str = "qemu-system-x86_64";
 const MACHINE: &str = "microvm";
 /// The first QEMU that knows `-action panic=exit-failure`.
@@ -33,52 +34,45 @@ const VERSION_RUN_WITH: (u32, u32) = (9, 1);
 /// How much of an error message of QEMU is quoted.
 const SAID_CHARS_MAX: usize = 200;
 
-/// QEMU for guests of this host's architecture.
-pub(crate) struct Qemu;
+/// The program that would be used: `path`, or the one found in PATH.
+pub(crate) fn program(path: Option<&Path>) -> Option<PathBuf> {
+    path.map(Path::to_owned).or_else(|| find_program(PROGRAM))
+}
 
-impl Backend for Qemu {
-    fn kind(&self) -> &'static str {
-        KIND
+/// Tests whether QEMU can run VMs on this host. Blocks for up to two seconds.
+///
+/// # Errors
+/// What is missing and how to install it.
+pub(crate) fn detect(path: Option<&Path>) -> Result<Hypervisor, DetectError> {
+    if !cfg!(target_arch = "x86_64") {
+        return Err(DetectError::Architecture);
     }
+    let path = program(path).ok_or(DetectError::NotInstalled)?;
+    let Some(version) = parse_version(&ask(&path, &["--version"])?) else {
+        return Err(DetectError::NotQemu { path });
+    };
+    if release(&version) < VERSION_MIN {
+        return Err(DetectError::TooOld { path, version, min: VERSION_MIN });
+    }
+    if !ask(&path, &["-M", "help"])?.lines().any(|line| line.split_whitespace().next() == Some(MACHINE)) {
+        return Err(DetectError::NoMachineType { path, machine: MACHINE });
+    }
+    let (accelerator, accelerator_reason) = match kvm::self_test() {
+        Ok(took) => (Accelerator::Kvm, format!("the KVM self-test took {took:.1?}")),
+        Err(reason) => (Accelerator::Tcg, reason.to_string()),
+    };
+    let has_sandbox = ask(&path, &["-sandbox", "on", "--version"]).is_ok();
+    Ok(Hypervisor { kind: KIND, path, version, accelerator, accelerator_reason, has_sandbox })
+}
 
-    fn program(&self, path: Option<&Path>) -> Option<PathBuf> {
-        path.map(Path::to_owned).or_else(|| find_program(PROGRAM))
+/// The command that runs `guest`, paused until [`ControlCommand::Resume`](super::ControlCommand::Resume).
+pub(crate) fn command(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command {
+    let mut command = Command::new(&hypervisor.path);
+    command.args(arguments(hypervisor.accelerator, guest)).current_dir(guest.directory).stdin(Stdio::null());
+    if guest.options.is_some() {
+        command.args(confinement(&hypervisor.version, hypervisor.has_sandbox, guest.user));
     }
-
-    fn detect(&self, path: Option<&Path>) -> Result<Hypervisor, DetectError> {
-        if !cfg!(target_arch = "x86_64") {
-            return Err(DetectError::Architecture);
-        }
-        let path = self.program(path).ok_or(DetectError::NotInstalled)?;
-        let Some(version) = parse_version(&ask(&path, &["--version"])?) else {
-            return Err(DetectError::NotQemu { path });
-        };
-        if release(&version) < VERSION_MIN {
-            return Err(DetectError::TooOld { path, version, min: VERSION_MIN });
-        }
-        if !ask(&path, &["-M", "help"])?.lines().any(|line| line.split_whitespace().next() == Some(MACHINE)) {
-            return Err(DetectError::NoMachineType { path, machine: MACHINE });
-        }
-        let (accelerator, accelerator_reason) = match kvm::self_test() {
-            Ok(took) => (Accelerator::Kvm, format!("the KVM self-test took {took:.1?}")),
-            Err(reason) => (Accelerator::Tcg, reason.to_string()),
-        };
-        let has_sandbox = ask(&path, &["-sandbox", "on", "--version"]).is_ok();
-        Ok(Hypervisor { kind: KIND, path, version, accelerator, accelerator_reason, has_sandbox })
-    }
-
-    fn command(&self, hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command {
-        let mut command = Command::new(&hypervisor.path);
-        command.args(arguments(hypervisor.accelerator, guest)).current_dir(guest.directory).stdin(Stdio::null());
-        if guest.options.is_some() {
-            command.args(confinement(&hypervisor.version, hypervisor.has_sandbox, guest.user));
-        }
-        command
-    }
-
-    fn connect<'a>(&self, directory: &'a Path) -> Connecting<'a> {
-        Box::pin(async move { qmp::connect(connect_socket(directory, CONTROL_SOCKET).await?).await })
-    }
+    command
 }
 
 fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
@@ -94,30 +88,22 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
         None => (accelerator.to_string(), socket("console", CONSOLE_SOCKET)),
         Some(_) => (bounded(accelerator, machine).to_owned(), format!("socket,id=console,fd={CONSOLE_FD}")),
     };
-    let text = [
-        ["-nodefaults", "-no-user-config"].map(str::to_owned).to_vec(),
-        ["-display", "none", "-S"].map(str::to_owned).to_vec(),
-        vec!["-name".into(), guest.token.into(), "-pidfile".into(), PID_FILE.into()],
-        machine.arguments(),
-        vec!["-accel".into(), accel, "-cpu".into(), cpu.into()],
-        vec!["-smp".into(), guest.cpus.to_string(), "-m".into(), guest.memory_mib.to_string()],
-        vec!["-device".into(), "pvpanic".into(), "-action".into(), "panic=exit-failure".into()],
-        vec![
-            "-chardev".into(),
-            socket("control", CONTROL_SOCKET),
-            "-mon".into(),
-            "chardev=control,mode=control".into(),
-        ],
-        vec!["-chardev".into(), console, "-serial".into(), "chardev:console".into()],
-        vec!["-chardev".into(), socket("agent", AGENT_SOCKET), "-device".into(), machine.virtio("serial")],
-        vec!["-device".into(), format!("virtserialport,chardev=agent,name={AGENT_PORT_NAME}")],
-    ];
-    let mut arguments: Vec<OsString> = text.into_iter().flatten().map(OsString::from).collect();
+    let mut arguments = Vec::new();
+    let mut add = |words: &[&str]| arguments.extend(words.iter().map(OsString::from));
+    add(&["-nodefaults", "-no-user-config", "-display", "none", "-S"]);
+    add(&["-name", guest.token, "-pidfile", PID_FILE]);
+    add(&machine.arguments());
+    add(&["-accel", &accel, "-cpu", cpu]);
+    add(&["-smp", &guest.cpus.to_string(), "-m", &guest.memory_mib.to_string()]);
+    add(&["-device", "pvpanic", "-action", "panic=exit-failure"]);
+    add(&["-chardev", &socket("control", CONTROL_SOCKET), "-mon", "chardev=control,mode=control"]);
+    add(&["-chardev", &console, "-serial", "chardev:console"]);
+    add(&["-chardev", &socket("agent", AGENT_SOCKET), "-device", &machine.virtio("serial")]);
+    add(&["-device", &format!("virtserialport,chardev=agent,name={AGENT_PORT_NAME}")]);
     if let Some(options) = guest.options {
-        let network = format!("socket,id=network,fd={NETWORK_FD}");
-        let interface = format!("{},netdev=network,mac={}", machine.virtio("net"), guestnet::GUEST_MAC);
-        let devices = ["-netdev", &network, "-device", &interface, "-device", &machine.virtio("rng")];
-        arguments.extend(devices.map(OsString::from));
+        add(&["-netdev", &format!("socket,id=network,fd={NETWORK_FD}")]);
+        add(&["-device", &format!("{},netdev=network,mac={}", machine.virtio("net"), guestnet::GUEST_MAC)]);
+        add(&["-device", &machine.virtio("rng")]);
         arguments.extend(qemu_disks::arguments(machine, guest.disks, &options.limits));
     }
     if let Some(boot) = guest.boot {
@@ -250,7 +236,7 @@ mod tests {
         let debian = "QEMU emulator version 7.2.22 (Debian 1:7.2+dfsg-7+deb12u18+b3)\nCopyright";
         assert_eq!(parse_version(debian).as_deref(), Some("7.2.22"));
         assert_eq!(parse_version("sleep (GNU coreutils) 9.1"), None);
-        let refusal = |path: &str| Qemu.detect(Some(Path::new(path))).unwrap_err().to_string();
+        let refusal = |path: &str| detect(Some(Path::new(path))).unwrap_err().to_string();
         assert_eq!(refusal("/bin/true"), "/bin/true is not QEMU: install qemu-system-x86");
         assert!(refusal("/no/such/qemu").starts_with("cannot run /no/such/qemu: "));
     }
@@ -271,7 +257,7 @@ mod tests {
     #[test]
     fn a_qemu_that_cannot_run_vms_is_refused_with_what_to_install() {
         let directory = tempfile::tempdir().unwrap();
-        let detect = |version, machine| Qemu.detect(Some(&pretender(directory.path(), version, machine)));
+        let detect = |version, machine| detect(Some(&pretender(directory.path(), version, machine)));
         for old in ["2.11.1", "6.2.0", "7.0.0"] {
             let reason = detect(old, MACHINE).unwrap_err().to_string();
             assert!(reason.ends_with("VMs need 7.1 or newer: upgrade qemu-system-x86"), "{reason}");

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use compute::{HostLimits, ImageKind, VmOptions};
 
-use crate::disks::{Disk, Format};
+use crate::disks::Disk;
 
 /// A second monitor, through which QEMU is handed the files that it copies volumes to.
 pub(crate) const DISKS_SOCKET: &str = "disks.sock";
@@ -29,7 +29,7 @@ impl Machine {
         }
     }
 
-    pub(crate) fn arguments(self) -> Vec<String> {
+    pub(crate) fn arguments(self) -> Vec<&'static str> {
         let line = match self {
             Machine::Micro => "-M microvm -no-reboot",
             // It reboots in place: some Ubuntu images do so to find a way to boot. Some GRUBs need a display adapter.
@@ -39,7 +39,7 @@ impl Machine {
                  -global ICH9-LPC.disable_s3=1 -global ICH9-LPC.disable_s4=1 -global virtio-net-pci.romfile="
             }
         };
-        line.split(' ').map(str::to_owned).collect()
+        line.split(' ').collect()
     }
 
     /// The name of a virtio device, such as `net`, on this machine's bus.
@@ -74,12 +74,8 @@ pub(crate) fn arguments(machine: Machine, disks: &[Disk], limits: &HostLimits) -
 }
 
 fn drive(disk: &Disk, limits: &HostLimits) -> OsString {
-    let format = match disk.format {
-        Format::Raw => "raw",
-        Format::Qcow2 => "qcow2",
-    };
     // With `auto-read-only`, QEMU would open files again later, when it has given up the right to.
-    let mut text = format!("if=none,id={},format={format},auto-read-only=off", disk.serial);
+    let mut text = format!("if=none,id={},format={},auto-read-only=off", disk.serial, disk.format);
     text += if disk.read_only { ",readonly=on" } else { ",discard=unmap,werror=enospc" };
     if disk.ephemeral {
         text += ",cache=unsafe";
@@ -110,6 +106,7 @@ fn escaped(path: &Path) -> OsString {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disks::Format;
 
     #[test]
     fn formats_are_named_and_paths_add_no_options() {

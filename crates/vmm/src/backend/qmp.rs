@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{CONTROL_QUEUE, Control, ControlAnswer, ControlCommand, ControlError, ControlEvent};
@@ -78,13 +79,13 @@ fn meaning(name: &str, data: &Value) -> Option<ControlEvent> {
 }
 
 /// Lines of a stream, bounded.
-pub(crate) struct Lines<R> {
-    stream: R,
+pub(crate) struct Lines {
+    stream: OwnedReadHalf,
     buffer: Vec<u8>,
 }
 
-impl<R: tokio::io::AsyncRead + Unpin> Lines<R> {
-    pub(crate) fn new(stream: R) -> Lines<R> {
+impl Lines {
+    pub(crate) fn new(stream: OwnedReadHalf) -> Lines {
         Lines { stream, buffer: Vec::new() }
     }
 
@@ -135,10 +136,7 @@ pub(crate) async fn connect(stream: UnixStream) -> io::Result<Control> {
     Ok(Control { commands, events })
 }
 
-async fn expect<R: tokio::io::AsyncRead + Unpin>(
-    lines: &mut Lines<R>,
-    wanted: impl Fn(&Message) -> bool,
-) -> io::Result<()> {
+async fn expect(lines: &mut Lines, wanted: impl Fn(&Message) -> bool) -> io::Result<()> {
     loop {
         match lines.next().await? {
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -149,18 +147,12 @@ async fn expect<R: tokio::io::AsyncRead + Unpin>(
     }
 }
 
-type CommandQueue = mpsc::Receiver<(ControlCommand, oneshot::Sender<ControlAnswer>)>;
-
-async fn serve<R, W>(
-    mut lines: Lines<R>,
-    mut writer: W,
-    mut commands: CommandQueue,
+async fn serve(
+    mut lines: Lines,
+    mut writer: OwnedWriteHalf,
+    mut commands: mpsc::Receiver<(ControlCommand, oneshot::Sender<ControlAnswer>)>,
     events: &mpsc::Sender<ControlEvent>,
-) -> io::Result<()>
-where
-    R: tokio::io::AsyncRead + Unpin,
-    W: tokio::io::AsyncWrite + Unpin,
-{
+) -> io::Result<()> {
     let mut pending: BTreeMap<u64, oneshot::Sender<ControlAnswer>> = BTreeMap::new();
     let mut last_id = 0;
     loop {
@@ -187,7 +179,7 @@ where
                 }
                 last_id += 1;
                 pending.insert(last_id, reply);
-                let line = json!({ "execute": execute(command), "id": last_id });
+                let line = json!({ "execute": command.as_ref(), "id": last_id });
                 writer.write_all(format!("{line}\n").as_bytes()).await?;
             }
         }
@@ -205,16 +197,6 @@ fn result(value: &Value) -> String {
 fn answer(pending: &mut BTreeMap<u64, oneshot::Sender<ControlAnswer>>, id: Option<u64>, answer: ControlAnswer) {
     if let Some(reply) = id.and_then(|id| pending.remove(&id)) {
         let _ = reply.send(answer);
-    }
-}
-
-fn execute(command: ControlCommand) -> &'static str {
-    match command {
-        ControlCommand::Resume => "cont",
-        ControlCommand::PowerDown => "system_powerdown",
-        ControlCommand::Quit => "quit",
-        ControlCommand::Status => "query-status",
-        ControlCommand::CountWrites => "query-blockstats",
     }
 }
 

@@ -160,9 +160,7 @@ pub(crate) fn limit(
 /// Removes a VM's cgroup after its processes have ended.
 pub(crate) fn remove(cgroup: Option<&Path>) {
     for path in cgroup.into_iter().flat_map(|path| [path.join(SHIM), path.join(GUEST), path.to_owned()]) {
-        if let Err(error) = std::fs::remove_dir(&path)
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = crate::disks::unless_missing(std::fs::remove_dir(&path)) {
             tracing::warn!(path = %path.display(), %error, "cannot remove the cgroup of a VM");
         }
     }
@@ -204,11 +202,7 @@ fn lists(file: &Path, word: &str) -> bool {
 }
 
 fn write(file: &Path, value: &str) -> Result<(), CgroupError> {
-    std::fs::write(file, value).map_err(|error| CgroupError::Write {
-        file: file.to_owned(),
-        value: value.to_owned(),
-        error,
-    })
+    std::fs::write(file, value).map_err(|error| CgroupError::Write { file: file.into(), value: value.into(), error })
 }
 
 #[cfg(test)]

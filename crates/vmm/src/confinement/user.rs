@@ -10,21 +10,31 @@ const FIRST_ID: u32 = 0x7000_0000;
 /// For containers, which rarely have more than 65,536 ids.
 const NOBODY: u32 = 65_534;
 
+/// Why a VM runs as the node's user.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum UserError {
+    #[error("it shares user {0} with the node; only root can give it another")]
+    NotRoot(u32),
+    #[error("it runs as root: the node needs CAP_SETUID, CAP_SETGID, CAP_KILL and CAP_SYS_PTRACE")]
+    MissingCapabilities,
+    #[error("it runs as root of a user namespace that has no other user")]
+    NoOtherUser,
+}
+
 /// The user and group id for the VM of this shim, or why it stays the node's.
-pub(crate) fn choose(shim_pid: u32) -> Result<u32, String> {
+pub(crate) fn choose(shim_pid: u32) -> Result<u32, UserError> {
     if !geteuid().is_root() {
-        return Err(format!("it shares user {} with the node; only root can give it another", geteuid().as_raw()));
+        return Err(UserError::NotRoot(geteuid().as_raw()));
     }
     // The last two are needed to end the processes, and to recognize them after a restart.
     let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL | CapabilitySet::SYS_PTRACE;
     if !thread::capabilities(None).is_ok_and(|sets| sets.effective.contains(needed)) {
-        return Err("it runs as root: the node needs CAP_SETUID, CAP_SETGID, CAP_KILL and CAP_SYS_PTRACE".to_owned());
+        return Err(UserError::MissingCapabilities);
     }
     // A kernel without user namespaces has no maps, and every id.
     let maps = ["uid_map", "gid_map"].map(|name| std::fs::read_to_string(format!("/proc/self/{name}")));
     let exists = |id: &u32| maps.iter().flatten().all(|map| is_mapped(map, *id));
-    let id = [FIRST_ID + shim_pid, NOBODY].into_iter().find(exists);
-    id.ok_or_else(|| "it runs as root of a user namespace that has no other user".to_owned())
+    [FIRST_ID + shim_pid, NOBODY].into_iter().find(exists).ok_or(UserError::NoOtherUser)
 }
 
 /// Each line of a map has the first id inside, the first id outside, and a count: user_namespaces(7).

@@ -36,7 +36,7 @@ pub(super) fn check_space(path: &Path, bytes: u64) -> io::Result<()> {
 }
 
 /// Counts a missing file as success.
-pub(super) fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
+pub(crate) fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         outcome => outcome,

@@ -4,13 +4,14 @@
 //! detached. So the guest waits only for the last writes, however large the volume is. A guest that does not cooperate gets
 //! a copy as a power cut would leave it.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 use base::VmId;
+use guest_protocol::{Answer, Refusal, Request};
 use serde_json::{Value, json};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
@@ -75,7 +76,7 @@ impl<'a> Writer<'a> {
         let bytes = bytes.max(disk.metadata()?.len());
         self.monitor.execute("block_resize", json!({ "device": self.device(), "size": bytes })).await?;
         files::sync(disk).await?;
-        if let Err(refusal) = async { self.vmm.guest(self.vm)?.grow(self.index, bytes).await }.await {
+        if let Err(refusal) = self.call_guest(Request::Grow { volume: self.index, bytes }).await {
             tracing::warn!(vm = %self.vm, reason = refusal.message, "the volume's file system grows at the next start");
         }
         Ok(())
@@ -111,12 +112,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns when the mirror has caught up, or the guest writes so fast that it will not.
-    async fn first_pass(
-        &mut self,
-        target: &Path,
-        source: &std::fs::Metadata,
-        progress: &CopyProgress,
-    ) -> io::Result<()> {
+    async fn first_pass(&mut self, target: &Path, source: &Metadata, progress: &CopyProgress) -> io::Result<()> {
         loop {
             let job = self.state().await?;
             let overtaken = job["current-progress"].as_u64() > Some(source.len() + source.blocks() * 512);
@@ -132,7 +128,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn finish_frozen(&mut self) -> io::Result<()> {
-        let frozen = async { self.vmm.guest(self.vm)?.freeze(self.index, FROZEN_MAX).await }.await;
+        let limit_ms = FROZEN_MAX.as_millis() as u64;
+        let frozen = self.call_guest(Request::Freeze { volume: self.index, limit_ms }).await;
         let detach = async {
             self.reach("ready").await?;
             // For a mirror that is ready, this copies what is left and keeps the guest on its own file.
@@ -140,7 +137,7 @@ impl<'a> Writer<'a> {
             self.reach("concluded").await
         };
         let outcome = timeout(STEP_WITHIN, detach).await;
-        let thawed = async { self.vmm.guest(self.vm)?.thaw(self.index).await }.await;
+        let thawed = self.call_guest(Request::Thaw { volume: self.index }).await;
         if let Err(refusal) = frozen.and(thawed) {
             tracing::warn!(vm = %self.vm, reason = refusal.message, "the copy lacks what the guest had not synced");
         }
@@ -172,6 +169,10 @@ impl<'a> Writer<'a> {
             Some(error) => Err(said(error)),
             None => Ok(job.clone()),
         }
+    }
+
+    async fn call_guest(&self, request: Request) -> Result<Answer, Refusal> {
+        self.vmm.guest(self.vm)?.call(request).await
     }
 
     fn device(&self) -> String {

@@ -25,7 +25,7 @@ use self::store::Reservation;
 pub(crate) use self::store::VolumeStore;
 use crate::event::StartVm;
 use crate::launch::Host;
-pub(crate) use files::find_tool;
+pub(crate) use files::{find_tool, unless_missing};
 
 /// Which disk of a guest could not be made ready.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,8 @@ pub(crate) enum DiskError {
 }
 
 /// How a file holds a disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Format {
     Raw,
     Qcow2,

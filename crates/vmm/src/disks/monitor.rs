@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::unix::OwnedWriteHalf;
 
 use super::files;
 use crate::backend::connect_socket;
@@ -23,7 +23,7 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 /// QEMU serves one at a time.
 pub(super) struct Monitor {
-    lines: Lines<OwnedReadHalf>,
+    lines: Lines,
     writer: OwnedWriteHalf,
     last_id: u64,
 }

@@ -61,10 +61,8 @@ impl Calls {
     /// False if nobody asked for it.
     pub(crate) fn on_answer(&self, answer: Numbered<Result<Answer, Refusal>>) -> bool {
         let body = answer.body.map_err(|Refusal { code, message }| {
-            Refusal::new(
-                if GUEST_CODES.contains(&code) { code } else { ErrorCode::FailedPrecondition },
-                printable(&message),
-            )
+            let code = if GUEST_CODES.contains(&code) { code } else { ErrorCode::FailedPrecondition };
+            Refusal::new(code, printable(&message))
         });
         self.pending.lock().waiting.remove(&answer.number).is_some_and(|reply| reply.send(body).is_ok())
     }

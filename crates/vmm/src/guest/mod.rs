@@ -10,7 +10,6 @@ mod terminal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use base::{ErrorCode, VmId};
 use guest_protocol::{Action, Answer, Refusal, Request};
@@ -34,26 +33,15 @@ pub struct Guest {
 }
 
 impl Guest {
+    pub(crate) fn new(console: Terminal, calls: Calls) -> Arc<Guest> {
+        Arc::new(Guest { console, calls, ready: false.into(), outdated: false.into(), agentless: false.into() })
+    }
+
     pub async fn command(&self, id: String, action: Action) -> Result<Answer, Refusal> {
         self.call(Request::Command { id, action }).await
     }
 
-    /// Writes out a volume's file system and blocks changes to it, for at most `limit`.
-    pub async fn freeze(&self, volume: u32, limit: Duration) -> Result<(), Refusal> {
-        self.call(Request::Freeze { volume, limit_ms: limit.as_millis() as u64 }).await.map(drop)
-    }
-
-    /// Fails if the limit had passed.
-    pub async fn thaw(&self, volume: u32) -> Result<(), Refusal> {
-        self.call(Request::Thaw { volume }).await.map(drop)
-    }
-
-    /// Grows a volume's file system, after its disk has grown to `bytes`.
-    pub async fn grow(&self, volume: u32, bytes: u64) -> Result<(), Refusal> {
-        self.call(Request::Grow { volume, bytes }).await.map(drop)
-    }
-
-    async fn call(&self, request: Request) -> Result<Answer, Refusal> {
+    pub(crate) async fn call(&self, request: Request) -> Result<Answer, Refusal> {
         let (code, message) = if self.ready.load(Ordering::SeqCst) {
             return self.calls.call(request).await;
         } else if self.outdated.load(Ordering::SeqCst) {

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use wire::agent::AgentHello;
 
-use super::{Calls, Guest, Secrets, Terminal, clock, setup};
+use super::{Guest, Secrets, clock, setup};
 use crate::agent::printable;
 use crate::console::pause_after;
 
@@ -51,18 +51,11 @@ struct Follower {
 impl Session {
     pub(crate) fn start(
         directory: &Path,
-        calls: Calls,
-        console: Terminal,
+        guest: Arc<Guest>,
         paused: watch::Receiver<bool>,
         secrets: Secrets,
     ) -> Session {
-        let guest = Arc::new(Guest {
-            console,
-            calls: calls.clone(),
-            ready: false.into(),
-            outdated: false.into(),
-            agentless: false.into(),
-        });
+        let calls = guest.calls.clone();
         let setup = setup::load(directory);
         let root = setup.as_ref().map(|setup| setup.root);
         let has_health_check = setup.as_ref().is_some_and(|setup| setup.health.is_some());

@@ -60,6 +60,9 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     let signal = program.stop_signal.as_deref().unwrap_or(&image.stop_signal);
     let stop_signal = signal_number(if signal.is_empty() { "TERM" } else { signal })
         .ok_or_else(|| LaunchError::UnknownSignal(signal.to_owned()))?;
+    let arguments = arguments(&program, &image);
+    let mounts = &options.disks.volumes;
+    let files = program.files.into_iter().map(|file| File { path: file.path, mode: file.mode, content: file.content });
     Ok(Setup {
         hostname: name.clone(),
         root: match options.image.as_ref().map(|image| image.kind) {
@@ -67,23 +70,14 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
             Some(ImageKind::Container) => Root::Overlay,
             Some(ImageKind::System) => Root::System,
         },
-        volumes: options
-            .disks
-            .volumes
-            .iter()
-            .map(|mount| Volume { path: mount.path.clone(), read_only: mount.read_only })
-            .collect(),
+        volumes: mounts.iter().map(|mount| Volume { path: mount.path.clone(), read_only: mount.read_only }).collect(),
         program: Process {
-            arguments: arguments(&program, &image),
+            arguments,
             env: [vec![format!("HOSTNAME={name}")], image.env, program.env, identity].concat(),
             user: program.user.unwrap_or(image.user),
             workdir: program.workdir.unwrap_or(image.workdir),
         },
-        files: program
-            .files
-            .into_iter()
-            .map(|file| File { path: file.path, mode: file.mode, content: file.content })
-            .collect(),
+        files: files.collect(),
         secrets: program.secrets.map(|secrets| {
             secrets.into_iter().map(|it| Secret { name: it.name, variable: it.variable, value: Vec::new() }).collect()
         }),

@@ -5,6 +5,8 @@
 
 use std::io::Read;
 
+use super::elf::{self, number_at};
+
 const SETUP_SECTORS_AT: usize = 0x1f1;
 const BOOT_FLAG_AT: usize = 0x1fe;
 const HEADER_MAGIC_AT: usize = 0x202;
@@ -13,7 +15,7 @@ const KERNEL_VERSION_AT: usize = 0x20e;
 const PAYLOAD_OFFSET_AT: usize = 0x248;
 const PAYLOAD_LENGTH_AT: usize = 0x24c;
 /// The first boot protocol that says where the payload is.
-const VERSION_WITH_PAYLOAD: u16 = 0x0208;
+const VERSION_WITH_PAYLOAD: usize = 0x0208;
 const SECTOR_BYTES: usize = 512;
 
 const LZ4_LEGACY_MAGIC: [u8; 4] = 0x184C_2102u32.to_le_bytes();
@@ -26,12 +28,8 @@ const LZ4_BLOCK_BYTES_MAX: usize = 8 << 20;
 const SIZE_SUFFIX_BYTES: usize = 4;
 const VMLINUX_BYTES_MAX: usize = 512 << 20;
 
-const ELF_MAGIC: &[u8] = b"\x7fELF";
 const ELF_MACHINE_AT: usize = 18;
-#[cfg(target_arch = "x86_64")]
-const ELF_MACHINE: u16 = 62;
-#[cfg(not(target_arch = "x86_64"))]
-const ELF_MACHINE: u16 = 183;
+const ELF_MACHINE: u16 = if cfg!(target_arch = "x86_64") { 62 } else { 183 };
 
 /// Why bytes are no kernel.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,10 +49,10 @@ pub(crate) const HEADER_BYTES: usize = 1 << 10;
 
 /// Whether a file that begins with `header` is a kernel for this machine.
 pub(crate) fn check_header(header: &[u8]) -> Result<(), BzImageError> {
-    if header.starts_with(ELF_MAGIC) {
+    if header.starts_with(elf::MAGIC) {
         return check_machine(header);
     }
-    let is_bzimage = u16_at(header, BOOT_FLAG_AT) == Some(0xaa55)
+    let is_bzimage = number_at(header, BOOT_FLAG_AT, 2) == Some(0xaa55)
         && header.get(HEADER_MAGIC_AT..HEADER_MAGIC_AT + 4) == Some(b"HdrS".as_slice());
     if is_bzimage { Ok(()) } else { Err(BzImageError::NotAKernel) }
 }
@@ -62,7 +60,7 @@ pub(crate) fn check_header(header: &[u8]) -> Result<(), BzImageError> {
 /// The release that a bzImage names in its first sectors, such as `6.1.0-59-amd64`.
 pub(crate) fn release(setup: &[u8]) -> Option<&str> {
     setup.get(HEADER_MAGIC_AT..)?.strip_prefix(b"HdrS")?;
-    let at = usize::from(u16_at(setup, KERNEL_VERSION_AT).filter(|at| *at != 0)?) + SECTOR_BYTES;
+    let at = number_at(setup, KERNEL_VERSION_AT, 2).filter(|at| *at != 0)? + SECTOR_BYTES;
     let word = setup.get(at..)?.split(|byte| b" \0".contains(byte)).next()?;
     str::from_utf8(word).ok().filter(|word| !word.is_empty())
 }
@@ -70,10 +68,10 @@ pub(crate) fn release(setup: &[u8]) -> Option<&str> {
 /// The vmlinux in `kernel`. None if `kernel` boots as it is: a vmlinux, or a bzImage with another kind of compression.
 pub(crate) fn unpack(kernel: &[u8]) -> Result<Option<Vec<u8>>, BzImageError> {
     check_header(kernel)?;
-    if kernel.starts_with(ELF_MAGIC) {
+    if kernel.starts_with(elf::MAGIC) {
         return Ok(None);
     }
-    if u16_at(kernel, VERSION_AT).ok_or(BzImageError::Truncated)? < VERSION_WITH_PAYLOAD {
+    if number_at(kernel, VERSION_AT, 2).ok_or(BzImageError::Truncated)? < VERSION_WITH_PAYLOAD {
         return Ok(None);
     }
     let payload = payload(kernel).ok_or(BzImageError::Truncated)?;
@@ -84,7 +82,7 @@ pub(crate) fn unpack(kernel: &[u8]) -> Result<Option<Vec<u8>>, BzImageError> {
     let Some(packed) = payload.strip_prefix(&LZ4_LEGACY_MAGIC) else { return Ok(None) };
     let (blocks, size) = packed.split_last_chunk::<SIZE_SUFFIX_BYTES>().ok_or(BzImageError::Truncated)?;
     let vmlinux = unpack_blocks(blocks, u32::from_le_bytes(*size) as usize)?;
-    if !vmlinux.starts_with(ELF_MAGIC) {
+    if !vmlinux.starts_with(elf::MAGIC) {
         return Err(BzImageError::Damaged("what is packed is not an ELF file".into()));
     }
     check_machine(&vmlinux)?;
@@ -97,8 +95,8 @@ fn payload(kernel: &[u8]) -> Option<&[u8]> {
         0 => 4,
         sectors => usize::from(sectors),
     };
-    let begin = (setup_sectors + 1) * SECTOR_BYTES + u32_at(kernel, PAYLOAD_OFFSET_AT)?;
-    kernel.get(begin..begin.checked_add(u32_at(kernel, PAYLOAD_LENGTH_AT)?)?)
+    let begin = (setup_sectors + 1) * SECTOR_BYTES + number_at(kernel, PAYLOAD_OFFSET_AT, 4)?;
+    kernel.get(begin..begin.checked_add(number_at(kernel, PAYLOAD_LENGTH_AT, 4)?)?)
 }
 
 /// Memory grows with what was really unpacked, not with what `size` promises.
@@ -138,29 +136,22 @@ fn unpack_zstd(payload: &[u8]) -> Result<Vec<u8>, BzImageError> {
 
 fn has_pvh_entry(elf: &[u8]) -> bool {
     const PT_NOTE: usize = 4;
-    let notes = |index: u16| {
+    let notes = |index: usize| {
         // e_phoff and e_phentsize; then p_type, p_offset and p_filesz.
-        let header = elf.get(u32_at(elf, 32)? + usize::from(index) * usize::from(u16_at(elf, 54)?)..)?;
-        elf.get(u32_at(header, 8)?..)?.get(..u32_at(header, 32)?).filter(|_| u32_at(header, 0) == Some(PT_NOTE))
+        let header = elf.get(number_at(elf, 32, 4)? + index * number_at(elf, 54, 2)?..)?;
+        let segment = elf.get(number_at(header, 8, 4)?..)?.get(..number_at(header, 32, 4)?);
+        segment.filter(|_| number_at(header, 0, 4) == Some(PT_NOTE))
     };
-    (0..u16_at(elf, 56).unwrap_or(0))
+    (0..number_at(elf, 56, 2).unwrap_or(0))
         .filter_map(notes)
         .any(|notes| notes.windows(PVH_NOTE.len()).any(|it| it == PVH_NOTE))
 }
 
 fn check_machine(elf: &[u8]) -> Result<(), BzImageError> {
-    match u16_at(elf, ELF_MACHINE_AT).ok_or(BzImageError::Truncated)? {
+    match number_at(elf, ELF_MACHINE_AT, 2).ok_or(BzImageError::Truncated)? as u16 {
         ELF_MACHINE => Ok(()),
         other => Err(BzImageError::OtherMachine(other)),
     }
-}
-
-fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
-    Some(u16::from_le_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> Option<usize> {
-    Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?) as usize)
 }
 
 #[cfg(test)]
@@ -170,7 +161,7 @@ pub(crate) mod tests {
 
     /// Enough of an ELF file to pass for one.
     pub(crate) fn tiny_vmlinux() -> Vec<u8> {
-        let mut elf = ELF_MAGIC.to_vec();
+        let mut elf = elf::MAGIC.to_vec();
         elf.resize(64, 0);
         elf[ELF_MACHINE_AT..ELF_MACHINE_AT + 2].copy_from_slice(&ELF_MACHINE.to_le_bytes());
         elf

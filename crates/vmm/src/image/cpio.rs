@@ -14,10 +14,6 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    pub(crate) fn new() -> Archive {
-        Archive::default()
-    }
-
     pub(crate) fn directory(&mut self, path: &str) {
         self.entry(path, DIRECTORY | 0o755, 2, (0, 0), &[]);
     }
@@ -70,7 +66,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     fn sample() -> Vec<u8> {
-        let mut archive = Archive::new();
+        let mut archive = Archive::default();
         archive.directory("dev");
         archive.character_device("dev/console", 5, 1);
         archive.file("init", 0o755, b"hello");

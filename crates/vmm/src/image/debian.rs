@@ -8,8 +8,8 @@ use std::process::Command;
 
 use super::packages::{self, META_PACKAGES};
 use super::{
-    ImageError, KernelSource, Progress, Scratch, bzimage, checksums, io_error, modules, not_a_kernel, publish,
-    read_bounded,
+    ImageError, KernelSource, Progress, Scratch, bzimage, checksums, elf, io_error, modules, not_a_kernel, publish,
+    read_bounded, write,
 };
 
 /// Ends the name of a kernel's directory. Earlier releases kept only the modules that are needed to boot.
@@ -73,28 +73,16 @@ fn check_unsealed(directory: &Path) -> Result<(), ImageError> {
     let vmlinuz = directory.join("vmlinuz");
     bzimage::unpack(&read_bounded(&vmlinuz)?).map_err(not_a_kernel(&vmlinuz))?;
     let modules = directory.join("modules");
-    if let Some(cut) = modules::collect(&modules)?.into_iter().find(|module| !has_its_end(&module.bytes)) {
+    if let Some(cut) = modules::collect(&modules)?.into_iter().find(|module| !elf::has_its_end(&module.bytes)) {
         let path = modules.join(format!("{}.ko", cut.name));
         return Err(ImageError::Module { path, reason: "it is truncated".to_owned() });
     }
     checksums::write(directory).map_err(io_error(directory))
 }
 
-/// Whether an ELF file holds its section headers, which come last in a kernel module.
-fn has_its_end(elf: &[u8]) -> bool {
-    let offset = elf.get(40..48).and_then(|bytes| usize::try_from(u64::from_le_bytes(bytes.try_into().ok()?)).ok());
-    let half = |at: usize| elf.get(at..at + 2).map(|bytes| usize::from(u16::from_le_bytes([bytes[0], bytes[1]])));
-    let end = || offset?.checked_add(half(58)? * half(60)?);
-    end().is_some_and(|end| end <= elf.len())
-}
-
 /// The packages that hold the current kernel. The first gives it its name.
 pub(super) fn resolve() -> Result<Vec<String>, ImageError> {
-    let show = |package: &str| {
-        let mut command = Command::new("apt-cache");
-        command.args(["show", "--no-all-versions", package]);
-        run(command).ok()
-    };
+    let show = |package: &str| run(Command::new("apt-cache").args(["show", "--no-all-versions", package])).ok();
     packages::of_kernel(show)
         .ok_or_else(|| failed(format!("apt is missing, or knows neither {}", META_PACKAGES.join(" nor "))))
 }
@@ -103,17 +91,14 @@ pub(super) fn download(packages: &[String], into: &Path) -> Result<(), ImageErro
     let mut command = Command::new("apt-get");
     // Without this, apt as root wants the directory to be readable by its user `_apt`.
     command.args(["-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=2", "-o", "Acquire::http::Timeout=30"]);
-    command.arg("download").args(packages).current_dir(into);
-    run(command).map(drop)
+    run(command.arg("download").args(packages).current_dir(into)).map(drop)
 }
 
 pub(super) fn unpack(scratch: &Path, finished: &Path) -> Result<(), ImageError> {
     let tree = scratch.join("tree");
     let files = std::fs::read_dir(scratch).map_err(io_error(scratch))?.flatten().map(|entry| entry.path());
     for package in files.filter(|path| path.extension().is_some_and(|extension| extension == "deb")) {
-        let mut command = Command::new("dpkg-deb");
-        command.arg("--extract").arg(&package).arg(&tree);
-        run(command)?;
+        run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&tree))?;
     }
     // A merged /usr has its modules there.
     let modules_root = ["lib/modules", "usr/lib/modules"].iter().map(|path| tree.join(path)).find(|path| path.is_dir());
@@ -125,8 +110,7 @@ pub(super) fn unpack(scratch: &Path, finished: &Path) -> Result<(), ImageError> 
     let modules_to = finished.join("modules");
     std::fs::create_dir_all(&modules_to).map_err(io_error(&modules_to))?;
     for module in modules::collect_all(&modules_root)? {
-        let path = modules_to.join(format!("{}.ko", module.name));
-        std::fs::write(&path, module.bytes).map_err(io_error(&path))?;
+        write(&modules_to.join(format!("{}.ko", module.name)), &module.bytes)?;
     }
     let kernel_to = finished.join("vmlinuz");
     std::fs::copy(&kernel, &kernel_to).map(drop).map_err(io_error(&kernel_to))
@@ -134,20 +118,15 @@ pub(super) fn unpack(scratch: &Path, finished: &Path) -> Result<(), ImageError> 
 
 fn find_in(directory: &Path, matches: impl Fn(&str) -> bool) -> Result<PathBuf, ImageError> {
     let entries = std::fs::read_dir(directory).map_err(io_error(directory))?;
-    let found = entries.flatten().find(|entry| matches(&entry.file_name().to_string_lossy()));
-    found
-        .map(|entry| entry.path())
-        .ok_or_else(|| failed(format!("the download in {} is not a kernel package", directory.display())))
+    let found = entries.flatten().find(|entry| matches(&entry.file_name().to_string_lossy())).map(|entry| entry.path());
+    found.ok_or_else(|| failed(format!("the download in {} is not a kernel package", directory.display())))
 }
 
 /// Runs a tool of the Debian package system; returns its output, or what it printed as the reason of its failure.
-pub(super) fn run(mut command: Command) -> Result<String, ImageError> {
+pub(super) fn run(command: &mut Command) -> Result<String, ImageError> {
     let name = command.get_program().to_string_lossy().into_owned();
-    let output = command
-        .env("LC_ALL", "C")
-        .stdin(std::process::Stdio::null())
-        .output()
-        .map_err(|error| failed(format!("cannot run {name}: {error}")))?;
+    command.env("LC_ALL", "C").stdin(std::process::Stdio::null());
+    let output = command.output().map_err(|error| failed(format!("cannot run {name}: {error}")))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -177,7 +156,7 @@ mod tests {
                 );
                 let mut command = Command::new("sh");
                 command.args(["-ec", &script]).current_dir(&scratch);
-                run(command).unwrap();
+                run(&mut command).unwrap();
             }
             let finished = scratch.path().join("finished");
             unpack(scratch.path(), &finished).unwrap();
@@ -223,20 +202,20 @@ mod tests {
             }
         }
         let module = bzimage::tests::tiny_vmlinux();
-        assert!(has_its_end(&module));
+        assert!(elf::has_its_end(&module));
         let mut cut = module.clone();
         cut[40..48].copy_from_slice(&65u64.to_le_bytes());
-        assert!(!has_its_end(&cut));
-        assert!(!has_its_end(&module[..50]));
+        assert!(!elf::has_its_end(&cut));
+        assert!(!elf::has_its_end(&module[..50]));
     }
 
     #[test]
     fn a_tool_that_fails_or_is_missing_is_named_with_the_way_out() {
-        let missing = run(Command::new("muster-no-such-tool")).unwrap_err().to_string();
+        let missing = run(&mut Command::new("muster-no-such-tool")).unwrap_err().to_string();
         assert!(missing.contains("muster-no-such-tool") && missing.contains("--kernel PATH"), "{missing}");
         let mut apt = Command::new("apt-get");
         apt.args(["download", "muster-no-such-package"]);
-        let error = run(apt).unwrap_err().to_string();
+        let error = run(&mut apt).unwrap_err().to_string();
         assert!(error.contains("muster-no-such-package") && error.contains("apt-get update"), "{error}");
     }
 }

@@ -45,11 +45,7 @@ pub fn fetch_kernel(directory: &Path, mirror: Option<&str>) -> Result<PathBuf, I
 
 /// Downloads the kernel's packages, and extracts them into `tree` in `scratch`.
 fn download(mirror: &str, scratch: &Path) -> Result<(), ImageError> {
-    let tool = |name: &str, arguments: &[&str]| {
-        let mut command = Command::new(name);
-        command.args(arguments).current_dir(scratch);
-        run(command)
-    };
+    let tool = |name: &str, arguments: &[&str]| run(Command::new(name).args(arguments).current_dir(scratch));
     let get = |path: &str, file: &str| {
         let url = format!("{}/{path}", mirror.trim_end_matches('/'));
         tool(
@@ -110,7 +106,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut make = Command::new("sh");
         make.args(["-ec", MAKE_MIRROR, "sh", INDEX, packages::META_PACKAGES[0]]).current_dir(&folder);
-        run(make).unwrap();
+        run(&mut make).unwrap();
         let mirror = format!("file://{}", folder.path().display());
         let fetch = |name| fetch_kernel(&folder.path().join(name), Some(&mirror));
         let kernel = fetch("first").unwrap();

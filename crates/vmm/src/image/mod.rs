@@ -9,6 +9,7 @@ mod bzimage;
 mod checksums;
 mod cpio;
 mod debian;
+mod elf;
 mod mirror;
 mod modules;
 mod named;
@@ -154,9 +155,7 @@ impl ImageStore {
         }
         let mut made = self.minimal.lock().await;
         if let Some(files) = &*made
-            && files.kernel.exists()
-            && files.initrd.exists()
-            && files.modules.exists()
+            && [&files.kernel, &files.initrd, &files.modules].iter().all(|file| file.exists())
         {
             return Ok(files.clone());
         }
@@ -167,10 +166,8 @@ impl ImageStore {
             .name("image".into())
             .spawn(move || drop(answer.send(make_minimal(&root, kernel.as_deref(), &progress))))
             .map_err(io_error(&self.root))?;
-        let files = match answers.await {
-            Ok(result) => result?,
-            Err(_) => return Err(io_error(&self.root)(io::Error::other("building the image panicked"))),
-        };
+        let files =
+            answers.await.map_err(|_| io_error(&self.root)(io::Error::other("building the image panicked")))??;
         *made = Some(files.clone());
         Ok(files)
     }
@@ -218,16 +215,10 @@ fn make_minimal(root: &Path, kernel: Option<&Path>, progress: &Progress) -> Resu
         );
     }
     let unpacked = bzimage::unpack(&kernel).map_err(not_a_kernel(&source.kernel))?;
-    let initrd = initrd(&modules, &busybox);
     let scratch = Scratch::new(root)?;
-    for (name, bytes) in [
-        ("kernel", unpacked.as_deref().unwrap_or(&kernel)),
-        ("initrd", &initrd),
-        ("modules", &modules::disk(&on_demand)),
-    ] {
-        let path = scratch.0.join(name);
-        std::fs::write(&path, bytes).map_err(io_error(&path))?;
-    }
+    write(&scratch.0.join("kernel"), unpacked.as_deref().unwrap_or(&kernel))?;
+    write(&scratch.0.join("initrd"), &initrd(&modules, &busybox))?;
+    write(&scratch.0.join("modules"), &modules::disk(&on_demand))?;
     publish(&scratch.0, &directory)?;
     Ok(files)
 }
@@ -272,10 +263,7 @@ impl Drop for Scratch {
 /// # Errors
 /// A file that cannot be read or is not a kernel.
 pub fn check_kernel(path: &Path) -> Result<(), ImageError> {
-    let mut header = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(bzimage::HEADER_BYTES as u64).read_to_end(&mut header));
-    read.map_err(io_error(path))?;
-    bzimage::check_header(&header).map_err(not_a_kernel(path))
+    bzimage::check_header(&read_head(path, bzimage::HEADER_BYTES as u64)?).map_err(not_a_kernel(path))
 }
 
 fn not_a_kernel(path: &Path) -> impl FnOnce(BzImageError) -> ImageError {
@@ -299,7 +287,7 @@ fn inputs_hash(kernel: &[u8], modules: &[Module], busybox: &[u8]) -> blake3::Has
 }
 
 fn initrd(modules: &[Module], busybox: &[u8]) -> Vec<u8> {
-    let mut archive = Archive::new();
+    let mut archive = Archive::default();
     for directory in ["bin", "dev", "etc", "proc", "root", "run", "sys", "tmp"] {
         archive.directory(directory);
     }
@@ -319,53 +307,37 @@ fn initrd(modules: &[Module], busybox: &[u8]) -> Vec<u8> {
     for module in modules {
         let file = format!("{}.ko", module.name);
         archive.file(&format!("lib/muster/modules/{file}"), 0o644, &module.bytes);
-        order.push_str(&file);
-        order.push('\n');
+        order += &format!("{file}\n");
     }
     archive.file("lib/muster/modules/order", 0o644, order.as_bytes());
     archive.finish()
 }
 
-/// Whether images can be built on this host.
-pub(crate) fn has_busybox() -> bool {
-    read_busybox().is_ok()
+/// The host's static busybox, without which no image can be built.
+pub(crate) fn read_busybox() -> Result<Vec<u8>, ImageError> {
+    let candidates = BUSYBOX_PATHS.iter().filter_map(|path| read_bounded(Path::new(path)).ok());
+    candidates.into_iter().find(|bytes| elf::is_static(bytes)).ok_or(ImageError::NoBusybox)
 }
 
-fn read_busybox() -> Result<Vec<u8>, ImageError> {
-    let candidates = BUSYBOX_PATHS.iter().filter_map(|path| read_bounded(Path::new(path)).ok());
-    candidates.into_iter().find(|bytes| is_static_elf(bytes)).ok_or(ImageError::NoBusybox)
+fn write(path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
+    std::fs::write(path, bytes).map_err(io_error(path))
 }
 
 fn read_bounded(path: &Path) -> Result<Vec<u8>, ImageError> {
     let size = std::fs::metadata(path).map_err(io_error(path))?.len();
     if size > INPUT_BYTES_MAX {
-        return Err(io_error(path)(io::Error::other(format!(
-            "it has {size} bytes, more than the maximum of {INPUT_BYTES_MAX}"
-        ))));
+        let reason = format!("it has {size} bytes, more than the maximum of {INPUT_BYTES_MAX}");
+        return Err(io_error(path)(io::Error::other(reason)));
     }
     // A device has no size, and may never end.
+    read_head(path, size)
+}
+
+/// The first `size` bytes of a file, or all if it has fewer.
+fn read_head(path: &Path, size: u64) -> Result<Vec<u8>, ImageError> {
     let mut bytes = Vec::new();
     File::open(path).and_then(|file| file.take(size).read_to_end(&mut bytes)).map_err(io_error(path))?;
     Ok(bytes)
-}
-
-/// True for a 64-bit little-endian ELF program that asks for no interpreter (no dynamic linker).
-fn is_static_elf(bytes: &[u8]) -> bool {
-    const PT_INTERP: u32 = 3;
-    let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
-    let half = |at: usize| Some(usize::from(u16::from_le_bytes(bytes.get(at..at + 2)?.try_into().ok()?)));
-    let kind = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
-    let no_interpreter = || {
-        let table = usize::try_from(word(32)?).ok()?;
-        let (entry_bytes, entries) = (half(54)?, half(56)?);
-        for entry in 0..entries {
-            if kind(table.checked_add(entry * entry_bytes)?)? == PT_INTERP {
-                return Some(false);
-            }
-        }
-        Some(true)
-    };
-    bytes.starts_with(b"\x7fELF\x02\x01") && no_interpreter().unwrap_or(false)
 }
 
 #[cfg(test)]
@@ -378,11 +350,11 @@ mod tests {
 
     #[test]
     fn the_agent_in_this_binary_needs_no_library() {
-        assert!(is_static_elf(GUEST_AGENT));
+        assert!(elf::is_static(GUEST_AGENT));
         let own = std::fs::read("/proc/self/exe").unwrap();
-        assert!(!is_static_elf(&own), "a test binary is linked dynamically");
-        assert!(!is_static_elf(b"\x7fELF\x02\x01"));
-        assert!(!is_static_elf(b"#!/bin/sh"));
+        assert!(!elf::is_static(&own), "a test binary is linked dynamically");
+        assert!(!elf::is_static(b"\x7fELF\x02\x01"));
+        assert!(!elf::is_static(b"#!/bin/sh"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use guest_protocol::modules::{Entry, plain};
 
-use super::{ImageError, io_error, read_bounded};
+use super::{ImageError, elf, io_error, read_bounded};
 
 /// The drivers of a guest's devices. The agent's port comes first, because readiness waits for it. A driver without a file
 /// is taken to be built into the kernel. ext4 asks for a checksum driver when it mounts, and does not list it as a dependency.
@@ -39,23 +39,21 @@ pub(crate) struct Module {
 
 /// The modules in [`WANTED`] and their dependencies, each after those it depends on.
 pub(crate) fn collect(directory: &Path) -> Result<Vec<Module>, ImageError> {
-    let mut files = BTreeMap::new();
-    find(directory, DEPTH_MAX, &mut files)?;
-    let mut collected = Vec::new();
-    for name in WANTED {
-        add(name, &mut files, &mut collected)?;
-    }
-    Ok(collected)
+    collect_with(directory, |_| false)
 }
 
 /// Those of [`collect`] and of [`ON_DEMAND`], and all that are not sorted into a tree.
 pub(crate) fn collect_all(directory: &Path) -> Result<Vec<Module>, ImageError> {
-    let mut files = BTreeMap::new();
-    find(directory, DEPTH_MAX, &mut files)?;
-    let is_offered = |path: &Path| {
+    collect_with(directory, |path: &Path| {
         let inside = path.strip_prefix(directory).unwrap_or(path).to_string_lossy();
         inside.split_once("kernel/").is_none_or(|(_, rest)| ON_DEMAND.split(' ').any(|start| rest.starts_with(start)))
-    };
+    })
+}
+
+/// Those of [`collect`], and those whose file `is_offered`.
+fn collect_with(directory: &Path, is_offered: impl Fn(&Path) -> bool) -> Result<Vec<Module>, ImageError> {
+    let mut files = BTreeMap::new();
+    find(directory, DEPTH_MAX, &mut files)?;
     let offered: Vec<_> = files.iter().filter(|(_, path)| is_offered(path)).map(|(name, _)| name.clone()).collect();
     let mut collected = Vec::new();
     for name in offered.iter().map(String::as_str).chain(WANTED) {
@@ -87,7 +85,7 @@ pub(crate) fn disk(modules: &[Module]) -> Vec<u8> {
 fn add(name: &str, files: &mut BTreeMap<String, PathBuf>, to: &mut Vec<Module>) -> Result<(), ImageError> {
     let Some(path) = files.remove(name) else { return Ok(()) };
     let bytes = unpack(&path)?;
-    if !bytes.starts_with(b"\x7fELF") {
+    if !bytes.starts_with(elf::MAGIC) {
         return Err(ImageError::Module { path, reason: "it is damaged".to_owned() });
     }
     for dependency in dependencies(&bytes) {
@@ -121,15 +119,12 @@ fn unpack(path: &Path) -> Result<Vec<u8>, ImageError> {
         _ => return read_bounded(path),
     };
     let failed = |reason: String| ImageError::Module { path: path.to_owned(), reason };
-    let output = Command::new(tool)
-        .args(["-dc"])
-        .arg(path)
-        .output()
-        .map_err(|error| failed(format!("cannot run {tool} to unpack it ({error}): install it")))?;
-    match output.status.success() {
-        true => Ok(output.stdout),
-        false => Err(failed(format!("{tool} says: {}", String::from_utf8_lossy(&output.stderr).trim()))),
+    let output = Command::new(tool).arg("-dc").arg(path).output();
+    let output = output.map_err(|error| failed(format!("cannot run {tool} to unpack it ({error}): install it")))?;
+    if output.status.success() {
+        return Ok(output.stdout);
     }
+    Err(failed(format!("{tool} says: {}", String::from_utf8_lossy(&output.stderr).trim())))
 }
 
 fn dependencies(module: &[u8]) -> Vec<String> {
@@ -138,27 +133,10 @@ fn dependencies(module: &[u8]) -> Vec<String> {
 
 /// The names in the module's entries that begin with `key`. Entries end with a zero byte.
 fn names(module: &[u8], key: &[u8]) -> Vec<String> {
-    let values = modinfo(module).unwrap_or(module).split(|&byte| byte == 0).filter_map(|entry| entry.strip_prefix(key));
+    let modinfo = elf::modinfo(module).unwrap_or(module);
+    let values = modinfo.split(|&byte| byte == 0).filter_map(|entry| entry.strip_prefix(key));
     let names = values.flat_map(|value| value.split(|&byte| byte == b',')).filter(|name| !name.is_empty());
     names.map(|name| plain(&String::from_utf8_lossy(name))).collect()
-}
-
-/// The section `.modinfo` of a 64-bit ELF file.
-fn modinfo(elf: &[u8]) -> Option<&[u8]> {
-    let number = |at: usize, bytes: usize| {
-        Some(elf.get(at..)?.get(..bytes)?.iter().rfold(0, |sum, &byte| sum << 8 | usize::from(byte)))
-    };
-    let (table, header_bytes, sections) = (number(40, 8).filter(|at| *at < elf.len())?, number(58, 2)?, number(60, 2)?);
-    let header = |index: usize| table + index * header_bytes;
-    let content = |index| elf.get(number(header(index) + 24, 8)?..)?.get(..number(header(index) + 32, 8)?);
-    let titles = content(number(62, 2)?)?;
-    (0..sections).find_map(|index| {
-        content(index).filter(|_| {
-            number(header(index), 4)
-                .and_then(|at| titles.get(at..))
-                .is_some_and(|title| title.starts_with(b".modinfo\0"))
-        })
-    })
 }
 
 #[cfg(test)]

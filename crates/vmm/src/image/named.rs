@@ -1,12 +1,11 @@
 //! A kernel that the operator chose: where its modules are, and which drivers it lacks.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use guest_protocol::modules::plain;
 
 use super::modules::Module;
-use super::{KernelSource, bzimage};
+use super::{KernelSource, bzimage, read_head};
 
 /// The drivers that guests may need, each as a module and as an option of the kernel's configuration.
 const DRIVERS: [(&str, &str); 6] = [
@@ -34,8 +33,7 @@ pub(super) fn locate(path: &Path) -> KernelSource {
 }
 
 fn release(kernel: &Path) -> Option<String> {
-    let mut setup = Vec::new();
-    std::fs::File::open(kernel).ok()?.take(SETUP_BYTES_MAX).read_to_end(&mut setup).ok()?;
+    let setup = read_head(kernel, SETUP_BYTES_MAX).ok()?;
     let in_name = || Some(kernel.file_name()?.to_str()?.split_once('-')?.1);
     bzimage::release(&setup).or_else(in_name).map(str::to_owned)
 }

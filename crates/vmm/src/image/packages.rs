@@ -20,11 +20,8 @@ pub(super) fn of_kernel(mut show: impl FnMut(&str) -> Option<String>) -> Option<
     let image = format!("linux-image-{release}");
     let shown = show(&image)?;
     let parts = ["base", "binary", "modules"].map(|part| format!("linux-{part}-{release}"));
-    Some(
-        std::iter::once(image)
-            .chain(parts.into_iter().filter(|part| dependencies(&shown).any(|name| name == part)))
-            .collect(),
-    )
+    let needed = parts.into_iter().filter(|part| dependencies(&shown).any(|name| name == part));
+    Some(std::iter::once(image).chain(needed).collect())
 }
 
 fn dependencies(shown: &str) -> impl Iterator<Item = &str> {

@@ -22,12 +22,9 @@ pub(super) async fn relay(mut guest: UnixStream, listener: UnixListener) -> Vec<
     let (mut output, mut input) = (vec![0; READ_BYTES], vec![0; READ_BYTES]);
     let mut unsent = 0..0;
     loop {
-        let (from_daemon, to_daemon) = daemon.as_mut().map(UnixStream::split).unzip();
+        let (mut from_daemon, to_daemon) = daemon.as_mut().map(UnixStream::split).unzip();
         let typed = input[unsent.clone()].to_vec();
-        let read = if_present(from_daemon.map(|mut from| {
-            let input = &mut input;
-            async move { from.read(input).await }
-        }));
+        let read = if_present(from_daemon.as_mut().map(|from| from.read(&mut input)));
         let has_output = !backlog.bytes.is_empty();
         let write = if_present(to_daemon.map(|to| backlog.write_to(to)));
         tokio::select! {

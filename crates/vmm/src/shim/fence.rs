@@ -37,7 +37,7 @@ pub(super) struct Fence {
     network: NetworkThread,
     /// On CLOCK_BOOTTIME. None if the lease is unlimited.
     deadline: Option<Duration>,
-    state: State,
+    pub(super) state: State,
     timer: AsyncFd<OwnedFd>,
     kill_timer: KillTimer,
 }
@@ -47,10 +47,6 @@ impl Fence {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         let (timer, kill_timer) = (sys::watch(timer)?, KillTimer::new()?);
         Ok(Fence { hypervisor, network, deadline: Some(Duration::ZERO), state: State::Waiting, timer, kill_timer })
-    }
-
-    pub(super) fn state(&self) -> State {
-        self.state
     }
 
     pub(super) fn status(&self) -> Status {

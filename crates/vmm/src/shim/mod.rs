@@ -18,6 +18,7 @@ mod serve;
 
 pub(crate) use link::{Shim, ShimRecord};
 pub(crate) use protocol::Plan;
+pub(crate) use serve::if_present;
 pub use serve::main;
 
 /// The first argument with which the muster binary is a shim.

@@ -102,7 +102,7 @@ impl Server {
             if told.replace(status) != Some(status) {
                 daemon = daemon.filter(|daemon| daemon.send_now(&status).is_ok());
             }
-            if daemon.is_none() && self.fence.state() == State::Waiting {
+            if daemon.is_none() && self.fence.state == State::Waiting {
                 return Err(io::Error::other("the node ended before the guest was started"));
             }
             tokio::select! {
@@ -149,7 +149,7 @@ pub(super) async fn accept(listener: &UnixListener) -> UnixStream {
 }
 
 /// Waits for `future`, or forever if there is none.
-pub(super) async fn if_present<F: Future>(future: Option<F>) -> F::Output {
+pub(crate) async fn if_present<F: Future>(future: Option<F>) -> F::Output {
     match future {
         Some(future) => future.await,
         None => std::future::pending().await,
