@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use guest_protocol::PROTOCOL_WITH_CALLS;
@@ -24,15 +24,10 @@ const DRIVERS_NEEDED: &str =
 
 pub fn mount_file_systems() {
     let none = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    let plan = [
-        ("proc", "/proc", none),
-        ("sysfs", "/sys", none),
-        ("devtmpfs", "/dev", MountFlags::NOSUID),
-        ("tmpfs", "/run", MountFlags::NOSUID | MountFlags::NODEV),
-    ];
-    for (kind, target, flags) in plan {
-        mount_virtual(kind, target, flags, c"");
-    }
+    mount_virtual("proc", "/proc", none, c"");
+    mount_virtual("sysfs", "/sys", none, c"");
+    mount_virtual("devtmpfs", "/dev", MountFlags::NOSUID, c"");
+    mount_virtual("tmpfs", "/run", MountFlags::NOSUID | MountFlags::NODEV, c"");
     mount_virtual("devpts", "/dev/pts", MountFlags::NOSUID | MountFlags::NOEXEC, c"gid=5,mode=620,ptmxmode=666");
 }
 
@@ -77,7 +72,8 @@ pub fn hello() -> AgentHello {
     }
 }
 
-fn read_line(path: &str) -> String {
+/// The trimmed content of a file of the kernel; empty if it cannot be read.
+pub fn read_line(path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }
 
@@ -107,9 +103,7 @@ pub fn find_port() -> io::Result<File> {
 
 fn port_device() -> Option<PathBuf> {
     let ports = std::fs::read_dir("/sys/class/virtio-ports").ok()?;
-    let port = ports.flatten().find(|port| {
-        std::fs::read_to_string(port.path().join("name")).is_ok_and(|name| name.trim_end() == AGENT_PORT_NAME)
-    })?;
+    let port = ports.flatten().find(|port| read_line(port.path().join("name")) == AGENT_PORT_NAME)?;
     let device = PathBuf::from("/dev").join(port.file_name());
     device.exists().then_some(device)
 }

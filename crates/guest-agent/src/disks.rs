@@ -10,16 +10,15 @@ use rustix::io::Errno;
 use rustix::mount::MountFlags;
 
 use crate::error::{Context, Error};
-use crate::sys;
 use crate::threads::poll_for;
+use crate::{boot, sys};
 
 /// How long the kernel may take to notice a disk, or its new size.
 pub const NOTICED_WITHIN: Duration = Duration::from_secs(10);
 
 pub fn find(serial: &str) -> Option<PathBuf> {
     let mut disks = fs::read_dir("/sys/block").ok()?.flatten();
-    let disk =
-        disks.find(|disk| fs::read_to_string(disk.path().join("serial")).is_ok_and(|own| own.trim() == serial))?;
+    let disk = disks.find(|disk| boot::read_line(disk.path().join("serial")) == serial)?;
     Some(Path::new("/dev").join(disk.file_name()))
 }
 

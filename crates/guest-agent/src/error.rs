@@ -46,6 +46,15 @@ pub enum Error {
     TooManyCommands,
     #[error("the command has no terminal")]
     NoTerminal,
+
+    /// The reason of the [`Exit`](guest_protocol::Exit) of a health check that could not be started.
+    #[error("{0}")]
+    CheckNotStarted(String),
+    #[error("the health check took more than {timeout_ms} ms")]
+    CheckTimeout { timeout_ms: u64 },
+    /// With how it ended, and the end of its output.
+    #[error("the health check {0}")]
+    CheckFailed(String),
 }
 
 impl From<Error> for Refusal {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use guest_protocol::{HealthCheck, Process, Window};
 
+use crate::error::Error;
 use crate::spawn::{shell, spawn_unattended};
 use crate::{streams, threads};
 
@@ -28,30 +29,28 @@ pub fn until_unhealthy(check: &HealthCheck, on_first_success: impl Fn()) -> Stri
                 }
             }
             Err(_) if starting => {}
-            Err(detail) if failures + 1 >= check.retries => return detail,
+            Err(error) if failures + 1 >= check.retries => return error.to_string(),
             Err(_) => failures += 1,
         }
     }
 }
 
-fn run(check: &HealthCheck) -> Result<(), String> {
+fn run(check: &HealthCheck) -> Result<(), Error> {
     let process = Process { arguments: vec![shell(), "-c".into(), check.command.clone()], ..Process::default() };
-    let (child, output) = spawn_unattended(&process).map_err(|exit| exit.reason)?;
+    let (child, output) = spawn_unattended(&process).map_err(|exit| Error::CheckNotStarted(exit.reason))?;
     let (began, timeout, watched) = (Instant::now(), Duration::from_millis(check.timeout_ms), Arc::clone(&child));
     let enforce_timeout = move || {
         watched.wait_at_most(timeout);
         watched.signal_group(libc::SIGKILL);
     };
-    threads::start(enforce_timeout)
-        .inspect_err(|_| child.signal_group(libc::SIGKILL))
-        .map_err(|error| error.to_string())?;
+    threads::start(enforce_timeout).inspect_err(|_| child.signal_group(libc::SIGKILL))?;
     let mut tail = Window::default();
     streams::pump(&output, &child, |bytes| tail.push(bytes, QUOTE_BYTES_MAX));
     let quote = tail.read(tail.end().saturating_sub(QUOTE_BYTES_MAX as u64), QUOTE_BYTES_MAX);
     match (child.wait(), String::from_utf8_lossy(&quote.bytes).trim()) {
         (exit, _) if exit.code == 0 => Ok(()),
-        _ if began.elapsed() >= timeout => Err(format!("the health check took more than {} ms", check.timeout_ms)),
-        (exit, "") => Err(format!("the health check {}", exit.reason)),
-        (exit, said) => Err(format!("the health check {}: {}", exit.reason, said.replace('\n', "; "))),
+        _ if began.elapsed() >= timeout => Err(Error::CheckTimeout { timeout_ms: check.timeout_ms }),
+        (exit, "") => Err(Error::CheckFailed(exit.reason)),
+        (exit, said) => Err(Error::CheckFailed(format!("{}: {}", exit.reason, said.replace('\n', "; ")))),
     }
 }

@@ -8,9 +8,9 @@ use std::path::Path;
 use guest_protocol::modules::{Entry, SERIAL, plain};
 use rustix::io::Errno;
 
-use crate::disks;
 use crate::error::{Context, Error};
 use crate::root::INITRD;
+use crate::{boot, disks};
 
 /// The index, or one module.
 const PART_BYTES_MAX: u64 = 64 << 20;
@@ -41,7 +41,7 @@ pub fn load(name: &str) -> Result<(), Error> {
 }
 
 fn is_loaded(name: &str) -> bool {
-    fs::read_to_string(format!("/sys/module/{name}/initstate")).is_ok_and(|state| state.trim() == "live")
+    boot::read_line(format!("/sys/module/{name}/initstate")) == "live"
 }
 
 struct Disk {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::system::{RebootCommand, reboot};
 
 use crate::children::{self, Child};
-use crate::{commands, is_init, program, root, threads, volumes};
+use crate::{boot, commands, is_init, program, root, threads, volumes};
 
 pub const HOST_ASKS: &str = "the host asks for a shutdown";
 /// How long each step of a shutdown may wait once the program has ended.
@@ -73,8 +73,7 @@ pub fn find_button() -> Option<File> {
     let inputs = std::fs::read_dir("/sys/class/input").ok()?;
     let event = inputs.flatten().find(|input| {
         input.file_name().to_string_lossy().starts_with("event")
-            && std::fs::read_to_string(input.path().join("device/name"))
-                .is_ok_and(|name| name.trim_end() == "Power Button")
+            && boot::read_line(input.path().join("device/name")) == "Power Button"
     })?;
     File::open(PathBuf::from("/dev/input").join(event.file_name())).ok()
 }

@@ -21,7 +21,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// None if `message` is no query.
 pub(crate) async fn answer(shared: &Shared, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
     let query = Query::parse(message)?;
-    if !query.is_ordinary() || !shared.policy().may_resolve(&query.name) {
+    if !query.is_ordinary() || !shared.policy.lock().may_resolve(&query.name) {
         return query.answer(RCODE::Refused, None);
     }
     let answer = match query.name.strip_suffix(VM_DOMAIN) {
@@ -34,7 +34,7 @@ pub(crate) async fn answer(shared: &Shared, message: &[u8], transport: Transport
     };
     let Some(answer) = answer else { return query.answer(RCODE::ServerFailure, None) };
     for (address, ttl) in dns::addresses(&answer) {
-        shared.policy().on_resolved(shared.now(), &query.name, address, ttl);
+        shared.policy.lock().on_resolved(shared.now(), &query.name, address, ttl);
     }
     Some(answer)
 }

@@ -114,7 +114,7 @@ impl Router {
     async fn on_packet(&mut self, flow: Flow, packet: Packet) -> Option<Packet> {
         let now = self.shared.now();
         if let Some(vm) = vm_at(packet.remote) {
-            let policy = self.shared.policy();
+            let policy = self.shared.policy.lock();
             let answers = !packet.is_opening() && policy.may_answer(now, flow);
             if !answers && policy.decide(now, flow, is_local) != Verdict::Allow {
                 return packet.refusal();
@@ -253,7 +253,7 @@ impl Router {
     }
 
     fn decide(&self, flow: Flow) -> Verdict {
-        self.shared.policy().decide(self.shared.now(), flow, is_local)
+        self.shared.policy.lock().decide(self.shared.now(), flow, is_local)
     }
 
     fn forget_if_ended(&mut self, flow: Flow) {
@@ -267,7 +267,7 @@ impl Router {
 
     /// A guest may have connected to a node before that was known as one.
     fn end_guarded_flows(&mut self) {
-        let policy = self.shared.policy();
+        let policy = self.shared.policy.lock();
         self.connections.retain(|flow, connection| !connection.outbound || !policy.is_guarded(*flow, is_local));
         self.datagrams.retain(|flow, _| !policy.is_guarded(*flow, is_local));
     }

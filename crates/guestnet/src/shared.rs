@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ pub(crate) struct Shared {
     pub name_servers: Option<Vec<SocketAddr>>,
     pub large_buffers: Semaphore,
     pub guard_changed: Notify,
-    policy: Mutex<Policy>,
+    pub policy: Mutex<Policy>,
     next_ident: AtomicU16,
     started: Instant,
 }
@@ -49,10 +49,6 @@ impl Shared {
 
     pub fn now(&self) -> Duration {
         self.started.elapsed()
-    }
-
-    pub fn policy(&self) -> MutexGuard<'_, Policy> {
-        self.policy.lock()
     }
 
     pub fn frames(&self, packet: &Packet) -> Vec<u8> {

@@ -56,7 +56,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener, epoch: Vm
                 Ok((stream, _)) => {
                     let ended = converse(&shared, stream, epoch, &mut queue).await;
                     tracing::debug!(?ended, "the daemon has left the guest's network");
-                    shared.policy().on_daemon_lost();
+                    shared.policy.lock().on_daemon_lost();
                 }
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             },
@@ -90,7 +90,7 @@ async fn read(shared: &Shared, reader: ReadHalf<'_>) -> io::Result<()> {
     loop {
         match protocol::read(&mut reader).await? {
             ToShim::Guard(guard) => {
-                shared.policy().on_guard(guard);
+                shared.policy.lock().on_guard(guard);
                 shared.guard_changed.notify_one();
             }
             ToShim::Found(name, vm) => drop(shared.uplink.found.send((name, vm))),
@@ -98,7 +98,7 @@ async fn read(shared: &Shared, reader: ReadHalf<'_>) -> io::Result<()> {
                 let Some(remote) = address_of(from) else { continue };
                 let packet = Packet { remote, protocol: payload.protocol.into(), bytes: payload.bytes };
                 let Some(flow) = packet.inbound_flow() else { continue };
-                shared.policy().on_packet_from_vm(shared.now(), flow);
+                shared.policy.lock().on_packet_from_vm(shared.now(), flow);
                 shared.send(Some(packet.addressed_to_guest())).await;
             }
         }
