@@ -37,7 +37,7 @@ pub enum Outcome {
 pub fn assign(vm: &mut VmRecord, node: NodeId, epoch: VmEpoch, placement: String, now: Wall) -> Outcome {
     if vm.phase != VmPhase::Pending || vm.desired != VmDesired::Running {
         mark(Mark::VmPlacedTooLate);
-        return Outcome::Refused(ErrorCode::FailedPrecondition, format!("VM {} is not pending", vm.name));
+        return refused(vm, "is not pending");
     }
     if epoch.0 != vm.epoch.0 + 1 {
         let reason = format!("epoch {epoch} is not the one after {}", vm.epoch);
@@ -52,9 +52,7 @@ pub fn assign(vm: &mut VmRecord, node: NodeId, epoch: VmEpoch, placement: String
 /// Stops the VM at a user's request.
 pub fn stop(vm: &mut VmRecord, now: Wall) -> Outcome {
     match (vm.desired, vm.phase) {
-        (VmDesired::Deleted, _) => {
-            Outcome::Refused(ErrorCode::FailedPrecondition, format!("VM {} is being deleted", vm.name))
-        }
+        (VmDesired::Deleted, _) => refused(vm, "is being deleted"),
         (VmDesired::Stopped, _) => Outcome::Same,
         (VmDesired::Running, VmPhase::Pending | VmPhase::Failed) => {
             vm.desired = VmDesired::Stopped;
@@ -70,23 +68,17 @@ pub fn stop(vm: &mut VmRecord, now: Wall) -> Outcome {
 /// Starts the VM at a user's request.
 pub fn start(vm: &mut VmRecord, now: Wall) -> Outcome {
     match (vm.desired, vm.phase) {
-        (VmDesired::Deleted, _) => {
-            Outcome::Refused(ErrorCode::FailedPrecondition, format!("VM {} is being deleted", vm.name))
-        }
+        (VmDesired::Deleted, _) => refused(vm, "is being deleted"),
         (VmDesired::Running, phase) if phase != VmPhase::Failed => Outcome::Same,
-        (_, VmPhase::Stopping) => {
-            // The stop is under way; the report of its end, whatever end it is, starts it again.
-            vm.desired = VmDesired::Running;
-            vm.restarts = 0;
-            Outcome::Same
-        }
         _ => {
             vm.desired = VmDesired::Running;
             vm.restarts = 0;
-            if vm.assignment.is_none() {
-                return enter(vm, VmPhase::Pending, String::new(), now);
+            match (vm.phase, vm.assignment) {
+                // The stop is under way; the report of its end, whatever end it is, starts it again.
+                (VmPhase::Stopping, _) => Outcome::Same,
+                (_, None) => enter(vm, VmPhase::Pending, String::new(), now),
+                (_, Some(_)) => next_incarnation(vm, VmPhase::Starting, String::new(), now),
             }
-            next_incarnation(vm, VmPhase::Starting, String::new(), now)
         }
     }
 }
@@ -151,36 +143,33 @@ pub fn evict(vm: &mut VmRecord, epoch: VmEpoch, dead: bool, reason: &str, now: W
 pub fn recovered(vm: &mut VmRecord, survivor: NodeId, epoch: VmEpoch, now: Wall) -> Outcome {
     assert!(epoch >= vm.epoch, "a recovery never lowers the epoch of a VM");
     vm.epoch = epoch;
-    let Some(assignment) = vm.assignment.filter(|assignment| assignment.node == survivor) else {
-        let node = vm.assignment.map(|assignment| assignment.node);
-        vm.assignment = None;
-        vm.leaves = false;
-        return match (vm.desired, vm.phase) {
-            (VmDesired::Deleted, _) => Outcome::Gone,
-            (VmDesired::Stopped, _) | (_, VmPhase::Failed) => {
-                vm.desired = VmDesired::Stopped;
-                enter(vm, VmPhase::Stopped, String::new(), now)
-            }
-            _ => {
-                vm.desired = VmDesired::Stopped;
-                let place = match node {
-                    Some(node) => format!("it ran on node {node}, which the recovered cluster does not have"),
-                    None => "it may run on a node that the recovered cluster does not have".to_owned(),
-                };
-                let reason =
-                    format!("{place}; `muster vm start {}` once it is sure that it runs there no more", vm.name);
-                enter(vm, VmPhase::Stopped, reason, now)
-            }
-        };
-    };
-    vm.assignment = Some(Assignment { node: assignment.node, epoch });
     vm.leaves = false;
+    if !vm.is_on(survivor) {
+        let node = vm.assignment.take().map(|assignment| assignment.node);
+        let place = match node {
+            Some(node) => format!("it ran on node {node}, which the recovered cluster does not have"),
+            None => "it may run on a node that the recovered cluster does not have".to_owned(),
+        };
+        let reason = match (vm.desired, vm.phase) {
+            (VmDesired::Deleted, _) => return Outcome::Gone,
+            (VmDesired::Stopped, _) | (_, VmPhase::Failed) => String::new(),
+            _ => format!("{place}; `muster vm start {}` once it is sure that it runs there no more", vm.name),
+        };
+        vm.desired = VmDesired::Stopped;
+        return enter(vm, VmPhase::Stopped, reason, now);
+    }
+    vm.assignment = Some(Assignment { node: survivor, epoch });
     match (vm.desired, vm.phase) {
         (VmDesired::Running, phase) if phase != VmPhase::Failed => {
             next_incarnation(vm, VmPhase::Starting, "the cluster was recovered".into(), now)
         }
         _ => Outcome::Same,
     }
+}
+
+/// The refusal of a request that the VM's state does not allow. `why` continues "VM NAME".
+pub(crate) fn refused(vm: &VmRecord, why: &str) -> Outcome {
+    Outcome::Refused(ErrorCode::FailedPrecondition, format!("VM {} {why}", vm.name))
 }
 
 /// Takes the VM's node away.

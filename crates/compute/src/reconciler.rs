@@ -244,7 +244,7 @@ fn start(vm: &VmRecord, lease: VmLease) -> VmStart {
 
 fn stop(vm: &VmRecord) -> VmAction {
     let options = vm.spec.options.as_deref();
-    let usual = match options.and_then(|options| options.image.as_ref()).map(|image| image.kind) {
+    let usual = match vm.spec.imported_image().map(|image| image.kind) {
         Some(ImageKind::System) => SYSTEM_STOP_GRACE_MS,
         _ => STOP_GRACE_MS,
     };

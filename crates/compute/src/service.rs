@@ -4,7 +4,7 @@
 use base::{ErrorCode, Millis, NodeId, VmEpoch, Wall};
 use minicbor::{Decode, Encode};
 
-use crate::lifecycle::{self, Outcome, count_restart, enter, next_incarnation, stopped};
+use crate::lifecycle::{self, Outcome, count_restart, enter, next_incarnation, refused, stopped};
 use crate::limits::VM_RESTARTS_MAX;
 use crate::{Fencing, GUEST_SHUTDOWN, LEASE_NODES_MIN, Restart, StartId, VmDesired, VmPhase, VmRecord, VmSpec};
 
@@ -260,12 +260,11 @@ pub fn expire(vm: &mut VmRecord, start: StartId, reason: &str, now: Wall) -> Out
 
 /// Replaces the settings, and restarts the guest if they concern it. It is placed again unless it is on `stay_on`.
 pub fn update(vm: &mut VmRecord, revision: u64, spec: &VmSpec, stay_on: Option<NodeId>, now: Wall) -> Outcome {
-    let refused = |why| Outcome::Refused(ErrorCode::FailedPrecondition, format!("VM {} {why}", vm.name));
     if vm.desired == VmDesired::Deleted {
-        return refused("is being deleted");
+        return refused(vm, "is being deleted");
     }
     if vm.revision() != revision {
-        return refused("was updated by somebody else meanwhile; try again");
+        return refused(vm, "was updated by somebody else meanwhile; try again");
     }
     let moves = vm.assignment.is_some_and(|assignment| Some(assignment.node) != stay_on);
     let restarts = moves || vm.spec.for_host() != spec.for_host();

@@ -37,7 +37,7 @@ pub enum VmDesired {
 }
 
 /// The actual state, as last reported.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, strum::IntoStaticStr)]
 #[cbor(index_only)]
 pub enum VmPhase {
     /// It has no node yet; the reason says why.
@@ -70,17 +70,7 @@ impl VmPhase {
     /// The name shown to users.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            VmPhase::Pending => "Pending",
-            VmPhase::Starting => "Starting",
-            VmPhase::Booting => "Booting",
-            VmPhase::Running => "Running",
-            VmPhase::Restarting => "Restarting",
-            VmPhase::Stopping => "Stopping",
-            VmPhase::Stopped => "Stopped",
-            VmPhase::Failed => "Failed",
-            VmPhase::Deleting => "Deleting",
-        }
+        self.into()
     }
 }
 

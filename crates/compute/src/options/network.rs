@@ -1,6 +1,5 @@
 //! Whom a VM reaches, and who reaches it.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -44,7 +43,8 @@ pub struct Network {
 }
 
 /// A port of the host that leads to one of the guest.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, derive_more::Display)]
+#[display("{host}:{guest}{}", if self.protocol == Protocol::Udp { "/udp" } else { "" })]
 pub struct PublishedPort {
     #[n(0)]
     pub host: SocketAddr,
@@ -174,12 +174,6 @@ impl FromStr for PublishedPort {
             Ok(PublishedPort { host, guest: parse_port(guest)?, protocol: protocol.unwrap_or_default() })
         };
         parse().map_err(|why| NetworkError::Port { text: text.to_owned(), why })
-    }
-}
-
-impl fmt::Display for PublishedPort {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}{}", self.host, self.guest, if self.protocol == Protocol::Udp { "/udp" } else { "" })
     }
 }
 
