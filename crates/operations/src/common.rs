@@ -27,33 +27,6 @@ pub(crate) fn page<T>(rows: impl Iterator<Item = T>, limit: Option<u32>, size: i
     (page, false)
 }
 
-/// What any change to the cluster's state may fail with.
-pub(crate) const WRITE_ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
-    ErrorCode::AlreadyExists,
-    ErrorCode::FailedPrecondition,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::UnknownSession,
-    ErrorCode::DiskFull,
-    ErrorCode::TooLarge,
-    ErrorCode::StaleEpoch,
-    ErrorCode::UnsupportedVersion,
-    ErrorCode::ShuttingDown,
-];
-
-/// What any read of the cluster's state may fail with.
-pub(crate) const READ_ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::ShuttingDown,
-];
-
 /// How long a node may take to report its status before it counts as unreachable.
 const STATUS_WAIT: Millis = Millis(2_000);
 /// How much of a call's time is kept for putting the answer together.

@@ -3,6 +3,33 @@
 use base::ErrorCode;
 use serde::Serialize;
 
+/// What any change to the cluster's state may fail with.
+pub const WRITE_ERRORS: &[ErrorCode] = &[
+    ErrorCode::NotFound,
+    ErrorCode::AlreadyExists,
+    ErrorCode::FailedPrecondition,
+    ErrorCode::NoLeader,
+    ErrorCode::NotLeader,
+    ErrorCode::LeaderChanged,
+    ErrorCode::Unreachable,
+    ErrorCode::UnknownSession,
+    ErrorCode::DiskFull,
+    ErrorCode::TooLarge,
+    ErrorCode::StaleEpoch,
+    ErrorCode::UnsupportedVersion,
+    ErrorCode::ShuttingDown,
+];
+
+/// What any read of the cluster's state may fail with.
+pub const READ_ERRORS: &[ErrorCode] = &[
+    ErrorCode::NotFound,
+    ErrorCode::NoLeader,
+    ErrorCode::NotLeader,
+    ErrorCode::LeaderChanged,
+    ErrorCode::Unreachable,
+    ErrorCode::ShuttingDown,
+];
+
 /// A failure as every interface shows it: a stable code, what happened to what, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]

@@ -41,7 +41,7 @@ pub use auth::{Principal, Role};
 pub use authenticate::{Authenticator, Credentials, LoopbackOnly, SocketPeer};
 pub use authorize::{Guard, require, require_still};
 pub use decode::decode_output;
-pub use error::{OpError, remedy};
+pub use error::{OpError, READ_ERRORS, WRITE_ERRORS, remedy};
 pub use nearest::nearest;
 pub use observe::{Clock, Ended, Observer, Record, Stage};
 pub use once::Once;

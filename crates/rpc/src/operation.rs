@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::render::Renderer;
 use crate::schema::Schemas;
 use crate::spec::{Example, FollowUp, Human, Idempotency, Limits, Method, Pages, Permission, Route, Scope, Spec};
-use crate::{Clock, Guard, Once, OpError, Principal, validate};
+use crate::{Clock, Column, Guard, Once, OpError, Principal, READ_ERRORS, WRITE_ERRORS, validate};
 
 /// Items of a streaming output, as JSON.
 pub type ItemStream = BoxStream<'static, Result<Value, OpError>>;
@@ -158,6 +158,12 @@ impl<C: Send + Sync + 'static> Operation<C> {
         self.guard(Guard::Names(fields))
     }
 
+    /// These fields are both the [`names`](Self::names) that need the role and the positional arguments.
+    #[must_use]
+    pub fn positional_names(self, fields: &'static [&'static str]) -> Self {
+        self.names(fields).positional(fields)
+    }
+
     #[must_use]
     pub fn audited(mut self, fields: &'static [&'static str]) -> Self {
         self.spec.audited = fields;
@@ -188,10 +194,23 @@ impl<C: Send + Sync + 'static> Operation<C> {
         self
     }
 
+    /// Adds to the codes that the handler may fail with.
     #[must_use]
-    pub fn errors(mut self, errors: &'static [ErrorCode]) -> Self {
-        self.spec.errors = errors;
+    pub fn errors(mut self, errors: &[ErrorCode]) -> Self {
+        self.spec.errors.extend(errors);
         self
+    }
+
+    /// The operation reads the cluster's state through the leader, and may fail with [`READ_ERRORS`].
+    #[must_use]
+    pub fn reads_state(self) -> Self {
+        self.scope(Scope::Leader).errors(READ_ERRORS)
+    }
+
+    /// The operation changes the cluster's state through the leader, and may fail with [`WRITE_ERRORS`].
+    #[must_use]
+    pub fn changes_state(self, permission: Permission, idempotency: Idempotency) -> Self {
+        self.permission(permission).scope(Scope::Leader).idempotency(idempotency).errors(WRITE_ERRORS)
     }
 
     #[must_use]
@@ -278,6 +297,12 @@ impl<C: Send + Sync + 'static> Operation<C> {
         self
     }
 
+    /// Short for [`Human::Table`].
+    #[must_use]
+    pub fn table(self, rows: &'static str, columns: &'static [Column], empty: &'static str) -> Self {
+        self.human(Human::Table { rows, columns, empty })
+    }
+
     /// The operation's own text for its output, or for each item of its stream.
     ///
     /// The text ends without a newline, and is not printed if it is empty. `render` escapes control characters where needed.
@@ -323,7 +348,7 @@ fn spec(
         changes_with: None,
         scope: Scope::Local,
         idempotency: Idempotency::Read,
-        errors: &[],
+        errors: Vec::new(),
         limits: Limits::default(),
         schemas,
         streams,

@@ -208,14 +208,12 @@ pub struct Pages {
 /// How a value is shown in a table's cell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cell {
-    /// As it is; nothing for null.
+    /// As it is; nothing for null, and the items of a list joined by commas.
     Plain,
     /// Milliseconds, as `5m12s`.
     Duration,
     /// Mebibytes, as `1.5 GiB`.
     Mebibytes,
-    /// Items joined by commas.
-    List,
     /// Text of any length, of which a table shows the beginning.
     Excerpt,
 }
@@ -276,7 +274,7 @@ pub struct Spec {
     /// The input field with which a read changes something. Such calls are audited, and agents need permission for them.
     pub changes_with: Option<&'static str>,
     /// The codes that the handler may fail with (those of the pipeline's stages come on top).
-    pub errors: &'static [ErrorCode],
+    pub errors: Vec<ErrorCode>,
     pub limits: Limits,
     pub(crate) schemas: Schemas,
     /// The output is a stream of items (NDJSON over HTTP).
@@ -341,7 +339,7 @@ impl Spec {
     /// Every code that a call can end with: the declared ones and those of the pipeline.
     #[must_use]
     pub fn all_errors(&self) -> Vec<ErrorCode> {
-        let mut all = self.errors.to_vec();
+        let mut all = self.errors.clone();
         all.extend(crate::pipeline::PIPELINE_ERRORS);
         all.sort();
         all.dedup();

@@ -2,12 +2,12 @@
 
 use auth::AccessMode;
 use metadata::AccessChange;
-use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::report::survey_all;
 use super::status::Output;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("access.disable", "Switch logins off", (Method::Post, "/v1/access/disable"), run)
@@ -16,10 +16,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              only on its own host. Users, roles, ACLs and tokens are kept for the next `access enable`.",
         )
         .examples(&[Example { command: "muster access disable", says: "open the cluster again" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .text(super::status::text)
 }
 

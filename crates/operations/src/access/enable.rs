@@ -3,13 +3,13 @@
 use auth::{AccessMode, Grant, Role, TokenHash};
 use base::ErrorCode;
 use metadata::AccessChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::report::{self, Survey, survey_all};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -50,11 +50,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster access enable --trial", says: "allow logins without requiring them" },
             Example { command: "muster access enable", says: "require them" },
         ])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["trial"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(text)
 }
 

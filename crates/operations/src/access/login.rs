@@ -3,13 +3,12 @@
 use auth::Identity;
 use base::ErrorCode;
 use metadata::TokenHolder;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Login;
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -20,22 +19,18 @@ struct Input {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "access.login",
-        "Exchange a password for a token, as `muster login` does",
-        (Method::Post, "/v1/login"),
-        run,
-    )
-    .docs(
-        "Send user name and password as `Authorization: Basic`. The token has the user's current roles, and \
-             lasts for 90 days or until the password is changed.",
-    )
-    .examples(&[Example { command: "muster access login", says: "for programs; people use `muster login`" }])
-    .guard(Guard::Login)
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .text(super::token_text)
+    let route = (Method::Post, "/v1/login");
+    Operation::new("access.login", "Exchange a password for a token, as `muster login` does", route, run)
+        .docs(
+            "Send user name and password as `Authorization: Basic`. The token has the user's current roles, and \
+                 lasts for 90 days or until the password is changed.",
+        )
+        .examples(&[Example { command: "muster access login", says: "for programs; people use `muster login`" }])
+        .guard(Guard::Login)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .text(super::token_text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {

@@ -2,12 +2,11 @@
 
 use auth::Identity;
 use metadata::AccessChange;
-use rpc::{Call, Example, Guard, Human, Idempotency, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, NoInput, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -16,19 +15,14 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "access.logout",
-        "End the login that makes this call, as `muster logout` does",
-        (Method::Post, "/v1/logout"),
-        run,
-    )
-    .docs("Its token stops working. An API token is not affected: use `api-token revoke`.")
-    .examples(&[Example { command: "muster access logout", says: "for programs; people use `muster logout`" }])
-    .guard(Guard::Login)
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Idempotent)
-    .errors(WRITE_ERRORS)
-    .human(Human::Fields)
+    let route = (Method::Post, "/v1/logout");
+    Operation::new("access.logout", "End the login that makes this call, as `muster logout` does", route, run)
+        .docs("Its token stops working. An API token is not affected: use `api-token revoke`.")
+        .examples(&[Example { command: "muster access logout", says: "for programs; people use `muster logout`" }])
+        .guard(Guard::Login)
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Idempotent)
+        .errors(WRITE_ERRORS)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

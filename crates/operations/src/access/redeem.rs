@@ -2,13 +2,13 @@
 
 use auth::TokenHash;
 use metadata::AccessChange;
-use rpc::{Call, Example, Guard, Idempotency, Limits, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Limits, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Login;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -18,22 +18,18 @@ struct Input {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "access.redeem",
-        "Exchange an invitation for a token, as `muster login` does",
-        (Method::Post, "/v1/invitations/redeem"),
-        run,
-    )
-    .docs("It needs no login. Each invitation works once.")
-    .examples(&[Example { command: "muster access redeem -", says: "read the invitation from standard input" }])
-    .guard(Guard::Public)
-    .positional(&["invitation"])
-    .stdin("invitation")
-    .limits(Limits { per_second: 10, burst: 100, ..Limits::default() })
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .text(super::token_text)
+    let route = (Method::Post, "/v1/invitations/redeem");
+    Operation::new("access.redeem", "Exchange an invitation for a token, as `muster login` does", route, run)
+        .docs("It needs no login. Each invitation works once.")
+        .examples(&[Example { command: "muster access redeem -", says: "read the invitation from standard input" }])
+        .guard(Guard::Public)
+        .positional(&["invitation"])
+        .stdin("invitation")
+        .limits(Limits { per_second: 10, burst: 100, ..Limits::default() })
+        .scope(Scope::Leader)
+        .idempotency(Idempotency::Keyed)
+        .errors(WRITE_ERRORS)
+        .text(super::token_text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {

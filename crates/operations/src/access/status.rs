@@ -1,13 +1,12 @@
 //! `access.status`: whether logins are required, and who has none yet.
 
 use auth::AccessMode;
-use rpc::{Call, Example, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::report::{self, Survey, survey_all};
 use crate::Ports;
-use crate::common::READ_ERRORS;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Output {
@@ -17,17 +16,13 @@ pub(super) struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "access.status",
-        "Show whether logins are required, and the clients without one",
-        (Method::Get, "/v1/access"),
-        run,
-    )
-    .docs("Asks all nodes. A client is listed while it is connected, and for at least a minute.")
-    .examples(&[Example { command: "muster access status", says: "see who still has to migrate" }])
-    .scope(Scope::EveryNode)
-    .errors(READ_ERRORS)
-    .text(text)
+    let route = (Method::Get, "/v1/access");
+    Operation::new("access.status", "Show whether logins are required, and the clients without one", route, run)
+        .docs("Asks all nodes. A client is listed while it is connected, and for at least a minute.")
+        .examples(&[Example { command: "muster access status", says: "see who still has to migrate" }])
+        .scope(Scope::EveryNode)
+        .errors(READ_ERRORS)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

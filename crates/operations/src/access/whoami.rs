@@ -1,12 +1,11 @@
 //! `access.whoami`: the caller, as the cluster sees them.
 
 use auth::{AccessMode, Identity, Principal};
-use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, human};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::READ_ERRORS;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Output {

@@ -2,11 +2,11 @@
 
 use auth::acl::{Acl, AclOperation, PatternType, WILDCARD};
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{AclList, Rules, invalid};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, latest};
+use crate::common::{command, latest};
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("acl.add", "Allow or deny operations to a Kafka client", (Method::Post, "/v1/acls"), run)
@@ -18,11 +18,8 @@ pub(super) fn operation() -> Operation<Ports> {
             Example { command: "muster acl add billing --operation read --topic orders --group billing", says: "a consumer" },
             Example { command: "muster acl add shop --operation write,create --topic shop- --prefixed", says: "a producer" },
         ])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .audited(super::RULE_FIELDS)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
         .positional(&["user"])
         .aliases(&["create"])
         .human(super::TABLE)

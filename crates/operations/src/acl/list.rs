@@ -1,13 +1,13 @@
 //! `acl.list`: the ACLs, or those that apply to a user or a resource.
 
 use auth::acl::{Acl, AclFilter, PatternFilter, ResourceType, WILDCARD};
-use rpc::{Call, Example, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::AclList;
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -27,8 +27,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("acl.list", "List the ACLs of Kafka clients", (Method::Get, "/v1/acls"), run)
         .docs("The filters include ACLs that apply through a prefix or `*`. Roles allow more: see `muster user list`.")
         .examples(&[Example { command: "muster acl list --topic orders", says: "the ACLs that apply to one topic" }])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .aliases(&["ls"])
         .human(super::TABLE)
 }

@@ -2,11 +2,11 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{AclList, Rules};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, count, latest};
+use crate::common::{command, count, latest};
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("acl.remove", "Remove ACLs", (Method::Post, "/v1/acls/remove"), run)
@@ -15,14 +15,11 @@ pub(super) fn operation() -> Operation<Ports> {
             command: "muster acl remove billing --operation read --topic orders",
             says: "its consumers are refused from now on",
         }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(super::RULE_FIELDS)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["user"])
         .aliases(&["rm", "delete"])
-        .text(text)
+        .text(|output: AclList| format!("removed {}", count(output.acls.len(), "ACL")))
 }
 
 async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
@@ -33,8 +30,4 @@ async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
     }
     command(&call, Command::DeleteAcls { acls: acls.clone() }).await?;
     Ok(AclList { acls })
-}
-
-fn text(output: AclList) -> String {
-    format!("removed {}", count(output.acls.len(), "ACL"))
 }

@@ -1,13 +1,12 @@
 //! `api-token.create`: creates a token for a program.
 
 use metadata::TokenHolder;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -38,28 +37,26 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "api-token.create",
-        "Create a token for CI, Prometheus or a script",
-        (Method::Post, "/v1/api-tokens"),
-        run,
-    )
-    .docs(
-        "It prints only the token, and only once. Programs send it as `Authorization: Bearer TOKEN`; the \
-             command line reads it from MUSTER_TOKEN.",
-    )
-    .examples(&[
-        Example { command: "muster api-token create prometheus --role viewer --expires 365d", says: "for /metrics" },
-        Example { command: "muster api-token create ci --role operator:test-", says: "for everything named test-..." },
-    ])
-    .permission(Permission::Admin)
-    .names(&["name"])
-    .positional(&["name"])
-    .audited(&["role", "expires"])
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .text(|output: Output| human::one_line(&output.token))
+    let route = (Method::Post, "/v1/api-tokens");
+    Operation::new("api-token.create", "Create a token for CI, Prometheus or a script", route, run)
+        .docs(
+            "It prints only the token, and only once. Programs send it as `Authorization: Bearer TOKEN`; the \
+                 command line reads it from MUSTER_TOKEN.",
+        )
+        .examples(&[
+            Example {
+                command: "muster api-token create prometheus --role viewer --expires 365d",
+                says: "for /metrics",
+            },
+            Example {
+                command: "muster api-token create ci --role operator:test-",
+                says: "for everything named test-...",
+            },
+        ])
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["name"])
+        .audited(&["role", "expires"])
+        .text(|output: Output| human::one_line(&output.token))
 }
 
 async fn run(call: Call<Ports>, Input { name, role, expires }: Input) -> Result<Output, OpError> {

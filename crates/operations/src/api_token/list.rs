@@ -2,13 +2,13 @@
 
 use auth::Role;
 use metadata::TokenHolder;
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Permission};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Permission, READ_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -36,7 +36,7 @@ struct TokenView {
 
 const COLUMNS: &[Column] = &[
     Column::plain("TOKEN", "/name"),
-    Column { title: "ROLES", pointer: "/roles", cell: Cell::List },
+    Column::plain("ROLES", "/roles"),
     Column::plain("STATE", "/state"),
     Column::plain("EXPIRES", "/expires"),
     Column::plain("CREATED BY", "/created_by"),
@@ -49,7 +49,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .permission(Permission::Admin)
         .guard(Guard::Handler)
         .errors(READ_ERRORS)
-        .human(Human::Table { rows: "/tokens", columns: COLUMNS, empty: "there are no API tokens" })
+        .table("/tokens", COLUMNS, "there are no API tokens")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

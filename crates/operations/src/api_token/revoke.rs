@@ -2,13 +2,13 @@
 
 use base::ErrorCode;
 use metadata::AccessChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -27,13 +27,9 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("api-token.revoke", "Revoke an API token", (Method::Delete, "/v1/api-tokens/{name}"), run)
         .docs("It stops working, also on open streams.")
         .examples(&[Example { command: "muster api-token revoke ci", says: "after it has leaked" }])
-        .permission(Permission::Admin)
-        .names(&["name"])
-        .positional(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .text(text)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["name"])
+        .text(|output: Output| format!("API token {} is revoked", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError> {
@@ -45,8 +41,4 @@ async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError
     access::require_admin_of(&call, grants)?;
     access::change(&call, AccessChange::RevokeToken { hash }).await?;
     Ok(Output { name })
-}
-
-fn text(output: Output) -> String {
-    format!("API token {} is revoked", human::one_line(&output.name))
 }

@@ -12,7 +12,6 @@ mod store;
 mod unschedule;
 mod verify;
 
-use base::ErrorCode;
 use metadata::SealedFor;
 
 pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
@@ -27,24 +26,6 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
         verify::operation(),
     ]
 }
-
-const ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
-    ErrorCode::AlreadyExists,
-    ErrorCode::FailedPrecondition,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::UnknownSession,
-    ErrorCode::DiskFull,
-    ErrorCode::Corrupt,
-    ErrorCode::OffsetOutOfRange,
-    ErrorCode::TooLarge,
-    ErrorCode::StaleEpoch,
-    ErrorCode::UnsupportedVersion,
-    ErrorCode::ShuttingDown,
-];
 
 /// The purpose with which a value of the cluster's state is sealed.
 #[must_use]

@@ -1,12 +1,12 @@
 //! `backup.status`: the schedule, what runs, and how the last backup ended.
 
 use metadata::Metadata;
-use rpc::{Call, Example, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Example, Method, OpError, Operation, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, latest, node_name};
+use crate::common::{age_ms, latest, node_name};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -79,8 +79,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("backup.status", "Show the schedule and the last backup", (Method::Get, "/v1/backups/status"), run)
         .docs("It does not look into the store; `muster backup list` does.")
         .examples(&[Example { command: "muster backup status", says: "whether backups are being made" }])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .text(text)
 }
 

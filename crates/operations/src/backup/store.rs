@@ -3,7 +3,7 @@
 use base::{ClusterVersion, ErrorCode, NodeId};
 use futures::{StreamExt, stream};
 use metadata::{BACKUP_STORE_PURPOSE, BackupSchedule, Metadata};
-use rpc::{Call, Local, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Local, OpError, Operation, Permission, Scope, Typed, WRITE_ERRORS};
 
 use super::calls::{BackupAction, BackupRequest, BackupStep, RunBackup, StoreAccess};
 use crate::Ports;
@@ -11,11 +11,12 @@ use crate::common::{failure, find_node, latest, node_name, unexpected, within};
 
 /// What all operations on a store have in common.
 pub(super) fn on_store(operation: Operation<Ports>) -> Operation<Ports> {
-    operation.permission(Permission::Admin).scope(Scope::Owner).errors(super::ERRORS).local(&[
-        ("passphrase", Local::Secret),
-        ("secret_access_key", Local::Secret),
-        ("session_token", Local::Secret),
-    ])
+    operation
+        .permission(Permission::Admin)
+        .scope(Scope::Owner)
+        .errors(WRITE_ERRORS)
+        .errors(&[ErrorCode::Corrupt, ErrorCode::OffsetOutOfRange])
+        .local(&[("passphrase", Local::Secret), ("secret_access_key", Local::Secret), ("session_token", Local::Secret)])
 }
 
 pub(super) struct Store {

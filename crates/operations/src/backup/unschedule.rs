@@ -1,21 +1,18 @@
 //! `backup.unschedule`: ends the schedule.
 
 use metadata::{BackupChange, Command};
-use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::status::{Status, text, view};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command};
+use crate::common::command;
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("backup.unschedule", "End the schedule of backups", (Method::Delete, "/v1/backups/schedule"), run)
         .docs("The cluster forgets the store's credentials, and that a backup has failed. The backups stay.")
         .examples(&[Example { command: "muster backup schedule --off", says: "make no more backups automatically" }])
         .words(&["backup", "schedule", "--off"])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .text(text)
 }
 

@@ -4,7 +4,7 @@ use base::{ErrorCode, Millis};
 use beam::{Cookie, NodeName, Sample, Seed, Silent, Tls};
 use metadata::limits::{ATTACHMENT_PEM_BYTES_MAX, SAMPLE_INTERVAL_DEFAULT};
 use metadata::{BeamChange, BeamSettings, BeamTls, Command};
-use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use super::calls::{BEAM_SECRET, ProbeCluster, known_nodes};
 use super::list::AttachmentView;
 use super::{holder, text};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, count, failure, latest, node_name};
+use crate::common::{command, count, failure, latest, node_name};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -65,14 +65,10 @@ pub(super) fn operation() -> Operation<Ports> {
             command: "muster beam attach shop --node shop@10.0.0.5 --cookie-file releases/COOKIE",
             says: "that node and its peers",
         }])
-        .permission(Permission::Operate)
-        .names(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .audited(&["node"])
         .always_audited()
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
         .local(&[
             ("cookie", Local::Secret),
             ("tls_ca", Local::Text),

@@ -2,13 +2,13 @@
 
 use base::ErrorCode;
 use metadata::{BeamChange, Command, samples_topic};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::holder;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command};
+use crate::common::command;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -30,13 +30,9 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("beam.detach", "Detach an Erlang cluster and forget its cookie", route, run)
         .docs("Connections are closed and traces end. Samples are kept until they expire, or their topic is deleted.")
         .examples(&[Example { command: "muster beam detach shop", says: "stop watching shop" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .always_audited()
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
         .escaped_text(render)
 }
 

@@ -1,13 +1,13 @@
 //! `beam.list`: the attached Erlang clusters.
 
 use metadata::{Attachment, Metadata, samples_topic};
-use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::holder::HOW_TO_ATTACH;
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, node_name, read};
+use crate::common::{age_ms, node_name, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -64,8 +64,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Shows how many nodes answered the last sample, and which muster node holds the connections.")
         .examples(&[Example { command: "muster beam list", says: "every attached cluster" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .aliases(&["ls"])
         .escaped_text(render)
 }

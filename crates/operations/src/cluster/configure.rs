@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use metadata::{Command, Metadata, cluster_settings};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::topic;
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, count};
+use crate::common::{command, count};
 use crate::topic::configure::DEFAULT;
 
 #[derive(Deserialize, JsonSchema)]
@@ -41,11 +41,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
             Example { command: "muster cluster configure --config log.level=debug", says: "all nodes log more" },
         ])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["config"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(text)
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::{Distribution, GroupId, Millis};
 use engine::{ConsensusStats, GroupConsensus, Reply, Request};
 use metadata::Metadata;
-use rpc::{Call, Example, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Method, NoInput, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -174,24 +174,20 @@ struct GroupEntry {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "cluster.consensus",
-        "Show consensus statistics: elections, heartbeats, commits, syncs, queues",
-        (Method::Get, "/v1/consensus"),
-        run,
-    )
-    .docs(
-        "Asks all nodes at once for what they have counted since their processes started. Nodes that do not answer are listed \
-         as unreachable, with the reason. Each node also has these numbers, and more, at `GET /metrics`.",
-    )
-    .examples(&[
-        Example { command: "muster status --consensus", says: "elections, heartbeats, latencies and queues of each node" },
-        Example { command: "muster status --consensus --output json", says: "the same for programs" },
-    ])
-    .scope(Scope::EveryNode)
-    .words(&["status", "--consensus"])
-    .errors(crate::common::READ_ERRORS)
-    .text(text)
+    let route = (Method::Get, "/v1/consensus");
+    Operation::new("cluster.consensus", "Show consensus statistics: elections, heartbeats, commits, syncs, queues", route, run)
+        .docs(
+            "Asks all nodes at once for what they have counted since their processes started. Nodes that do not answer are listed \
+             as unreachable, with the reason. Each node also has these numbers, and more, at `GET /metrics`.",
+        )
+        .examples(&[
+            Example { command: "muster status --consensus", says: "elections, heartbeats, latencies and queues of each node" },
+            Example { command: "muster status --consensus --output json", says: "the same for programs" },
+        ])
+        .scope(Scope::EveryNode)
+        .words(&["status", "--consensus"])
+        .errors(READ_ERRORS)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

@@ -1,11 +1,11 @@
 //! `cluster.hold`: keeps the cluster version from rising.
 
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::{Held, held};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("cluster.hold", "Keep the cluster version from rising", (Method::Post, "/v1/cluster/hold"), run)
@@ -15,10 +15,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              the hold.",
         )
         .examples(&[Example { command: "muster cluster hold", says: "keep the way back to the old release open" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .text(text)
 }
 

@@ -1,11 +1,10 @@
 //! `cluster.release`: lets the cluster version rise again.
 
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::{Held, held};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("cluster.release", "Let the cluster version rise again", (Method::Post, "/v1/cluster/release"), run)
@@ -14,10 +13,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              irreversible.",
         )
         .examples(&[Example { command: "muster cluster release", says: "activate what the new release brings" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .text(text)
 }
 

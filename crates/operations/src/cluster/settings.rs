@@ -1,12 +1,12 @@
 //! `cluster.settings`: the settings of the whole cluster.
 
 use metadata::cluster_settings::{self, ClusterSetting};
-use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -31,9 +31,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("cluster.settings", summary, (Method::Get, "/v1/cluster/config"), run)
         .docs("They have the names of Kafka's broker settings. `cluster configure` changes them.")
         .examples(&[Example { command: "muster cluster settings", says: "each value, and whether it was set" }])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
-        .text(text)
+        .reads_state()
+        .text(|output: Output| human::table_of(COLUMNS, &output.settings))
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -46,8 +45,4 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         ClusterSettingView { name: setting.key.into(), value, source: source.into(), description: setting.says.into() }
     };
     Ok(Output { settings: cluster_settings::all().map(view).collect() })
-}
-
-fn text(output: Output) -> String {
-    human::table_of(COLUMNS, &output.settings)
 }

@@ -6,7 +6,7 @@ use base::{GroupId, NodeId};
 use engine::{NodeStatus, Request};
 use futures::future::join;
 use metadata::{Metadata, PartitionRecord};
-use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wire::RaftTiming;
@@ -90,7 +90,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .words(&["status"])
-        .errors(crate::common::READ_ERRORS)
+        .errors(READ_ERRORS)
         .text(text)
 }
 

@@ -1,12 +1,12 @@
 //! `cluster.version`: shows the cluster version, and what keeps it from rising.
 
 use metadata::Metadata;
-use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -30,25 +30,20 @@ pub(super) struct VersionView {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "cluster.version",
-        "Show the cluster version and what keeps it from rising",
-        (Method::Get, "/v1/cluster/version"),
-        run,
-    )
-    .docs(
-        "The cluster version decides which formats and features all nodes use together. It is not the release that runs on \
-         each node, which `node list` shows. Once every node supports a newer version, it is activated automatically, unless \
-         `cluster hold` prevents that.",
-    )
-    .examples(&[
-        Example { command: "muster cluster version", says: "is the upgrade complete, and which nodes are missing?" },
-        Example { command: "muster cluster version --output json", says: "the same for programs" },
-    ])
-    .guard(Guard::Handler)
-    .scope(Scope::Leader)
-    .errors(READ_ERRORS)
-    .text(text)
+    let route = (Method::Get, "/v1/cluster/version");
+    Operation::new("cluster.version", "Show the cluster version and what keeps it from rising", route, run)
+        .docs(
+            "The cluster version decides which formats and features all nodes use together. It is not the release that runs on \
+             each node, which `node list` shows. Once every node supports a newer version, it is activated automatically, unless \
+             `cluster hold` prevents that.",
+        )
+        .examples(&[
+            Example { command: "muster cluster version", says: "is the upgrade complete, and which nodes are missing?" },
+            Example { command: "muster cluster version --output json", says: "the same for programs" },
+        ])
+        .guard(Guard::Handler)
+        .reads_state()
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VersionView, OpError> {

@@ -30,21 +30,16 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster group delete billing", says: "delete the group and its offsets" }])
         .permission(Permission::Operate)
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::Owner)
         .idempotency(Idempotency::Keyed)
         .errors(GROUP_ERRORS)
-        .positional(&["name"])
         .aliases(&["rm"])
-        .text(text)
+        .text(|output: Output| format!("consumer group {} is deleted", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
     super::ask(&call, &metadata, &input.name, GroupsRequest::Delete { group: input.name.clone() }).await?;
     Ok(Output { name: input.name })
-}
-
-fn text(output: Output) -> String {
-    format!("consumer group {} is deleted", human::one_line(&output.name))
 }

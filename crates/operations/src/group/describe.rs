@@ -72,10 +72,9 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("group.describe", "Show a consumer group", (Method::Get, "/v1/groups/{name}"), run)
         .docs("Shows its members, and for each partition how far it is and how many records it has yet to read.")
         .examples(&[Example { command: "muster group describe billing", says: "its members, offsets and lag" }])
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::EveryNode)
         .errors(GROUP_ERRORS)
-        .positional(&["name"])
         .aliases(&["inspect", "show"])
         .text(text)
 }

@@ -2,7 +2,7 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use futures::future::join_all;
-use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +53,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         }])
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
-        .errors(crate::common::READ_ERRORS)
+        .errors(READ_ERRORS)
         .text(text)
 }
 

@@ -43,28 +43,26 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "group.reset",
-        "Change where a consumer group continues",
-        (Method::Put, "/v1/groups/{name}/offsets"),
-        run,
-    )
-    .docs("Stop the group's consumers first: a group with members is refused.")
-    .examples(&[
-        Example { command: "muster group reset billing --topic orders --to earliest", says: "read everything again" },
-        Example {
-            command: "muster group reset billing --topic orders --to 2026-01-31T10:00:00Z --dry-run",
-            says: "show the offsets of that time",
-        },
-    ])
-    .permission(Permission::Operate)
-    .names(&["name"])
-    .audited(&["topic", "to"])
-    .scope(Scope::Owner)
-    .idempotency(Idempotency::Idempotent)
-    .errors(GROUP_ERRORS)
-    .positional(&["name"])
-    .text(text)
+    let route = (Method::Put, "/v1/groups/{name}/offsets");
+    Operation::new("group.reset", "Change where a consumer group continues", route, run)
+        .docs("Stop the group's consumers first: a group with members is refused.")
+        .examples(&[
+            Example {
+                command: "muster group reset billing --topic orders --to earliest",
+                says: "read everything again",
+            },
+            Example {
+                command: "muster group reset billing --topic orders --to 2026-01-31T10:00:00Z --dry-run",
+                says: "show the offsets of that time",
+            },
+        ])
+        .permission(Permission::Operate)
+        .positional_names(&["name"])
+        .audited(&["topic", "to"])
+        .scope(Scope::Owner)
+        .idempotency(Idempotency::Idempotent)
+        .errors(GROUP_ERRORS)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -16,7 +16,7 @@ use compute::{VmPhase, VmRecord};
 use data_encoding::{BASE64, HEXLOWER};
 use guest_protocol::limits::{CHUNK_BYTES_MAX, WAIT_MS_MAX};
 use guest_protocol::{Action, Answer, Chunk, Process};
-use rpc::{Call, Limits, OpError, Operation, Permission, Scope};
+use rpc::{Call, Limits, OpError, Operation, Permission, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -26,17 +26,9 @@ use crate::Ports;
 use crate::common::{failure, latest};
 use crate::kv::Encoding;
 
-pub(crate) const ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
-    ErrorCode::FailedPrecondition,
-    ErrorCode::OffsetOutOfRange,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::UnsupportedVersion,
-    ErrorCode::ShuttingDown,
-];
+/// What a call to a guest may fail with, besides [`READ_ERRORS`].
+pub(crate) const ERRORS: &[ErrorCode] =
+    &[ErrorCode::FailedPrecondition, ErrorCode::OffsetOutOfRange, ErrorCode::UnsupportedVersion];
 /// How much of a call's time is kept for the way back.
 const ANSWER_RESERVE_MS: u64 = 500;
 
@@ -59,8 +51,9 @@ pub(crate) fn operations() -> impl Iterator<Item = Operation<Ports>> {
         signal::operation(),
         start::operation(),
     ];
-    all.into_iter()
-        .map(move |one| one.permission(Permission::Operate).scope(Scope::Owner).errors(ERRORS).limits(limits))
+    all.into_iter().map(move |one| {
+        one.permission(Permission::Operate).scope(Scope::Owner).errors(READ_ERRORS).errors(ERRORS).limits(limits)
+    })
 }
 
 /// Where a VM's guest runs. The leader is only asked before a refusal, so commands go on without one.

@@ -48,8 +48,7 @@ pub(super) fn operation() -> Operation<Ports> {
             says: "start cat as the command job",
         }])
         .idempotency(Idempotency::Keyed)
-        .names(&["name"])
-        .positional(&["name"])
+        .positional_names(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])
         .local(&[("env", rpc::Local::Environment)])

@@ -2,12 +2,12 @@
 
 use base::ErrorCode;
 use metadata::{Command, ImageChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, count, latest};
+use crate::common::{command, count, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -28,12 +28,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("image.delete", "Delete an image", (Method::Delete, "/v1/images/{name}"), run)
         .docs("VMs that use the image are not affected. Nodes remove its file once no name and no VM refers to it.")
         .examples(&[Example { command: "muster image delete shop", says: "no new VM can use the image shop" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .aliases(&["rm"])
         .text(text)
 }

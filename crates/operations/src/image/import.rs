@@ -1,11 +1,10 @@
 //! `image.import`: makes an image of an upload.
 
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::progress::{Step, check_name, follow, text};
-use crate::common::WRITE_ERRORS;
 use crate::{ImageImport, ImageOrigin, Ports};
 
 #[derive(Deserialize, JsonSchema)]

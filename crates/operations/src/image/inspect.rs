@@ -1,13 +1,13 @@
 //! `image.inspect`: one image, with the defaults that it gives to VMs.
 
 use compute::ImageConfig;
-use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ImageView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,10 +34,6 @@ pub struct Output {
     stop_signal: String,
 }
 
-const fn list(title: &'static str, pointer: &'static str) -> Column {
-    Column { title, pointer, cell: Cell::List }
-}
-
 const FIELDS: &[Column] = &[
     Column::plain("name", "/name"),
     Column::plain("kind", "/kind"),
@@ -45,11 +41,11 @@ const FIELDS: &[Column] = &[
     Column::plain("digest", "/digest"),
     Column::plain("source", "/source"),
     Column::plain("fingerprint", "/fingerprint"),
-    list("nodes", "/nodes"),
-    list("used by", "/vms"),
-    list("entrypoint", "/entrypoint"),
-    list("command", "/command"),
-    list("environment", "/env"),
+    Column::plain("nodes", "/nodes"),
+    Column::plain("used by", "/vms"),
+    Column::plain("entrypoint", "/entrypoint"),
+    Column::plain("command", "/command"),
+    Column::plain("environment", "/env"),
     Column::plain("user", "/user"),
     Column::plain("workdir", "/workdir"),
     Column::plain("stop signal", "/stop_signal"),
@@ -60,10 +56,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("image.inspect", "Show an image", (Method::Get, "/v1/images/{name}"), run)
         .docs("Shows where it came from, which nodes have it, which VMs use it, and what it runs by default.")
         .examples(&[Example { command: "muster image inspect shop", says: "everything about the image shop" }])
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
-        .positional(&["name"])
+        .positional_names(&["name"])
+        .reads_state()
         .human(Human::Record(FIELDS))
 }
 

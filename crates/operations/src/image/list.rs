@@ -1,12 +1,12 @@
 //! `image.list`: all imported images.
 
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ImageView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,7 +25,7 @@ const COLUMNS: &[Column] = &[
     Column::plain("IMAGE", "/name"),
     Column::plain("KIND", "/kind"),
     Column { title: "SIZE", pointer: "/size_mib", cell: Cell::Mebibytes },
-    Column { title: "NODES", pointer: "/nodes", cell: Cell::List },
+    Column::plain("NODES", "/nodes"),
     Column::duration("AGE", "/age_ms"),
 ];
 
@@ -34,14 +34,13 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Shows which nodes have each image. The built-in image `minimal` is not listed.")
         .examples(&[Example { command: "muster image list", says: "every image with its size" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .aliases(&["ls"])
-        .human(Human::Table {
-            rows: "/images",
-            columns: COLUMNS,
-            empty: "no images besides `minimal`; add one with `muster image pull` or `muster image import`",
-        })
+        .table(
+            "/images",
+            COLUMNS,
+            "no images besides `minimal`; add one with `muster image pull` or `muster image import`",
+        )
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,11 +1,10 @@
 //! `image.pull`: imports an image from a registry.
 
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Typed};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Typed, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::progress::{Step, check_name, follow, text};
-use crate::common::WRITE_ERRORS;
 use crate::{ImageImport, ImageOrigin, Ports};
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,12 +1,11 @@
 //! `image.upload`: sends a part of a file that is to be imported.
 
 use data_encoding::BASE64;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

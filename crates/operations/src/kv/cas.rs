@@ -2,13 +2,12 @@
 
 use base::ErrorCode;
 use metadata::KeyExpect;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{Encoding, LIMITS, Put, bytes_of, check_key, life, put, put_text};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -46,11 +45,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             },
             Example { command: "muster kv cas app/count 8 --expect 7", says: "change it from 7 to 8" },
         ])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["key", "value"])
         .stdin("value")

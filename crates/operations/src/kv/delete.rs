@@ -1,13 +1,13 @@
 //! `kv.delete`: deletes a key, or all keys with a prefix.
 
 use metadata::{Command, CommandResult, KeyExpect};
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{LIMITS, check_key};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_result, count, unexpected};
+use crate::common::{command_result, count, unexpected};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -41,12 +41,9 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv delete app/color", says: "delete one key" },
             Example { command: "muster kv delete app/ --prefix", says: "delete all keys that begin with app/" },
         ])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
         .audited(&["prefix"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["key"])
         .aliases(&["rm"])

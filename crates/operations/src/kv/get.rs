@@ -1,12 +1,12 @@
 //! `kv.get`: reads a key.
 
-use rpc::{Call, Example, Guard, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{KeyView, LIMITS, bytes_in, check_key, missing, value_text, view};
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -33,8 +33,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv get app/color -o json", says: "with its revisions and lease" },
         ])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .limits(LIMITS)
         .positional(&["key"])
         .text(value_text)

@@ -1,12 +1,12 @@
 //! `kv.list`: keys in order.
 
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{KeyView, LIMITS, view};
 use crate::Ports;
-use crate::common::{READ_ERRORS, page, read};
+use crate::common::{page, read};
 use crate::limits::KV_LIST_MAX;
 use crate::rights;
 
@@ -65,13 +65,12 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv list app/ --keys-only", says: "only keys that begin with app/, without values" },
         ])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .limits(LIMITS)
         .positional(&["prefix"])
         .pages("keys", "key")
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/keys", columns: COLUMNS, empty: "no keys" })
+        .table("/keys", COLUMNS, "no keys")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,12 +1,11 @@
 //! `kv.put`: sets a key.
 
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{Encoding, LIMITS, Put, bytes_of, check_key, life, put, put_text};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -39,11 +38,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster kv put app/seen now --ttl-s 30", says: "delete it after 30 s, unless it is set again" },
             Example { command: "muster kv put app/config -", says: "read the value from standard input" },
         ])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["key", "value"])
         .stdin("value")

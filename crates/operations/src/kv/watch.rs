@@ -6,13 +6,13 @@ use base::ErrorCode;
 use base::limits::{API_WAITS_MAX, KV_VALUE_BYTES_MAX};
 use futures::StreamExt;
 use metadata::{KeyChange, KeyChanged, Metadata};
-use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Role, Scope, Typed, human};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{KeyView, value_text, view};
 use crate::Ports;
-use crate::common::{READ_ERRORS, latest};
+use crate::common::latest;
 use crate::rights;
 
 /// Changes that are taken from the history at once; more only if they are of one revision, and those have no values. They are
@@ -75,21 +75,12 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .guard(Guard::Handler)
         .scope(Scope::Local)
-        .errors(ERRORS)
+        .errors(READ_ERRORS)
+        .errors(&[ErrorCode::Compacted])
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })
         .positional(&["prefix"])
         .text(text)
 }
-
-const ERRORS: &[ErrorCode] = &[
-    ErrorCode::Compacted,
-    ErrorCode::NotFound,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::ShuttingDown,
-];
 
 /// It holds no state of the cluster: one of long ago keeps all that has been replaced since, and each watcher that does not
 /// read may have one of another time.
@@ -107,7 +98,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
     if input.exact {
         rights::key(&call, Role::Viewer, &input.prefix)?;
     }
-    debug_assert!(READ_ERRORS.iter().all(|code| ERRORS.contains(code)));
     let metadata = latest(&call).await?;
     let told = match input.from_revision {
         None => metadata.revision(),

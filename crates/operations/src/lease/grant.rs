@@ -1,12 +1,12 @@
 //! `lease.grant`: creates a lease.
 
 use metadata::{Command, CommandResult};
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_result, unexpected};
+use crate::common::{command_result, unexpected};
 use crate::kv::LIMITS;
 
 #[derive(Deserialize, JsonSchema)]
@@ -33,11 +33,8 @@ pub(crate) fn operation() -> Operation<Ports> {
              live, but never shorter. Count the time from when you sent the request.",
         )
         .examples(&[Example { command: "muster lease grant 30", says: "it ends 30 s after its last renewal" }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["ttl_s"])
         .text(text)

@@ -3,11 +3,11 @@
 use base::limits::API_CONNECTIONS_MAX;
 use base::{LeaseId, Millis, Mono};
 use futures::StreamExt;
-use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Permission, READ_ERRORS, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{KEEP_ERRORS, renew};
+use super::renew;
 use crate::Ports;
 use crate::rights;
 
@@ -45,12 +45,12 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .scope(Scope::Leader)
         .idempotency(rpc::Idempotency::Idempotent)
-        .errors(KEEP_ERRORS)
+        .errors(READ_ERRORS)
         // Those who renew once find room beside as many as may listen.
         .limits(Limits { concurrent: API_CONNECTIONS_MAX as u32, ..Limits::default() })
         .single("once")
         .positional(&["lease"])
-        .text(text)
+        .text(|item: Renewed| format!("lease {} is renewed for {} ms", item.lease, item.ttl_ms))
 }
 
 struct Keeping {
@@ -90,8 +90,4 @@ impl Keeping {
         self.over = self.input.once;
         Ok(Renewed { lease: self.input.lease, ttl_ms })
     }
-}
-
-fn text(item: Renewed) -> String {
-    format!("lease {} is renewed for {} ms", item.lease, item.ttl_ms)
 }

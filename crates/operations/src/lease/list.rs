@@ -3,12 +3,12 @@
 use std::ops::Bound;
 
 use base::LeaseId;
-use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, page, read};
+use crate::common::{age_ms, page, read};
 use crate::kv::LIMITS;
 use crate::rights;
 
@@ -54,7 +54,7 @@ const COLUMNS: &[Column] = &[
     Column::duration("TTL", "/ttl_ms"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("KEYS", "/key_count"),
-    Column { title: "FIRST KEYS", pointer: "/keys", cell: rpc::Cell::List },
+    Column::plain("FIRST KEYS", "/keys"),
 ];
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -62,12 +62,11 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Shows each lease with the keys that are bound to it. The remaining time is known to the leader only.")
         .examples(&[Example { command: "muster lease list", says: "all leases and their keys" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .limits(LIMITS)
         .pages("leases", "lease")
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/leases", columns: COLUMNS, empty: "no leases" })
+        .table("/leases", COLUMNS, "no leases")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

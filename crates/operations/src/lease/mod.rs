@@ -5,7 +5,7 @@ pub(crate) mod keep;
 pub(crate) mod list;
 pub(crate) mod revoke;
 
-use base::{ErrorCode, GroupId, LeaseId};
+use base::{GroupId, LeaseId};
 use engine::{Reply, Request, Target};
 use rpc::{Call, OpError};
 
@@ -24,13 +24,3 @@ pub(crate) async fn renew(call: &Call<Ports>, lease: LeaseId, deadline: base::Mo
         _ => Err(unexpected()),
     }
 }
-
-/// What renewing may fail with.
-pub(crate) const KEEP_ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::ShuttingDown,
-];

@@ -2,12 +2,12 @@
 
 use base::LeaseId;
 use metadata::{Command, CommandResult};
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_result, count, unexpected};
+use crate::common::{command_result, count, unexpected};
 use crate::kv::LIMITS;
 use crate::rights;
 
@@ -32,11 +32,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("lease.revoke", "End a lease and delete its keys", (Method::Delete, "/v1/leases/{lease}"), run)
         .docs("Deletes all keys that are bound to the lease. A lock that is held through it becomes free.")
         .examples(&[Example { command: "muster lease revoke 7", says: "end lease 7 now" }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .limits(LIMITS)
         .positional(&["lease"])
         .text(text)

@@ -9,13 +9,13 @@ use data_encoding::HEXLOWER;
 use engine::{Reply, Request, RequestError, Target};
 use futures::future::{BoxFuture, Either, select};
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord, Metadata};
-use rpc::{Call, Example, Idempotency, Limits, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Limits, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{check_name, key_of, queue, queue_changed, value_of};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_again, failure, latest, unexpected};
+use crate::common::{command_again, failure, latest, unexpected};
 use crate::lease::renew;
 
 /// How often a call tries to enter the queue. A try fails only if another call under the same Idempotency-Key entered or left
@@ -75,14 +75,10 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster lock acquire backup", says: "wait up to 10 s, then hold it for 30 s" },
             Example { command: "muster lock acquire backup --ttl-s 600 --timeout-s 0", says: "fail at once if it is held" },
         ])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .resumes()
-        .errors(WRITE_ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, deadline: Millis(86_400_000), deadline_max: Millis(86_400_000), ..Limits::default() })
-        .positional(&["name"])
         .text(text)
 }
 

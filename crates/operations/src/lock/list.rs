@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use metadata::Metadata;
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{PREFIX, owner_of, prefix_of, queue};
 use crate::Ports;
-use crate::common::{READ_ERRORS, page, read};
+use crate::common::{page, read};
 use crate::kv::LIMITS;
 
 #[derive(Deserialize, JsonSchema)]
@@ -54,7 +54,7 @@ const COLUMNS: &[Column] = &[
     Column::plain("TOKEN", "/token"),
     Column { title: "OWNER", pointer: "/owner", cell: Cell::Excerpt },
     Column::plain("WAITING", "/waiting"),
-    Column { title: "WAITING LEASES", pointer: "/waiting_leases", cell: Cell::List },
+    Column::plain("WAITING LEASES", "/waiting_leases"),
 ];
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -62,12 +62,11 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Shows who holds each lock and who waits for it. Locks that nobody holds are not listed.")
         .examples(&[Example { command: "muster lock list", says: "all held locks and their queues" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .limits(LIMITS)
         .pages("locks", "name")
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/locks", columns: COLUMNS, empty: "no locks" })
+        .table("/locks", COLUMNS, "no locks")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -2,13 +2,13 @@
 
 use base::{ErrorCode, LeaseId};
 use metadata::{Command, OnceKey};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{check_name, queue};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_result, latest};
+use crate::common::{command_result, latest};
 use crate::kv::LIMITS;
 use crate::rights;
 
@@ -28,22 +28,15 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "lock.release",
-        "Free a lock, or stop waiting for it",
-        (Method::Post, "/v1/locks/{name}/release"),
-        run,
-    )
-    .docs("Ends the lease. If it held the lock, the caller that has waited longest gets it.")
-    .examples(&[Example { command: "muster lock release backup 7", says: "free the lock that lease 7 holds" }])
-    .permission(Permission::Operate)
-    .names(&["name"])
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .limits(LIMITS)
-    .positional(&["name", "lease"])
-    .text(text)
+    let route = (Method::Post, "/v1/locks/{name}/release");
+    Operation::new("lock.release", "Free a lock, or stop waiting for it", route, run)
+        .docs("Ends the lease. If it held the lock, the caller that has waited longest gets it.")
+        .examples(&[Example { command: "muster lock release backup 7", says: "free the lock that lease 7 holds" }])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .names(&["name"])
+        .limits(LIMITS)
+        .positional(&["name", "lease"])
+        .text(|output: Output| format!("lock {} is released", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -61,8 +54,4 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::lease(&call, lease).await?;
     command_result(&call, Command::EndLease { lease, expired: false }).await?;
     Ok(Output { name: input.name })
-}
-
-fn text(output: Output) -> String {
-    format!("lock {} is released", human::one_line(&output.name))
 }

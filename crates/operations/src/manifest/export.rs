@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use rpc::{Call, Example, Guard, Method, OpError, Operation, Role, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
 use super::{KINDS, Kind, name_of};
 use crate::Ports;
-use crate::common::{READ_ERRORS, latest};
+use crate::common::latest;
 
 /// Keys that come first, in this order.
 const LEADING: [&str; 11] =
@@ -43,8 +43,7 @@ pub(super) fn operation() -> Operation<Ports> {
         // It reveals as much as `vm exec` does, so it is audited, and agents need permission.
         .changes_with("with_values")
         .audited(&["with_values", "prefix"])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .words(&["export"])
         .text(text)
 }

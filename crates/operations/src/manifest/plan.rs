@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use metadata::Metadata;
-use rpc::{Call, Example, Guard, Limits, Local, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Guard, Limits, Local, Method, OpError, Operation, Permission, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::yaml::{self, Node, at_line};
 use super::{Change, KINDS, Kind, Planner, change, typing};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 use crate::limits::MANIFEST_ENTRIES_MAX;
 
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {

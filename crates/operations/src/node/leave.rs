@@ -2,13 +2,13 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, check_topics, find_going, goes_already, is_alive, left};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -30,10 +30,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              token and an empty data directory.",
         )
         .examples(&[Example { command: "muster node leave node3", says: "move everything away from node3, then remove it" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
         .text(text)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use engine::NodeStatus;
 use metadata::Metadata;
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Cell, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -112,7 +112,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/nodes", columns: COLUMNS, empty: "no nodes yet" })
+        .table("/nodes", COLUMNS, "no nodes yet")
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

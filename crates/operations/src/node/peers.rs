@@ -6,7 +6,7 @@ use base::{ClusterVersion, GroupId, NodeId};
 use futures::future::{join, join_all};
 use metadata::{Metadata, NodeRecord};
 use minicbor::{Decode, Encode};
-use rpc::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -70,7 +70,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster node peers", says: "who hears whom" }])
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
-        .human(Human::Table { rows: "/nodes", columns: COLUMNS, empty: "no nodes yet" })
+        .table("/nodes", COLUMNS, "no nodes yet")
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

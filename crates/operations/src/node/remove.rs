@@ -2,13 +2,13 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, find_going, is_alive, is_removing, left};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -31,11 +31,8 @@ pub(crate) fn operation() -> Operation<Ports> {
              the cluster refuses it until it joins again with an empty data directory. Its volumes are lost.",
         )
         .examples(&[Example { command: "muster node remove node3", says: "node3 is gone for good" }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .audited(&["force"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
         .aliases(&["rm"])

@@ -2,13 +2,13 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, find_going, going, is_alive, left};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, find_node, latest};
+use crate::common::{find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -22,27 +22,20 @@ struct Input {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "node.replace",
-        "Replace a node with another one",
-        (Method::Post, "/v1/nodes/{node}/replace"),
-        run,
-    )
-    .docs(
-        "The new node gets all replicas of the old one; VMs go wherever there is room. If the old node answers, its data moves \
-         first, as with `node leave`. If it does not, it is removed as with `node remove`: make sure that its machine is off. \
-         You can also name a replacement for a node that is already being removed, but no second one while the first is \
-         active.",
-    )
-    .examples(&[Example { command: "muster node replace node3 --with node4", says: "move everything from node3 to node4" }])
-    .permission(Permission::Admin)
-    .audited(&["with"])
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Idempotent)
-    .errors(WRITE_ERRORS)
-    .positional(&["node"])
-    .follow_up(super::wait::FLAG)
-    .text(text)
+    let route = (Method::Post, "/v1/nodes/{node}/replace");
+    Operation::new("node.replace", "Replace a node with another one", route, run)
+        .docs(
+            "The new node gets all replicas of the old one; VMs go wherever there is room. If the old node answers, its data moves \
+             first, as with `node leave`. If it does not, it is removed as with `node remove`: make sure that its machine is off. \
+             You can also name a replacement for a node that is already being removed, but no second one while the first is \
+             active.",
+        )
+        .examples(&[Example { command: "muster node replace node3 --with node4", says: "move everything from node3 to node4" }])
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
+        .audited(&["with"])
+        .positional(&["node"])
+        .follow_up(super::wait::FLAG)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {

@@ -1,11 +1,11 @@
 //! `node.resume`: lets a drained node take work again.
 
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByNode, NodeRemovalStatus, change};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, find_node, latest};
+use crate::common::{find_node, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("node.resume", "Let a drained node take work again", (Method::Post, "/v1/nodes/{node}/resume"), run)
@@ -13,10 +13,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             "Ends `node drain`. Work that has moved away stays where it is; new work can be placed on the node again.",
         )
         .examples(&[Example { command: "muster node resume node2", says: "end the maintenance of node2" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .positional(&["node"])
         .text(text)
 }

@@ -3,13 +3,13 @@
 use base::{ErrorCode, NodeId};
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
-use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, find_going, going, kept_by};
 use crate::Ports;
-use crate::common::{NodeAnswer, WRITE_ERRORS, count, latest};
+use crate::common::{NodeAnswer, count, latest};
 use crate::moves::{self, Progress, State};
 
 pub(super) const FLAG: FollowUp =

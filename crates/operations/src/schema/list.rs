@@ -2,12 +2,12 @@
 
 use std::ops::Bound;
 
-use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, page, read};
+use crate::common::{page, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -58,11 +58,10 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Each subject is shown with its latest version. Soft-deleted versions are left out.")
         .examples(&[Example { command: "muster schema list", says: "all subjects" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .pages("subjects", "name")
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/subjects", columns: COLUMNS, empty: "no schemas" })
+        .table("/subjects", COLUMNS, "no schemas")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

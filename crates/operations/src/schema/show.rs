@@ -1,12 +1,12 @@
 //! `schema.show`: one version of a subject.
 
 use base::ErrorCode;
-use rpc::{Call, Example, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -41,10 +41,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster schema show orders-value", says: "the latest version" },
             Example { command: "muster schema show orders-value --at 1", says: "the first one" },
         ])
-        .names(&["subject"])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
-        .positional(&["subject"])
+        .positional_names(&["subject"])
+        .reads_state()
         .text(text)
 }
 

@@ -1,12 +1,12 @@
 //! `secret.delete`: removes a secret.
 
 use metadata::{Command, SecretChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command};
+use crate::common::command;
 
 #[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -20,12 +20,8 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("secret.delete", "Delete a secret", (Method::Delete, "/v1/secrets/{name}"), run)
         .docs("Refused while a VM or webhook refers to it.")
         .examples(&[Example { command: "muster secret delete db-password", says: "delete the secret db-password" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .aliases(&["rm"])
         .text(|output: Named| format!("secret {} is deleted", human::one_line(&output.name)))
 }

@@ -1,11 +1,11 @@
 //! `secret.list`: the secrets, without their values.
 
-use rpc::{Call, Column, Example, Guard, Human, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, latest};
+use crate::common::{age_ms, latest};
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -38,14 +38,9 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Values are never shown.")
         .examples(&[Example { command: "muster secret list", says: "all secrets, and whether they are in use" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .aliases(&["ls"])
-        .human(Human::Table {
-            rows: "/secrets",
-            columns: COLUMNS,
-            empty: "no secrets; create one with `muster secret put`",
-        })
+        .table("/secrets", COLUMNS, "no secrets; create one with `muster secret put`")
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {

@@ -2,12 +2,12 @@
 
 use metadata::limits::SECRET_BYTES_MAX;
 use metadata::{Command, SecretChange, secret_purpose};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, failure};
+use crate::common::{command, failure};
 use crate::kv::{Encoding, bytes_of};
 
 #[derive(Deserialize, JsonSchema)]
@@ -33,11 +33,8 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("secret.put", "Create a secret, or replace its value", (Method::Put, "/v1/secrets/{name}"), run)
         .docs("The value is stored encrypted, and no command shows it. VMs get a new value at their next start.")
         .examples(&[Example { command: "muster secret put db-password -", says: "read the value from standard input" }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name", "value"])
         .stdin("value")
         .aliases(&["create", "set"])

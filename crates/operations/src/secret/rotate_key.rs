@@ -1,11 +1,11 @@
 //! `secret.rotate_key`: starts a new key for secrets.
 
-use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, failure};
+use crate::common::failure;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -20,10 +20,7 @@ pub(super) fn operation() -> Operation<Ports> {
              has, if any. Stored values keep their old key until they are set again.",
         )
         .examples(&[Example { command: "muster secret rotate-key", says: "start a new key" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .words(&["secret", "rotate-key"])
         .text(|output: Output| format!("secrets that are set from now on use key {}", output.key))
 }

@@ -3,14 +3,14 @@
 use auth::sso::Provider;
 use base::Millis;
 use metadata::{SsoChange, SsoSettings};
-use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::show::{SsoView, text};
 use super::{SECRET_PURPOSE, change};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, failure, latest};
+use crate::common::{failure, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -56,28 +56,21 @@ fn half_a_day() -> u32 {
 }
 
 pub(super) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "sso.configure",
-        "Set up single sign-on with an OpenID Connect provider",
-        (Method::Put, "/v1/sso"),
-        run,
-    )
-    .docs(
-        "Checks that the issuer answers, then replaces all settings. Roles and logins are kept. Nobody can log in \
-             until one of their groups has a role: see `muster sso grant`.",
-    )
-    .examples(&[Example {
-        command: "muster sso configure https://id.example.org --client-id muster",
-        says: "as a public client; otherwise add --client-secret-file",
-    }])
-    .permission(Permission::Admin)
-    .audited(&["client_id", "audience", "name_claim", "groups_claim"])
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Idempotent)
-    .errors(WRITE_ERRORS)
-    .positional(&["issuer"])
-    .local(&[("client_secret", Local::Secret), ("ca", Local::Text)])
-    .text(text)
+    let route = (Method::Put, "/v1/sso");
+    Operation::new("sso.configure", "Set up single sign-on with an OpenID Connect provider", route, run)
+        .docs(
+            "Checks that the issuer answers, then replaces all settings. Roles and logins are kept. Nobody can log in \
+                 until one of their groups has a role: see `muster sso grant`.",
+        )
+        .examples(&[Example {
+            command: "muster sso configure https://id.example.org --client-id muster",
+            says: "as a public client; otherwise add --client-secret-file",
+        }])
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
+        .audited(&["client_id", "audience", "name_claim", "groups_claim"])
+        .positional(&["issuer"])
+        .local(&[("client_secret", Local::Secret), ("ca", Local::Text)])
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {

@@ -1,20 +1,16 @@
 //! `sso.disable`: removes the identity provider.
 
 use metadata::SsoChange;
-use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::show::{SsoView, text};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("sso.disable", "Switch single sign-on off", (Method::Delete, "/v1/sso"), run)
         .docs("Removes the settings and the roles of all groups, and ends all logins through the issuer.")
         .examples(&[Example { command: "muster sso disable", says: "only local users and API tokens remain" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .text(text)
 }
 

@@ -3,13 +3,12 @@
 use auth::sso::{Callback, Subject};
 use base::ErrorCode;
 use metadata::TokenHolder;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::Ports;
 use crate::access::{Login, issue_login};
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

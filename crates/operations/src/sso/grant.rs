@@ -2,13 +2,12 @@
 
 use auth::Grant;
 use metadata::SsoChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::show::{SsoView, roles};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,12 +33,9 @@ pub(super) fn operation() -> Operation<Ports> {
             command: "muster sso grant shop operator:shop-",
             says: "for names that begin with shop-",
         }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .audited(&["group", "role"])
         .positional(&["group", "role"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
         .text(roles)
 }
 

@@ -1,12 +1,11 @@
 //! `sso.logout`: ends the logins of one of the issuer's users.
 
 use metadata::{SSO_PREFIX, SsoChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -20,12 +19,9 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("sso.logout", "End all logins of a user", (Method::Post, "/v1/sso/logout"), run)
         .docs("For somebody who was blocked at the issuer. Its bearer tokens stay valid until they expire.")
         .examples(&[Example { command: "muster sso logout ann@example.org", says: "in all browsers and terminals" }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["name"])
         .positional(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(|user: User| format!("{} is logged out", human::one_line(&user.name)))
 }
 

@@ -1,23 +1,19 @@
 //! `sso.revoke`: takes a role from a group of the issuer.
 
 use metadata::SsoChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::grant::Input;
 use super::show::{SsoView, roles};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("sso.revoke", "Take a role from a group", (Method::Post, "/v1/sso/revoke"), run)
         .docs("This takes effect at once, also for logins and open connections.")
         .examples(&[Example { command: "muster sso revoke shop operator:shop-", says: "undo `sso grant`" }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["group", "role"])
         .positional(&["group", "role"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(roles)
 }
 

@@ -6,12 +6,12 @@ use auth::Grant;
 use auth::sso::{BROWSER_CALLBACK_PATH, TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
 use base::Wall;
 use metadata::{Metadata, SSO_PREFIX, SsoSettings};
-use rpc::{Call, Cell, Column, Example, Method, NoInput, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub(super) struct SsoView {
@@ -75,27 +75,22 @@ const COLUMNS: &[Column] = &[
     Column::plain("client secret", "/provider/has_client_secret"),
     Column::plain("own authority", "/provider/has_ca"),
     Column::plain("audience", "/provider/audience"),
-    Column { title: "scopes", pointer: "/provider/scopes", cell: Cell::List },
+    Column::plain("scopes", "/provider/scopes"),
     Column::plain("name claim", "/provider/name_claim"),
     Column::plain("groups claim", "/provider/groups_claim"),
     Column::duration("logins last", "/provider/session_ms"),
-    Column { title: "redirect URIs", pointer: "/provider/redirect_uris", cell: Cell::List },
-    Column { title: "logged in", pointer: "/logged_in", cell: Cell::List },
+    Column::plain("redirect URIs", "/provider/redirect_uris"),
+    Column::plain("logged in", "/logged_in"),
 ];
 
 pub(super) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "sso.show",
-        "Show the provider, the roles of groups, and who is logged in",
-        (Method::Get, "/v1/sso"),
-        run,
-    )
-    .docs("The client secret is never shown.")
-    .examples(&[Example { command: "muster sso show", says: "also the redirect URIs that the issuer must allow" }])
-    .permission(Permission::Admin)
-    .scope(Scope::Leader)
-    .errors(READ_ERRORS)
-    .text(text)
+    let route = (Method::Get, "/v1/sso");
+    Operation::new("sso.show", "Show the provider, the roles of groups, and who is logged in", route, run)
+        .docs("The client secret is never shown.")
+        .examples(&[Example { command: "muster sso show", says: "also the redirect URIs that the issuer must allow" }])
+        .permission(Permission::Admin)
+        .reads_state()
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<SsoView, OpError> {

@@ -1,12 +1,11 @@
 //! `sso.start`: begins a login at the issuer.
 
 use auth::sso::Challenge;
-use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope};
+use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,12 +1,12 @@
 //! `tls.export`: what clients have to trust.
 
 use base::ErrorCode;
-use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, human};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -23,7 +23,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster tls export", says: "in PEM, for `curl --cacert`" }])
         .guard(Guard::Login)
         .errors(READ_ERRORS)
-        .text(text)
+        .text(|output: Output| human::many_lines(output.pem.trim_end()))
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -35,8 +35,4 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         );
     }
     Ok(Output { pem })
-}
-
-fn text(output: Output) -> String {
-    human::many_lines(output.pem.trim_end())
 }

@@ -2,14 +2,14 @@
 
 use base::Millis;
 use metadata::{AccessChange, Command, UserChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Issued;
 use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN, USER_CERTIFICATE_LIFETIME};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_again, failure, unexpected};
+use crate::common::{command_again, failure, unexpected};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -45,13 +45,9 @@ pub(super) fn operation() -> Operation<Ports> {
              file that only the client can read: the key is shown only once. Earlier certificates stay valid.",
         )
         .examples(&[Example { command: "muster tls issue billing --expires-in-s 90d", says: "valid for 90 days" }])
-        .permission(Permission::Admin)
-        .names(&["user"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["user"])
-        .text(text)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["user"])
+        .text(|output: Output| human::many_lines((output.key + &output.certificate).trim_end()))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -73,8 +69,4 @@ pub(crate) async fn issue_for(call: &Call<Ports>, user: &str, lifetime: Millis) 
     // A retry through another node has another key, which must be recorded too.
     command_again(call, call.deadline, Command::ChangeAccess { change }).await?;
     Ok(issued)
-}
-
-fn text(output: Output) -> String {
-    human::many_lines((output.key + &output.certificate).trim_end())
 }

@@ -2,13 +2,13 @@
 
 use base::ErrorCode;
 use metadata::{AccessChange, Command, UserChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Fingerprint;
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, count, latest};
+use crate::common::{command, count, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -27,22 +27,14 @@ struct Output {
 }
 
 pub(super) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "tls.revoke",
-        "Revoke client certificates of a user",
-        (Method::Delete, "/v1/tls/certificates/{user}"),
-        run,
-    )
-    .docs("Takes effect at once, also on open connections. The user's password and logins are not affected.")
-    .examples(&[Example { command: "muster tls revoke billing", says: "all certificates of this user" }])
-    .permission(Permission::Admin)
-    .names(&["user"])
-    .audited(&["fingerprint"])
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .positional(&["user"])
-    .text(text)
+    let route = (Method::Delete, "/v1/tls/certificates/{user}");
+    Operation::new("tls.revoke", "Revoke client certificates of a user", route, run)
+        .docs("Takes effect at once, also on open connections. The user's password and logins are not affected.")
+        .examples(&[Example { command: "muster tls revoke billing", says: "all certificates of this user" }])
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["user"])
+        .audited(&["fingerprint"])
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Output, OpError> {

@@ -1,13 +1,13 @@
 //! `tls.rotate`: replaces the authority, in two steps so that no client has to be interrupted.
 
 use metadata::{AuthorityChange, Command};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Fingerprint;
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, unexpected};
+use crate::common::{command, unexpected};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -35,11 +35,8 @@ pub(super) fn operation() -> Operation<Ports> {
             Example { command: "muster tls rotate", says: "create the new authority" },
             Example { command: "muster tls rotate --finish", says: "switch to it" },
         ])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["finish"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(text)
 }
 

@@ -3,7 +3,7 @@
 use auth::Role;
 use base::Wall;
 use metadata::Metadata;
-use rpc::{Call, Cell, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::{Description, Fingerprint};
@@ -39,17 +39,13 @@ struct Certificate {
 }
 
 pub(super) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "tls.status",
-        "Show the certificates of the authority, nodes and users",
-        (Method::Get, "/v1/tls"),
-        run,
-    )
-    .docs("Asks every node which certificate it presents. Works without a leader.")
-    .examples(&[Example { command: "muster tls status", says: "with fingerprints and the time until they expire" }])
-    .guard(Guard::Handler)
-    .scope(Scope::EveryNode)
-    .text(text)
+    let route = (Method::Get, "/v1/tls");
+    Operation::new("tls.status", "Show the certificates of the authority, nodes and users", route, run)
+        .docs("Asks every node which certificate it presents. Works without a leader.")
+        .examples(&[Example { command: "muster tls status", says: "with fingerprints and the time until they expire" }])
+        .guard(Guard::Handler)
+        .scope(Scope::EveryNode)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -99,10 +95,7 @@ fn exposure(metadata: &Metadata) -> Option<String> {
 
 fn text(output: Output) -> String {
     let table = |certificates: &[Certificate], title, more: &[Column]| {
-        let first = [
-            Column::plain(title, "/name"),
-            Column { title: "EXPIRES IN", pointer: "/expires_in_ms", cell: Cell::Duration },
-        ];
+        let first = [Column::plain(title, "/name"), Column::duration("EXPIRES IN", "/expires_in_ms")];
         human::table_of(&[&first, more].concat(), certificates)
     };
     let fingerprint = [Column::plain("FINGERPRINT", "/fingerprint")];

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use base::{ErrorCode, Millis, Wall};
 use metadata::{Command, CommandResult, Metadata, token_hash};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wire::{JoinToken, TokenRecovery, TokenSeed};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, failure, unexpected};
+use crate::common::{command, failure, unexpected};
 
 /// How many members a token names. One that answers is enough to join.
 const SEEDS_MAX: usize = 16;
@@ -61,11 +61,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster token create", says: "for one node, valid for a day" },
             Example { command: "muster token create --uses 10 --expires-in-minutes 60", says: "for ten nodes, valid for an hour" },
         ])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["uses", "expires_in_minutes"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(text)
 }
 

@@ -1,11 +1,11 @@
 //! `token.list`: the join tokens, without their secrets.
 
-use rpc::{Call, Column, Example, Human, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Column, Example, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, read};
+use crate::common::{age_ms, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -44,14 +44,9 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Tokens themselves are not shown: the cluster stores only hashes of their secrets.")
         .examples(&[Example { command: "muster token list", says: "all tokens and how often they can still be used" }])
         .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .aliases(&["ls"])
-        .human(Human::Table {
-            rows: "/tokens",
-            columns: COLUMNS,
-            empty: "no tokens; create one with `muster token create`",
-        })
+        .table("/tokens", COLUMNS, "no tokens; create one with `muster token create`")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -2,12 +2,12 @@
 
 use base::ErrorCode;
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command};
+use crate::common::command;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,13 +25,10 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("token.revoke", "Revoke a join token", (Method::Delete, "/v1/tokens/{id}"), run)
         .docs("No further nodes can join with the token. Nodes that have joined with it stay in the cluster.")
         .examples(&[Example { command: "muster token revoke 3", says: "no further nodes can join with token 3" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .positional(&["id"])
         .aliases(&["rm"])
-        .text(text)
+        .text(|output: Output| format!("join token {} is revoked", output.id))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -40,8 +37,4 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         _ => error,
     })?;
     Ok(Output { id: input.id })
-}
-
-fn text(output: Output) -> String {
-    format!("join token {} is revoked", output.id)
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use metadata::Command;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, age_ms, command};
+use crate::common::{age_ms, command};
 use crate::rights;
 
 /// The value that resets a setting.
@@ -41,12 +41,9 @@ pub(crate) fn operation() -> Operation<Ports> {
                 says: "use the cluster's default: 7 days unless it was changed",
             },
         ])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .audited(&["config"])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name"])
         .text(text)
 }

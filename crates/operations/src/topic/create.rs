@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use metadata::Command;
 use metadata::cluster_settings::NUM_PARTITIONS;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, failure};
+use crate::common::{command, failure};
 use crate::common::{count, notes_text};
 use crate::rights;
 
@@ -45,12 +45,9 @@ pub(crate) fn operation() -> Operation<Ports> {
                 says: "always one replica",
             },
         ])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
         .audited(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name"])
         .short(&[("partitions", 'p'), ("replication_factor", 'r')])
         .text(text)

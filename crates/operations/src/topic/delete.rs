@@ -1,12 +1,12 @@
 //! `topic.delete`: deletes a topic and its records.
 
 use metadata::{Command, EVENTS_TOPIC};
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command};
+use crate::common::command;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -29,14 +29,11 @@ pub(crate) fn operation() -> Operation<Ports> {
              console of a VM that still exists.",
         )
         .examples(&[Example { command: "muster topic delete orders", says: "delete the topic and all its records" }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name"])
         .aliases(&["rm"])
-        .text(text)
+        .text(|output: Output| format!("topic {} is deleted", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -50,8 +47,4 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let delete = Command::DeleteTopic { name: input.name.clone() };
     command(&call, delete).await.map_err(|failed| super::with_nearest(&call, &input.name, failed))?;
     Ok(Output { name: input.name })
-}
-
-fn text(output: Output) -> String {
-    format!("topic {} is deleted", human::one_line(&output.name))
 }

@@ -1,14 +1,14 @@
 //! `topic.describe`: shows a topic and its partitions.
 
 use metadata::{Metadata, TopicRecord};
-use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::topic::Setting;
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, ask_every_node, node_name, read};
+use crate::common::{age_ms, ask_every_node, node_name, read};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -74,23 +74,19 @@ const SETTINGS: &[Column] =
     &[Column::plain("SETTING", "/name"), Column::plain("VALUE", "/value"), Column::plain("SOURCE", "/source")];
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "topic.describe",
-        "Show a topic with its partitions and settings",
-        (Method::Get, "/v1/topics/{name}"),
-        run,
-    )
-    .docs("Leaders and offsets come from the nodes themselves. What no node reports is shown as unknown.")
-    .examples(&[Example {
-        command: "muster topic describe muster.events",
-        says: "its leaders, replicas, offsets and settings",
-    }])
-    .guard(Guard::Handler)
-    .scope(Scope::EveryNode)
-    .errors(READ_ERRORS)
-    .positional(&["name"])
-    .aliases(&["inspect", "show"])
-    .text(text)
+    let route = (Method::Get, "/v1/topics/{name}");
+    Operation::new("topic.describe", "Show a topic with its partitions and settings", route, run)
+        .docs("Leaders and offsets come from the nodes themselves. What no node reports is shown as unknown.")
+        .examples(&[Example {
+            command: "muster topic describe muster.events",
+            says: "its leaders, replicas, offsets and settings",
+        }])
+        .guard(Guard::Handler)
+        .scope(Scope::EveryNode)
+        .errors(READ_ERRORS)
+        .positional(&["name"])
+        .aliases(&["inspect", "show"])
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,12 +1,12 @@
 //! `topic.grow`: adds partitions to a topic.
 
 use metadata::Command;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::TopicView;
-use crate::common::{WRITE_ERRORS, age_ms, command, latest};
+use crate::common::{age_ms, command, latest};
 use crate::{Ports, rights};
 
 #[derive(Deserialize, JsonSchema)]
@@ -24,15 +24,12 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("topic.grow", "Add partitions to a topic", (Method::Post, "/v1/topics/{name}/grow"), run)
         .docs("Records stay where they are, but new ones with the same key may go to another partition. This is irreversible.")
         .examples(&[Example { command: "muster topic grow orders --partitions 6", says: "six partitions in all" }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
         .audited(&["partitions"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name"])
         .short(&[("partitions", 'p')])
-        .text(text)
+        .text(|topic: TopicView| format!("topic {} has {} partitions", human::one_line(&topic.name), topic.partitions))
 }
 
 async fn run(call: Call<Ports>, Input { name, partitions }: Input) -> Result<TopicView, OpError> {
@@ -42,8 +39,4 @@ async fn run(call: Call<Ports>, Input { name, partitions }: Input) -> Result<Top
         command(&call, Command::GrowTopic { name: name.clone(), partitions, replication_factor }).await?;
     let topic = super::find(&metadata, &name)?;
     Ok(super::view(&metadata, topic, age_ms(&call, topic.created)))
-}
-
-fn text(topic: TopicView) -> String {
-    format!("topic {} has {} partitions", human::one_line(&topic.name), topic.partitions)
 }

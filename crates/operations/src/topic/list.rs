@@ -2,13 +2,13 @@
 
 use std::ops::Bound;
 
-use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, page, read};
+use crate::common::{age_ms, page, read};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -48,11 +48,10 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster topic list", says: "all topics" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .pages("topics", "name")
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/topics", columns: COLUMNS, empty: "no topics" })
+        .table("/topics", COLUMNS, "no topics")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use base::ErrorCode;
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, Target};
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{
+    Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, WRITE_ERRORS, human,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::record::encode_batch_within;
@@ -14,7 +16,7 @@ use stream::{ProducerStamp, Record};
 
 use super::records::{given, partition_of};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, count, failure, unexpected};
+use crate::common::{count, failure, unexpected};
 use crate::kv::{Encoding, LIMITS};
 use crate::rights;
 

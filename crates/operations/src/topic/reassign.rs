@@ -1,12 +1,12 @@
 //! `topic.reassign`: moves the replicas of a partition.
 
 use metadata::{Command, Reassignment};
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, find_node, latest, unexpected};
+use crate::common::{command, find_node, latest, unexpected};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -37,31 +37,24 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "topic.reassign",
-        "Move a partition to other nodes",
-        (Method::Post, "/v1/topics/{name}/reassign"),
-        run,
-    )
-    .docs(
-        "Returns once the move has begun; `muster topic describe` shows how far it is. The partition stays available. \
-             Its replicas remain on these nodes, unless one of them is lost or leaves.",
-    )
-    .examples(&[
-        Example {
-            command: "muster topic reassign orders --partition 0 --to n2 --to n3 --to n4",
-            says: "three replicas, led by n2",
-        },
-        Example { command: "muster topic reassign orders --partition 0 --cancel", says: "back to where it was" },
-    ])
-    .permission(Permission::Operate)
-    .guard(Guard::Handler)
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .positional(&["name"])
-    .follow_up(super::wait::FLAG)
-    .text(text)
+    let route = (Method::Post, "/v1/topics/{name}/reassign");
+    Operation::new("topic.reassign", "Move a partition to other nodes", route, run)
+        .docs(
+            "Returns once the move has begun; `muster topic describe` shows how far it is. The partition stays available. \
+                 Its replicas remain on these nodes, unless one of them is lost or leaves.",
+        )
+        .examples(&[
+            Example {
+                command: "muster topic reassign orders --partition 0 --to n2 --to n3 --to n4",
+                says: "three replicas, led by n2",
+            },
+            Example { command: "muster topic reassign orders --partition 0 --cancel", says: "back to where it was" },
+        ])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .guard(Guard::Handler)
+        .positional(&["name"])
+        .follow_up(super::wait::FLAG)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,11 +1,11 @@
 //! `topic.wait`: follows the reassignments of a topic.
 
 use metadata::Metadata;
-use rpc::{Call, Example, FollowUp, Guard, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, FollowUp, Guard, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::common::{NodeAnswer, READ_ERRORS, count, latest};
+use crate::common::{NodeAnswer, count, latest};
 use crate::moves::{self, Progress, State};
 use crate::{Ports, rights};
 

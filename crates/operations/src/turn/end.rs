@@ -1,13 +1,13 @@
 //! `node.end-turn`: gives the turn to restart back.
 
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Input, KEY, holder, unchanged};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_again, latest, node_name};
+use crate::common::{command_again, latest, node_name};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -23,10 +23,7 @@ pub(super) fn operation() -> Operation<Ports> {
              restart only if every group keeps its majority.",
         )
         .examples(&[Example { command: "muster node end-turn node2", says: "continue without node2" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .positional(&["node"])
         .text(text)
 }

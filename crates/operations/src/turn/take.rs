@@ -2,11 +2,11 @@
 
 use base::ErrorCode;
 use metadata::{Command, KeyLife};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{Clearance, Input, KEY, clear, text, unchanged};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command_again, latest};
+use crate::common::{command_again, latest};
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("node.take-turn", "Reserve the turn to restart a node", (Method::Post, "/v1/restart-turn"), run)
@@ -15,10 +15,7 @@ pub(super) fn operation() -> Operation<Ports> {
              is ready, or until `node end-turn`. It does not restart the node; `muster service restart` does both.",
         )
         .examples(&[Example { command: "muster node take-turn", says: "before you reboot this host" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .positional(&["node"])
         .text(text)
 }

@@ -6,7 +6,7 @@ use auth::AccessMode;
 use auth::scram::ScramMechanism;
 use base::ErrorCode;
 use metadata::UserRecord;
-use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Issued;
@@ -14,7 +14,7 @@ use tls::limits::USER_CERTIFICATE_LIFETIME;
 
 use super::client_settings::{Credential, Library, java_property, settings};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest, unexpected};
+use crate::common::{latest, unexpected};
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

@@ -1,13 +1,13 @@
 //! `user.create`: creates a user with a password.
 
 use metadata::AccessChange;
-use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -40,15 +40,11 @@ pub(crate) fn operation() -> Operation<Ports> {
             command: "muster user create billing --role operator:billing-",
             says: "for everything named billing-...",
         }])
-        .permission(Permission::Admin)
-        .names(&["name"])
-        .positional(&["name"])
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["name"])
         .audited(&["role"])
         .local(&[("password", Local::Secret)])
         .limits(super::hashing_limits())
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(text)
 }
 

@@ -1,12 +1,12 @@
 //! `user.delete`: deletes a user.
 
 use metadata::AccessChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByName, Named};
 use crate::Ports;
 use crate::access;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.delete", "Delete a user", (Method::Delete, "/v1/users/{name}"), run)
@@ -15,21 +15,13 @@ pub(crate) fn operation() -> Operation<Ports> {
              the user has created remain: see `api-token list`.",
         )
         .examples(&[Example { command: "muster user delete ann", says: "when she leaves the team" }])
-        .permission(Permission::Admin)
-        .names(&["name"])
-        .positional(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .text(text)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["name"])
+        .text(|output: Named| format!("user {} is deleted", human::one_line(&output.name)))
 }
 
 async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpError> {
     super::require_manager(&call, &*latest(&call).await?, &name)?;
     access::change(&call, AccessChange::DeleteUser { name: name.clone() }).await?;
     Ok(Named { name })
-}
-
-fn text(output: Named) -> String {
-    format!("user {} is deleted", human::one_line(&output.name))
 }

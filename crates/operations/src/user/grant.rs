@@ -1,11 +1,10 @@
 //! `user.grant`: gives a user a role.
 
 use metadata::UserChange;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{ByRole, Roles};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.grant", "Give a user a role", (Method::Post, "/v1/users/{name}/roles"), run)
@@ -14,13 +13,10 @@ pub(crate) fn operation() -> Operation<Ports> {
             command: "muster user grant ann operator:shop-",
             says: "let her manage everything named shop-...",
         }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Idempotent)
         .guard(Guard::Handler)
         .audited(&["role"])
         .positional(&["name", "role"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
         .text(|user: Roles| super::roles_text(&user.name, &user.roles))
 }
 

@@ -3,13 +3,13 @@
 use auth::scram::ScramRecord;
 use base::NodeId;
 use metadata::{AccessChange, Metadata, TokenHolder, UserChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -46,30 +46,22 @@ struct Output {
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "user.invite",
-        "Print one line with which a person logs in",
-        (Method::Post, "/v1/users/{name}/invitation"),
-        run,
-    )
-    .docs(
-        "The line contains the API's address, the fingerprint of the cluster's certificate authority and a \
-             secret that works once. The user is created if needed, and `--role` adds roles; without any, the user \
-             can do nothing. A new invitation replaces the previous one. For other hosts to connect, the node needs \
-             an `--api-listen` address beyond loopback.",
-    )
-    .examples(&[Example {
-        command: "muster user invite ann --role operator",
-        says: "send her the line over a private channel",
-    }])
-    .permission(Permission::Admin)
-    .names(&["name"])
-    .positional(&["name"])
-    .audited(&["role"])
-    .scope(Scope::Leader)
-    .idempotency(Idempotency::Keyed)
-    .errors(WRITE_ERRORS)
-    .text(text)
+    let route = (Method::Post, "/v1/users/{name}/invitation");
+    Operation::new("user.invite", "Print one line with which a person logs in", route, run)
+        .docs(
+            "The line contains the API's address, the fingerprint of the cluster's certificate authority and a \
+                 secret that works once. The user is created if needed, and `--role` adds roles; without any, the user \
+                 can do nothing. A new invitation replaces the previous one. For other hosts to connect, the node needs \
+                 an `--api-listen` address beyond loopback.",
+        )
+        .examples(&[Example {
+            command: "muster user invite ann --role operator",
+            says: "send her the line over a private channel",
+        }])
+        .changes_state(Permission::Admin, Idempotency::Keyed)
+        .positional_names(&["name"])
+        .audited(&["role"])
+        .text(|output: Output| human::one_line(&output.command))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
@@ -107,8 +99,4 @@ fn api_address(metadata: &Metadata, me: NodeId) -> String {
     let on_loopback = |api: &str| api.parse::<std::net::SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
     let best = members.min_by_key(|member| (on_loopback(&member.address.api), member.node != me));
     best.map(|member| member.address.api.clone()).unwrap_or_default()
-}
-
-fn text(output: Output) -> String {
-    human::one_line(&output.command)
 }

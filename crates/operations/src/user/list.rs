@@ -2,13 +2,13 @@
 
 use auth::Role;
 use metadata::UserRecord;
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Permission};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Permission, READ_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::{READ_ERRORS, age_ms, read};
+use crate::common::{age_ms, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -35,8 +35,8 @@ struct UserView {
 
 const COLUMNS: &[Column] = &[
     Column::plain("USER", "/name"),
-    Column { title: "ROLES", pointer: "/roles", cell: Cell::List },
-    Column { title: "CREDENTIALS", pointer: "/credentials", cell: Cell::List },
+    Column::plain("ROLES", "/roles"),
+    Column::plain("CREDENTIALS", "/credentials"),
     Column::duration("AGE", "/age_ms"),
 ];
 
@@ -47,7 +47,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .permission(Permission::Admin)
         .guard(Guard::Handler)
         .errors(READ_ERRORS)
-        .human(Human::Table { rows: "/users", columns: COLUMNS, empty: "there are no users" })
+        .table("/users", COLUMNS, "there are no users")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -2,13 +2,13 @@
 
 use auth::Identity;
 use metadata::{AccessChange, UserChange};
-use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

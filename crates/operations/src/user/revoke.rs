@@ -1,23 +1,19 @@
 //! `user.revoke`: takes a role from a user.
 
 use metadata::UserChange;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{ByRole, Roles};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.revoke", "Take a role from a user", (Method::Delete, "/v1/users/{name}/roles"), run)
         .docs("It also takes effect on open connections and streams.")
         .examples(&[Example { command: "muster user revoke ann operator:shop-", says: "written as in `user list`" }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .guard(Guard::Handler)
         .audited(&["role"])
         .positional(&["name", "role"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .text(|user: Roles| super::roles_text(&user.name, &user.roles))
 }
 

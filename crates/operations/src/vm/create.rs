@@ -7,14 +7,14 @@ use base::{ClusterVersion, ErrorCode, Millis, Mono};
 use compute::{VmDesired, VmRecord};
 use futures::future::{Either, select};
 use metadata::{Command, Metadata};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::VmView;
 use super::settings::{Settings, default_options, with_flags};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, command_again, latest, node_name};
+use crate::common::{command, command_again, latest, node_name};
 use crate::rights;
 
 /// How much of a call's time is kept for the creation itself, when it has to wait for a deletion.
@@ -48,13 +48,9 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm create web -p 8080:80 -- httpd -f", says: "a service, at port 8080 of its node" },
             Example { command: "muster vm create web --wait", says: "create it and follow its progress until it runs" },
         ])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
-        .text(text);
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
+        .text(|vm: VmView| format!("vm {} is created; its console is the topic {}", vm.name, vm.console_topic));
     with_flags(operation)
 }
 
@@ -147,10 +143,6 @@ async fn delete_console(call: &Call<Ports>, metadata: &Metadata, name: &str) -> 
         Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::FailedPrecondition) => Ok(()),
         outcome => outcome.map(drop),
     }
-}
-
-fn text(vm: VmView) -> String {
-    format!("vm {} is created; its console is the topic {}", vm.name, vm.console_topic)
 }
 
 #[cfg(test)]

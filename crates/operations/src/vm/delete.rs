@@ -1,13 +1,12 @@
 //! `vm.delete`: deletes a virtual machine and its disk, but not its console.
 
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ByName;
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -25,12 +24,8 @@ pub(crate) fn operation() -> Operation<Ports> {
              it.",
         )
         .examples(&[Example { command: "muster vm delete web", says: "delete web; its console can still be read" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .aliases(&["rm"])
         .text(text)
 }

@@ -1,13 +1,13 @@
 //! `vm.explain`: why a virtual machine runs where it does, or nowhere.
 
 use compute::{Host, Placement, place};
-use rpc::{Call, Column, Example, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Column, Example, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ByName, VmView};
 use crate::Ports;
-use crate::common::{READ_ERRORS, ask_every_node, latest};
+use crate::common::{ask_every_node, latest};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -34,19 +34,17 @@ const COLUMNS: &[Column] =
     &[Column::plain("NODE", "/node"), Column::plain("VERDICT", "/verdict"), Column::plain("REASON", "/reason")];
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new(
-        "vm.explain",
-        "Show which nodes can run a virtual machine, and why",
-        (Method::Get, "/v1/vms/{name}/explain"),
-        run,
-    )
-    .docs("Judges every node by the rules of placement, and tells whether the VM fails over when its node is lost.")
-    .examples(&[Example { command: "muster vm explain web", says: "why web is Pending, or where it would go next" }])
-    .names(&["name"])
-    .scope(Scope::EveryNode)
-    .errors(READ_ERRORS)
-    .positional(&["name"])
-    .text(text)
+    let route = (Method::Get, "/v1/vms/{name}/explain");
+    Operation::new("vm.explain", "Show which nodes can run a virtual machine, and why", route, run)
+        .docs("Judges every node by the rules of placement, and tells whether the VM fails over when its node is lost.")
+        .examples(&[Example {
+            command: "muster vm explain web",
+            says: "why web is Pending, or where it would go next",
+        }])
+        .positional_names(&["name"])
+        .scope(Scope::EveryNode)
+        .errors(READ_ERRORS)
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {

@@ -60,11 +60,10 @@ pub(crate) fn operation() -> Operation<Ports> {
             command: "muster vm history web",
             says: "when and why web was started, moved or stopped",
         }])
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::Owner)
         .errors(crate::topic::consume::ERRORS)
         .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
-        .positional(&["name"])
         .text(text)
 }
 

@@ -1,6 +1,6 @@
 //! `vm.inspect`: everything the cluster knows about one virtual machine.
 
-use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use super::VmView;
 use super::confinement::{self, Confinement};
 use super::settings_view::SettingsView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, read};
+use crate::common::read;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -93,10 +93,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.inspect", "Show one virtual machine", (Method::Get, "/v1/vms/{name}"), run)
         .docs("Shows the VM's settings, its node and why it was chosen, its phase with the reason, and its limits.")
         .examples(&[Example { command: "muster vm inspect web", says: "show everything about web" }])
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
-        .positional(&["name"])
+        .positional_names(&["name"])
+        .reads_state()
         .aliases(&["show", "describe"])
         .human(Human::Record(LINES))
 }

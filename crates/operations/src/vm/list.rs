@@ -2,13 +2,13 @@
 
 use std::ops::Bound;
 
-use rpc::{Call, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::VmView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, page, read};
+use crate::common::{page, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -47,15 +47,10 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Shows each VM's phase as its node reported it last, or Unknown while that node is unreachable.")
         .examples(&[Example { command: "muster vm list", says: "every VM with its phase and node" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .pages("vms", "name")
         .aliases(&["ls"])
-        .human(Human::Table {
-            rows: "/vms",
-            columns: COLUMNS,
-            empty: "no VMs; create one with `muster vm create NAME`",
-        })
+        .table("/vms", COLUMNS, "no VMs; create one with `muster vm create NAME`")
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

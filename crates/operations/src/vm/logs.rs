@@ -1,11 +1,11 @@
 //! `vm.logs`: shows the console of a virtual machine. It is read from a topic, so the VM or its node may be gone.
 
 use futures::StreamExt;
-use rpc::{Call, Example, Limits, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::common::{READ_ERRORS, failure};
+use crate::common::failure;
 use crate::{ConsoleFrom, ConsoleLine, Ports};
 
 #[derive(Deserialize, JsonSchema)]
@@ -31,11 +31,10 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm logs web", says: "the whole console" },
             Example { command: "muster vm logs -f --tail 20 web", says: "the last 20 lines, then new ones as they come" },
         ])
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::Owner)
         .errors(READ_ERRORS)
         .limits(Limits { concurrent: 256, ..Limits::default() })
-        .positional(&["name"])
         .short(&[("follow", 'f'), ("tail", 'n')])
         .aliases(&["log"])
         .text(text)

@@ -2,7 +2,7 @@
 
 use base::VmId;
 use minicbor::{Decode, Encode};
-use rpc::{Call, Example, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -69,10 +69,10 @@ pub(crate) fn operation() -> Operation<Ports> {
              node restarts.",
         )
         .examples(&[Example { command: "muster vm metrics web", says: "the last minute" }])
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::Owner)
+        .errors(READ_ERRORS)
         .errors(crate::guest::ERRORS)
-        .positional(&["name"])
         .short(&[("tail", 'n')])
         .text(text)
 }

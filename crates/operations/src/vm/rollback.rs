@@ -2,12 +2,12 @@
 
 use base::{ClusterVersion, ErrorCode};
 use compute::VmSpec;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, Scope, require};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, require};
 
 use super::ByName;
 use super::update::{Output, WAIT, replace_spec, text};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/vms/{name}/rollback");
@@ -17,12 +17,8 @@ pub(crate) fn operation() -> Operation<Ports> {
              Data on volumes and the values of secrets stay as they are.",
         )
         .examples(&[Example { command: "muster vm rollback web --wait", says: "go back to the version that worked" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .follow_up(WAIT)
         .text(|output| text(output, "is rolled back"))
 }

@@ -1,30 +1,21 @@
 //! `vm.start`: starts a stopped or failed virtual machine.
 
 use metadata::Command;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByName, VmView};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.start", "Start a stopped or failed virtual machine", (Method::Post, "/v1/vms/{name}/start"), run)
         .docs("If the VM has no node, one is chosen first. Each start counts up the VM's incarnation.")
         .examples(&[Example { command: "muster vm start web", says: "start web again" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
-        .text(text)
+        .changes_state(Permission::Operate, Idempotency::Idempotent)
+        .positional_names(&["name"])
+        .text(|vm: VmView| format!("vm {} will start (now {})", human::one_line(&vm.name), vm.state_text()))
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
     let changed = super::change(&call, &input.name, Command::StartVm { name: input.name.clone() }).await?;
     changed.ok_or_else(|| super::missing(&call.context.core.metadata(), &input.name))
-}
-
-fn text(vm: VmView) -> String {
-    format!("vm {} will start (now {})", human::one_line(&vm.name), vm.state_text())
 }

@@ -3,7 +3,7 @@
 use base::{ClusterVersion, ErrorCode, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
-use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use super::VmView;
 use super::program::variable_name;
 use super::settings::{Settings, default_options, must_be, with_flags};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 pub(super) const WAIT: FollowUp = FollowUp {
     flag: "wait",
@@ -54,12 +54,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm update web --image web:2 --wait", says: "restart web from another image" },
             Example { command: "muster vm update web -e MODE=live --unset env:DEBUG", says: "change its environment" },
         ])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Idempotent)
+        .positional_names(&["name"])
         .text(|output| text(output, "is updated"));
     with_flags(operation).follow_up(WAIT)
 }

@@ -8,7 +8,7 @@ use compute::{StartId, UNCLEAN_SHUTDOWN, VmPhase, VmRecord};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::Metadata;
-use rpc::{Call, Example, Limits, Method, OpError, Operation, Scope, Typed, human};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -76,23 +76,13 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster vm wait web", says: "wait until web runs" },
             Example { command: "muster vm wait web --until gone --timeout-s 30", says: "wait until web is deleted" },
         ])
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::Local)
-        .errors(ERRORS)
+        .errors(READ_ERRORS)
+        .errors(&[ErrorCode::FailedPrecondition])
         .limits(Limits { concurrent: 256, ..Limits::default() })
-        .positional(&["name"])
         .text(text)
 }
-
-const ERRORS: &[ErrorCode] = &[
-    ErrorCode::FailedPrecondition,
-    ErrorCode::NotFound,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::ShuttingDown,
-];
 
 /// One call that waits.
 struct Waiting {

@@ -1,13 +1,12 @@
 //! `volume.clone`: creates a volume as a copy of another.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::task::{self, Step, Task};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,12 +33,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster volume clone data staging", says: "staging holds what data holds now" },
             Example { command: "muster volume clone data old --snapshot monday", says: "the same from a snapshot" },
         ])
-        .permission(Permission::Operate)
-        .names(&["name", "new_name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
-        .positional(&["name", "new_name"])
+        .changes_state(Permission::Operate, Idempotency::Idempotent)
+        .positional_names(&["name", "new_name"])
         .text(|step| task::text(step, "is created"))
 }
 

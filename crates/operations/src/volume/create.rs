@@ -4,7 +4,7 @@ use base::{ErrorCode, NodeId};
 use compute::VolumeChange;
 use futures::future::join_all;
 use metadata::Metadata;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -12,7 +12,7 @@ use super::VolumeView;
 use super::calls::VolumeSpace;
 use super::task::Task;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, fan_out_deadline, find_node, latest};
+use crate::common::{fan_out_deadline, find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -42,12 +42,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster volume create data", says: "10 GiB, wherever there is most room" },
             Example { command: "muster volume create data --size 200G --node node2", says: "200 GiB on node2" },
         ])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .text(|volume| super::summary(volume, "is created"))
 }
 

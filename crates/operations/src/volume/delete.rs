@@ -1,14 +1,13 @@
 //! `volume.delete`: deletes a volume and its snapshots.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ByName;
 use super::task::Task;
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -23,12 +22,8 @@ pub(crate) fn operation() -> Operation<Ports> {
              even a stopped one. Clones are not affected.",
         )
         .examples(&[Example { command: "muster volume delete data", says: "delete data with everything on it" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .aliases(&["rm"])
         .text(|output: Output| format!("volume {} is deleted", human::one_line(&output.name)))
 }

@@ -1,12 +1,11 @@
 //! `volume.delete-snapshot`: deletes one snapshot.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::BySnapshot;
 use super::task::Task;
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Delete, "/v1/volumes/{name}/snapshots/{snapshot}");
@@ -16,11 +15,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             command: "muster volume delete-snapshot data monday",
             says: "delete the snapshot monday of data",
         }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Keyed)
         .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name", "snapshot"])
         .text(text)
 }

@@ -1,14 +1,13 @@
 //! `volume.grow`: makes a volume larger.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::VolumeView;
 use super::task::Task;
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,12 +24,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("volume.grow", "Make a volume larger", route, run)
         .docs("If its VM runs, the file system grows at once, otherwise at the next start. A volume cannot shrink.")
         .examples(&[Example { command: "muster volume grow data --size 20G", says: "data has 20 GiB afterwards" }])
-        .permission(Permission::Operate)
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
-        .positional(&["name"])
+        .changes_state(Permission::Operate, Idempotency::Keyed)
+        .positional_names(&["name"])
         .aliases(&["resize"])
         .text(|volume| super::summary(volume, "has grown"))
 }

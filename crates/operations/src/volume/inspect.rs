@@ -1,13 +1,13 @@
 //! `volume.inspect`: one volume, with its snapshots and files.
 
-use rpc::{Call, Cell, Column, Example, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Cell, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::calls::VolumeFiles;
 use super::{ByName, VolumeView};
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, fan_out_deadline, latest};
+use crate::common::{age_ms, fan_out_deadline, latest};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -43,7 +43,7 @@ const LINES: &[Column] = &[
     Column::plain("node", "/node"),
     Column { title: "size", pointer: "/size_mib", cell: Cell::Mebibytes },
     Column { title: "used", pointer: "/used_mib", cell: Cell::Mebibytes },
-    Column { title: "attached to", pointer: "/vms", cell: Cell::List },
+    Column::plain("attached to", "/vms"),
     Column::plain("file", "/file"),
     Column::duration("age", "/age_ms"),
 ];
@@ -59,10 +59,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("volume.inspect", "Show a volume and its snapshots", (Method::Get, "/v1/volumes/{name}"), run)
         .docs("Also asks the volume's node where the files are and how much space they take.")
         .examples(&[Example { command: "muster volume inspect data", says: "show everything about data" }])
-        .names(&["name"])
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
-        .positional(&["name"])
+        .positional_names(&["name"])
+        .reads_state()
         .aliases(&["show", "describe"])
         .text(text)
 }

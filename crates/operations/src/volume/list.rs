@@ -2,13 +2,13 @@
 
 use std::ops::Bound;
 
-use rpc::{Call, Cell, Column, Example, Guard, Human, Method, OpError, Operation, Scope};
+use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::VolumeView;
 use crate::Ports;
-use crate::common::{READ_ERRORS, page, read};
+use crate::common::{page, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -36,7 +36,7 @@ const COLUMNS: &[Column] = &[
     Column::plain("NODE", "/node"),
     Column { title: "SIZE", pointer: "/size_mib", cell: Cell::Mebibytes },
     Column::plain("SNAPSHOTS", "/snapshot_count"),
-    Column { title: "VMS", pointer: "/vms", cell: Cell::List },
+    Column::plain("VMS", "/vms"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("REASON", "/reason"),
 ];
@@ -47,11 +47,10 @@ pub(crate) fn operation() -> Operation<Ports> {
         .docs("Shows each volume with its node and the VMs that it is attached to.")
         .examples(&[Example { command: "muster volume list", says: "every volume" }])
         .guard(Guard::Handler)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .pages("volumes", "name")
         .aliases(&["ls"])
-        .human(Human::Table { rows: "/volumes", columns: COLUMNS, empty })
+        .table("/volumes", COLUMNS, empty)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

@@ -1,12 +1,11 @@
 //! `volume.restore`: takes a volume back to a snapshot.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 
 use super::BySnapshot;
 use super::task::{self, Step, Task};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/volumes/{name}/restore");
@@ -19,11 +18,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             command: "muster volume restore data monday",
             says: "data holds again what it held then",
         }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Idempotent)
         .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
         .positional(&["name", "snapshot"])
         .text(|step| task::text(step, "is restored"))
 }

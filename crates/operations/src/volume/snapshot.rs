@@ -1,12 +1,11 @@
 //! `volume.snapshot`: keeps a copy of what a volume holds.
 
 use compute::VolumeChange;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, Typed};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 
 use super::BySnapshot;
 use super::task::{self, Step, Task};
 use crate::Ports;
-use crate::common::WRITE_ERRORS;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/volumes/{name}/snapshots");
@@ -20,11 +19,8 @@ pub(crate) fn operation() -> Operation<Ports> {
             command: "muster volume snapshot data monday",
             says: "keep what data holds now as monday",
         }])
-        .permission(Permission::Operate)
+        .changes_state(Permission::Operate, Idempotency::Idempotent)
         .names(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Idempotent)
-        .errors(WRITE_ERRORS)
         .positional(&["name", "snapshot"])
         .text(|step| task::text(step, "has a new snapshot"))
 }

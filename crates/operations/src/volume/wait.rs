@@ -1,21 +1,20 @@
 //! `volume.wait`: follows the change of a volume that is in progress.
 
-use rpc::{Call, Example, Method, OpError, Operation, Scope, Typed};
+use rpc::{Call, Example, Method, OpError, Operation, Scope, Typed, WRITE_ERRORS};
 
 use super::ByName;
 use super::task::{self, Step, Task};
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, latest};
+use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Get, "/v1/volumes/{name}/wait");
     Operation::streaming("volume.wait", "Wait until a change of a volume is complete", route, run)
         .docs("Reports the progress of the latest change, such as a snapshot. Fails if that change has failed.")
         .examples(&[Example { command: "muster volume wait data", says: "follow a copy again after Ctrl-C" }])
-        .names(&["name"])
+        .positional_names(&["name"])
         .scope(Scope::Leader)
         .errors(WRITE_ERRORS)
-        .positional(&["name"])
         .text(|step| task::text(step, "is ready"))
 }
 

@@ -1,14 +1,14 @@
 //! `webhook.create`: has events sent to a URL.
 
 use metadata::{Command, EVENTS, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookFormat, WebhookTarget, is_event_of};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use url::Url;
 
 use super::Format;
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command, failure};
+use crate::common::{command, failure};
 use crate::secret::check_name;
 
 #[derive(Deserialize, JsonSchema)]
@@ -46,11 +46,8 @@ pub(super) fn operation() -> Operation<Ports> {
             command: "muster webhook create alerts https://hooks.example.org/muster --event node.lost --event vm.failed",
             says: "be told of lost nodes and failed VMs",
         }])
-        .permission(Permission::Admin)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["name"])
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
         .positional(&["name", "url"])
         .stdin("url")
         .text(text)

@@ -1,12 +1,12 @@
 //! `webhook.delete`: removes a webhook.
 
 use metadata::{Command, WebhookChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{WRITE_ERRORS, command};
+use crate::common::command;
 
 #[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -20,10 +20,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("webhook.delete", "Delete a webhook", (Method::Delete, "/v1/webhooks/{name}"), run)
         .docs("Events that its receiver has not accepted yet are not sent.")
         .examples(&[Example { command: "muster webhook delete alerts", says: "delete the webhook alerts" }])
-        .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .idempotency(Idempotency::Keyed)
-        .errors(WRITE_ERRORS)
+        .changes_state(Permission::Admin, Idempotency::Keyed)
         .positional(&["name"])
         .aliases(&["rm"])
         .text(|output: Named| format!("webhook {} is deleted", human::one_line(&output.name)))

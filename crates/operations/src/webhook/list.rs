@@ -1,12 +1,12 @@
 //! `webhook.list`: the webhooks, and whether their events arrive.
 
-use rpc::{Call, Column, Example, Human, Method, NoInput, OpError, Operation, Permission, Scope};
+use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Format;
 use crate::Ports;
-use crate::common::{READ_ERRORS, age_ms, latest};
+use crate::common::{age_ms, latest};
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -42,14 +42,9 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Of each URL only scheme, host and port are shown.")
         .examples(&[Example { command: "muster webhook list", says: "all webhooks, and whether their events arrive" }])
         .permission(Permission::Admin)
-        .scope(Scope::Leader)
-        .errors(READ_ERRORS)
+        .reads_state()
         .aliases(&["ls"])
-        .human(Human::Table {
-            rows: "/webhooks",
-            columns: COLUMNS,
-            empty: "no webhooks; create one with `muster webhook create`",
-        })
+        .table("/webhooks", COLUMNS, "no webhooks; create one with `muster webhook create`")
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
