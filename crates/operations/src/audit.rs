@@ -10,7 +10,7 @@ use futures::future::{ready, try_join_all};
 use futures::stream::{iter, once, select_all, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use rpc::{Call, Example, Local, Method, OpError, Operation, Permission, Scope, Typed, human};
+use rpc::{Call, Example, Local, Method, OpError, Operation, Permission, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -62,6 +62,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .permission(Permission::Admin)
         .scope(Scope::Owner)
+        .errors(READ_ERRORS)
         .errors(ERRORS)
         .words(&["audit"])
         .local(&[("since", Local::Time), ("until", Local::Time)])
@@ -105,12 +106,11 @@ impl Search {
     /// Each with the offsets that have to be searched.
     async fn partitions(&self) -> Result<Vec<(GroupId, Range<i64>)>, OpError> {
         let metadata = latest(&self.call).await?;
-        let missing = |reason: String| OpError::new(ErrorCode::FailedPrecondition, reason);
-        metadata.check_audit_name().map_err(missing)?;
+        metadata.check_audit_name().map_err(OpError::failed_precondition)?;
         let groups = AuditPartition::ALL.map(|partition| metadata.audit_group(partition));
         try_join_all(groups.map(|group| async move {
-            let off = || missing("this cluster has no audit trail".into()).hint("`muster access enable` starts it");
-            let group = group.ok_or_else(off)?;
+            let off = OpError::failed_precondition("this cluster has no audit trail");
+            let group = group.ok_or_else(|| off.hint("`muster access enable` starts it"))?;
             let ends = ends(&self.call, group, self.input.since.is_some().then_some(self.times.start)).await?;
             Ok((group, ends.begin.unwrap_or(ends.log_start_offset)..ends.high_watermark))
         }))

@@ -1,5 +1,6 @@
 //! What several operations share.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use base::{ErrorCode, GroupId, Millis, Mono, NodeId, Wall};
@@ -8,23 +9,50 @@ use futures::FutureExt;
 use futures::future::{Either, join_all, select};
 use metadata::{Command, CommandResult, Metadata, NodeRecord, OnceKey};
 use rpc::{Call, OpError, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::limits::API_LIST_BYTES_MAX;
 
-/// The rows of a list that fit into one answer, which counts them by their `size` in bytes, and whether there are more. One
-/// row always fits.
-pub(crate) fn page<T>(rows: impl Iterator<Item = T>, limit: Option<u32>, size: impl Fn(&T) -> usize) -> (Vec<T>, bool) {
+/// The rows of a list that fit into one answer, which counts them by their `size` in bytes, and the `key` of the last
+/// one if there are more. One row always fits.
+pub(crate) fn page<T, K>(
+    rows: impl Iterator<Item = T>,
+    limit: Option<u32>,
+    size: impl Fn(&T) -> usize,
+    key: impl Fn(&T) -> K,
+) -> (Vec<T>, Option<K>) {
     let limit = limit.map_or(usize::MAX, |limit| limit as usize);
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut bytes = 0;
     for row in rows {
         bytes += size(&row);
         if page.len() >= limit || (bytes > API_LIST_BYTES_MAX && !page.is_empty()) {
-            return (page, true);
+            let next = page.last().map(key);
+            return (page, next);
         }
         page.push(row);
     }
-    (page, false)
+    (page, None)
+}
+
+/// The range of keys that a list continues with: those after `last`, or all.
+pub(crate) fn keys_after<K>(last: Option<K>) -> (Bound<K>, Bound<K>) {
+    (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
+}
+
+// The output of operations that only confirm a name. A doc comment would become part of their schemas.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Named {
+    pub name: String,
+}
+
+/// Bytes for a secret or an id.
+pub(crate) fn random<const N: usize>(call: &Call<Ports>) -> Result<[u8; N], OpError> {
+    let mut bytes = [0; N];
+    call.context.random.fill(&mut bytes).map_err(failure)?;
+    Ok(bytes)
 }
 
 /// How long a node may take to report its status before it counts as unreachable.
@@ -119,6 +147,24 @@ pub(crate) struct NodeAnswer<T = NodeStatus> {
     pub answer: Result<T, RequestError>,
 }
 
+/// The statuses of the nodes that answered.
+pub(crate) fn statuses(asked: &[NodeAnswer]) -> impl Iterator<Item = &NodeStatus> {
+    asked.iter().filter_map(|node| node.answer.as_ref().ok())
+}
+
+/// Asks one node for its status.
+pub(crate) async fn status_of(call: &Call<Ports>, node: NodeId, deadline: Mono) -> Result<NodeStatus, OpError> {
+    match ask_node(call, node, deadline, Request::Status).await.map_err(failure)? {
+        Reply::Status(status) => Ok(*status),
+        _ => Err(unexpected()),
+    }
+}
+
+async fn ask_node(call: &Call<Ports>, node: NodeId, deadline: Mono, request: Request) -> Result<Reply, RequestError> {
+    let target = if node == call.context.core.me() { Target::Here } else { Target::Node(node) };
+    within(call, deadline, call.context.core.request(target, deadline, request)).await
+}
+
 /// Asks all members for their status at once, under one deadline.
 pub(crate) async fn ask_every_node(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeAnswer> {
     ask_every(call, metadata, &Request::Status, |reply| match reply {
@@ -137,10 +183,7 @@ pub(crate) async fn ask_every<T>(
 ) -> Vec<NodeAnswer<T>> {
     let deadline = fan_out_deadline(call);
     let one = |record: NodeRecord| async move {
-        let node = record.member.node;
-        let target = if node == call.context.core.me() { Target::Here } else { Target::Node(node) };
-        let answer = call.context.core.request(target, deadline, request.clone());
-        let answer = within(call, deadline, answer).await.and_then(|reply| {
+        let answer = ask_node(call, record.member.node, deadline, request.clone()).await.and_then(|reply| {
             let message = "the node sent an unexpected answer".into();
             take(reply).ok_or(RequestError { code: ErrorCode::Internal, message, leader: None })
         });
@@ -151,8 +194,12 @@ pub(crate) async fn ask_every<T>(
 
 /// Until when nodes may answer a question to all of them.
 pub(crate) fn fan_out_deadline(call: &Call<Ports>) -> Mono {
-    let reserve = Mono(call.deadline.0.saturating_sub(ANSWER_RESERVE.0 * 1_000_000));
-    call.clock.now().mono.plus(STATUS_WAIT).min(reserve)
+    call.clock.now().mono.plus(STATUS_WAIT).min(before_deadline(call, ANSWER_RESERVE))
+}
+
+/// The moment at which the call has only `reserve` left.
+pub(crate) fn before_deadline(call: &Call<Ports>, reserve: Millis) -> Mono {
+    Mono(call.deadline.0.saturating_sub(reserve.0 * 1_000_000))
 }
 
 /// The answer, or that there was none by the deadline: one node that hangs must not take the others' answers along.
@@ -180,17 +227,14 @@ pub(crate) fn find_node(metadata: &Metadata, wanted: &str) -> Result<NodeId, OpE
         [one] => Ok(one.member.node),
         [] => {
             let names: Vec<&str> = metadata.nodes.values().map(|node| node.member.name.as_str()).collect();
-            let error = OpError::new(ErrorCode::NotFound, format!("there is no node with the name or id {wanted:?}"));
-            Err(match rpc::nearest(wanted, names.iter().copied()) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error.hint(format!("the nodes are {}", names.join(", "))),
-            })
+            let error = OpError::not_found(format!("there is no node with the name or id {wanted:?}"));
+            Err(error.hint(format!("the nodes are {}", names.join(", "))).suggest(wanted, names))
         }
         // New members cannot take a name that is in use, but clusters formed by older releases may have such nodes.
         _ => {
             let each = found.iter().map(|record| format!("node {} ({})", record.member.node, record.member.name));
             let message = format!("{wanted:?} is ambiguous: it can be {}", each.collect::<Vec<_>>().join(" or "));
-            Err(OpError::new(ErrorCode::InvalidArgument, message).hint("use the node's id"))
+            Err(OpError::invalid_argument(message).hint("use the node's id"))
         }
     }
 }
@@ -222,6 +266,11 @@ pub(crate) fn time_text(time_ms: i64) -> String {
 /// One line for each note, to be appended to a text.
 pub(crate) fn notes_text(notes: &[String]) -> String {
     notes.iter().map(|note| format!("\nnote: {}", human::one_line(note))).collect()
+}
+
+/// The error for an input field that a check has found wrong.
+pub(crate) fn not_valid(field: &str, reason: impl std::fmt::Display) -> OpError {
+    OpError::field(field, format!("is not valid: {reason}"))
 }
 
 pub(crate) fn unexpected() -> OpError {

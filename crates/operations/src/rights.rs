@@ -56,7 +56,7 @@ pub(crate) async fn lease(call: &Call<Ports>, lease: LeaseId) -> Result<(), OpEr
     }
     let metadata = latest(call).await?;
     if !metadata.kv.leases.contains_key(&lease) {
-        return Err(OpError::new(ErrorCode::NotFound, metadata::no_lease(lease)));
+        return Err(OpError::not_found(metadata::no_lease(lease)));
     }
     if !may_lease(call, &metadata, Role::Operator, lease) {
         let message = format!("lease {lease} is outside the roles of {}", call.principal.name);

@@ -1,13 +1,14 @@
 //! Host calls to every member that can answer them.
 
 use base::{ClusterVersion, Millis, Mono, NodeId};
-use engine::{NodeStatus, Reply, Request, Target};
+use engine::NodeStatus;
 use futures::future::join_all;
+use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
 use rpc::{Call, OpError, human};
 
 use crate::Ports;
-use crate::common::{fan_out_deadline, find_node, node_name, unexpected, within};
+use crate::common::{before_deadline, fan_out_deadline, find_node, node_name, status_of};
 
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(200);
@@ -48,15 +49,15 @@ where
     let ask = &ask;
     let one = |record: NodeRecord| async move {
         let node = record.member.node;
-        let status = match status_of(call, node).await {
+        let status = match status_of(call, node, fan_out_deadline(call)).await {
             Ok(status) => status,
-            Err(reason) => {
-                let answer = Err(Silence::Failed(reason + &last_heard(call, metadata, node).await));
+            Err(error) => {
+                let answer = Err(Silence::Failed(error.message + &last_heard(call, metadata, node).await));
                 return Surveyed { record, status: None, answer };
             }
         };
         let answer = if status.versions.max >= ClusterVersion::V3 || node == call.context.core.me() {
-            let deadline = call.clock.now().mono.plus(wait).min(last_moment(call));
+            let deadline = call.clock.now().mono.plus(wait).min(before_deadline(call, ANSWER_RESERVE));
             ask(node, deadline).await.map_err(|error| Silence::Failed(error.message))
         } else {
             Err(Silence::Unsupported)
@@ -64,29 +65,14 @@ where
         Surveyed { record, status: Some(status), answer }
     };
     let wanted = metadata.nodes.values().filter(|record| only.is_none_or(|node| node == record.member.node));
-    let mut wanted: Vec<NodeRecord> = wanted.cloned().collect();
-    wanted.sort_by(|a, b| a.member.name.cmp(&b.member.name));
-    Ok(join_all(wanted.into_iter().map(one)).await)
-}
-
-fn last_moment(call: &Call<Ports>) -> Mono {
-    Mono(call.deadline.0.saturating_sub(ANSWER_RESERVE.0 * 1_000_000))
-}
-
-async fn status_of(call: &Call<Ports>, node: NodeId) -> Result<NodeStatus, String> {
-    let (core, deadline) = (&call.context.core, fan_out_deadline(call));
-    let target = if node == core.me() { Target::Here } else { Target::Node(node) };
-    match within(call, deadline, core.request(target, deadline, Request::Status)).await {
-        Ok(Reply::Status(status)) => Ok(*status),
-        Ok(_) => Err(unexpected().message),
-        Err(error) => Err(error.message),
-    }
+    let wanted = wanted.cloned().sorted_by(|a, b| a.member.name.cmp(&b.member.name));
+    Ok(join_all(wanted.map(one)).await)
 }
 
 /// The end of a sentence about a node that does not answer.
 async fn last_heard(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> String {
     let me = call.context.core.me();
-    let own = if node == me { None } else { status_of(call, me).await.ok() };
+    let own = if node == me { None } else { status_of(call, me, fan_out_deadline(call)).await.ok() };
     let name = node_name(metadata, me);
     own.map_or_else(String::new, |status| match status.peers.get(&node) {
         Some(ms) => format!("; {name} last heard from it {} ago", human::duration(*ms)),

@@ -31,16 +31,19 @@ pub const READ_ERRORS: &[ErrorCode] = &[
 ];
 
 /// A failure as every interface shows it: a stable code, what happened to what, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[error("{message}")]
 pub struct OpError {
     /// Programs match on this.
+    #[serde(serialize_with = "serialize_code")]
     pub code: ErrorCode,
     /// What happened, to what.
     pub message: String,
     /// What to do about it, if there is something.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// With `invalid_argument`: the field, as a path such as `labels.zone`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
 }
 
@@ -48,6 +51,21 @@ impl OpError {
     /// A failure without a hint.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         OpError { code, message: message.into(), hint: None, field: None }
+    }
+
+    /// The object that the request names does not exist.
+    pub fn not_found(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::NotFound, message)
+    }
+
+    /// The request is valid, but not in the current state.
+    pub fn failed_precondition(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::FailedPrecondition, message)
+    }
+
+    /// The request is wrong. If one field is to blame, use [`OpError::field`].
+    pub fn invalid_argument(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::InvalidArgument, message)
     }
 
     /// An input field that is wrong. `problem` continues a sentence that begins with the field's name.
@@ -62,6 +80,21 @@ impl OpError {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Sets the hint only if the failure has this code.
+    #[must_use]
+    pub fn hint_if(self, code: ErrorCode, hint: impl Into<String>) -> Self {
+        if self.code == code { self.hint(hint) } else { self }
+    }
+
+    /// Replaces the hint with "did you mean", if one of the candidates is near the mistyped word.
+    #[must_use]
+    pub fn suggest<'a>(self, word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Self {
+        match crate::nearest(word, candidates) {
+            Some(near) => self.hint(format!("did you mean `{near}`?")),
+            None => self,
+        }
     }
 }
 
@@ -97,25 +130,6 @@ pub fn remedy(code: ErrorCode) -> &'static str {
     }
 }
 
-/// The wire form of an [`OpError`] inside a stream of items.
-#[derive(Serialize)]
-struct Wire<'a> {
-    code: &'a str,
-    message: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    hint: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    field: Option<&'a str>,
-}
-
-impl Serialize for OpError {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Wire {
-            code: self.code.as_str(),
-            message: &self.message,
-            hint: self.hint.as_deref(),
-            field: self.field.as_deref(),
-        }
-        .serialize(serializer)
-    }
+fn serialize_code<S: serde::Serializer>(code: &ErrorCode, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(code.as_str())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools;
 use serde::Serialize;
 use serde_json::Value;
 use unicode_width::UnicodeWidthChar;
@@ -32,7 +33,7 @@ pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     };
     let head = line(header.to_vec());
     let body = rows.iter().map(|row| line(row.iter().map(String::as_str).collect()));
-    [head].into_iter().chain(body).collect::<Vec<_>>().join("\n")
+    [head].into_iter().chain(body).join("\n")
 }
 
 /// A table drawn from JSON rows.
@@ -76,7 +77,7 @@ fn lines(named: impl Iterator<Item = (String, String)>) -> String {
     let shown: Vec<_> = named.filter(|(_, value)| !value.is_empty()).collect();
     let widest = shown.iter().map(|(name, _)| width(name)).max().unwrap_or(0).min(COLUMN_WIDTH_MAX);
     let line = |(name, value): &(String, String)| format!("{}  {}", pad(name, widest), shorten(value, CELL_WIDTH_MAX));
-    shown.iter().map(line).collect::<Vec<_>>().join("\n")
+    shown.iter().map(line).join("\n")
 }
 
 fn cell(value: Option<&Value>, cell: Cell) -> String {
@@ -95,12 +96,10 @@ pub fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => one_line(text),
-        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
-        Value::Object(object) => object
-            .iter()
-            .map(|(name, value)| format!("{}={}", one_line(name), text(value)))
-            .collect::<Vec<_>>()
-            .join(" "),
+        Value::Array(items) => items.iter().map(text).join(","),
+        Value::Object(object) => {
+            object.iter().map(|(name, value)| format!("{}={}", one_line(name), text(value))).join(" ")
+        }
         other => other.to_string(),
     }
 }
@@ -114,8 +113,7 @@ pub fn list(items: &[String]) -> String {
 /// A map in one line: `a=1 b=2`.
 #[must_use]
 pub fn pairs(map: &BTreeMap<String, String>) -> String {
-    let pairs: Vec<String> = map.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    one_line(&pairs.join(" "))
+    one_line(&map.iter().map(|(key, value)| format!("{key}={value}")).join(" "))
 }
 
 /// An optional value in one line, or `absent`.

@@ -76,10 +76,9 @@ impl Results {
         let mut table = self.table.lock();
         if let Some(entry) = table.get(&key) {
             return match &entry.result {
-                _ if entry.call != call => Err(OpError::new(
-                    ErrorCode::InvalidArgument,
-                    format!("this Idempotency-Key was already used for a different {operation} call"),
-                )
+                _ if entry.call != call => Err(OpError::invalid_argument(format!(
+                    "this Idempotency-Key was already used for a different {operation} call"
+                ))
                 .hint("use a new key for each new request, and the same key only for its retries")),
                 Some(result) if now.since(entry.since) <= limits::IDEMPOTENCY_KEPT => Ok(Claim::Again(result.clone())),
                 Some(_) => Ok(Claim::First(start(&self.table, &mut table, key, call, now))),

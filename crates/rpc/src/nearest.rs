@@ -9,15 +9,11 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         return None;
     }
     let limit = (length / 3).max(1);
-    let mut best: Option<(usize, &str)> = None;
-    for candidate in candidates {
+    let distance = |candidate: &&str| {
         let other: String = candidate.chars().take(65).flat_map(char::to_lowercase).collect();
-        let distance = strsim::osa_distance(&word, &other);
-        if distance <= limit && best.is_none_or(|(least, _)| distance < least) {
-            best = Some((distance, candidate));
-        }
-    }
-    best.map(|(_, candidate)| candidate)
+        strsim::osa_distance(&word, &other)
+    };
+    candidates.into_iter().min_by_key(distance).filter(|best| distance(best) <= limit)
 }
 
 #[cfg(test)]

@@ -23,8 +23,9 @@ impl<T: Clock + ?Sized> Clock for Arc<T> {
 }
 
 /// How far a call got. In the order of the pipeline.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Stage {
+    #[default]
     Authenticate,
     Authorize,
     Validate,
@@ -32,28 +33,15 @@ pub enum Stage {
     Run,
 }
 
-impl Stage {
-    /// As in logs.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Stage::Authenticate => "authenticate",
-            Stage::Authorize => "authorize",
-            Stage::Validate => "validate",
-            Stage::RateLimit => "rate-limit",
-            Stage::Run => "run",
-        }
-    }
-}
-
 /// How a call ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Ended {
     Ok,
     /// Answered from the result kept for its idempotency key.
     Replayed,
     Failed(ErrorCode),
     /// The caller went away before the end; what was asked for may have been done.
+    #[default]
     Abandoned,
 }
 
@@ -71,7 +59,7 @@ impl Ended {
 }
 
 /// One call, for the audit trail and the metrics.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
     /// Counts the calls of this process.
     pub id: u64,

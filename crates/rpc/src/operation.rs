@@ -5,9 +5,9 @@ use std::future::Future;
 use std::sync::Arc;
 
 use base::{ErrorCode, Mono};
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -61,6 +61,7 @@ pub(crate) type Prepared<C> = Box<dyn FnOnce(Call<C>) -> BoxFuture<'static, Resu
 type Bind<C> = Box<dyn Fn(Value) -> serde_json::Result<Prepared<C>> + Send + Sync>;
 
 /// One operation over a context `C`.
+#[must_use]
 pub struct Operation<C> {
     pub(crate) spec: Spec,
     /// Decodes an input, and binds the handler to it.
@@ -79,10 +80,9 @@ impl<C: Send + Sync + 'static> Operation<C> {
         let spec = spec(name, summary, route, Schemas::new(I::json_schema, O::json_schema), TypeId::of::<O>(), false);
         let bind: Bind<C> = Box::new(move |value| {
             let input: I = serde_json::from_value(value)?;
-            let prepared: Prepared<C> = Box::new(move |call| {
+            Ok(Box::new(move |call| {
                 Box::pin(async move { encoded(serde_json::to_value(run(call, input).await?)).map(Output::Value) })
-            });
-            Ok(prepared)
+            }))
         });
         Operation { spec, bind }
     }
@@ -103,14 +103,12 @@ impl<C: Send + Sync + 'static> Operation<C> {
         let spec = spec(name, summary, route, Schemas::new(I::json_schema, T::json_schema), TypeId::of::<T>(), true);
         let bind: Bind<C> = Box::new(move |value| {
             let input: I = serde_json::from_value(value)?;
-            let prepared: Prepared<C> = Box::new(move |call| {
-                async move {
+            Ok(Box::new(move |call| {
+                Box::pin(async move {
                     let items = run(call, input).await?;
                     Ok(Output::Stream(items.map(|item| encoded(serde_json::to_value(item?))).boxed()))
-                }
-                .boxed()
-            });
-            Ok(prepared)
+                })
+            }))
         });
         Operation { spec, bind }
     }
@@ -118,8 +116,7 @@ impl<C: Send + Sync + 'static> Operation<C> {
     /// Checks an input against the schema, and binds the handler to it.
     pub(crate) fn prepare(&self, mut input: Value) -> Result<Prepared<C>, OpError> {
         validate(self.spec.input(), &mut input)?;
-        (self.bind)(input)
-            .map_err(|error| OpError::new(ErrorCode::InvalidArgument, format!("the input is not valid: {error}")))
+        (self.bind)(input).map_err(|error| OpError::invalid_argument(format!("the input is not valid: {error}")))
     }
 
     /// What it says of itself.
@@ -128,177 +125,148 @@ impl<C: Send + Sync + 'static> Operation<C> {
         &self.spec
     }
 
-    #[must_use]
     pub fn docs(mut self, docs: &'static str) -> Self {
         self.spec.docs = docs;
         self
     }
 
-    #[must_use]
     pub fn examples(mut self, examples: &'static [Example]) -> Self {
         self.spec.examples = examples;
         self
     }
 
-    #[must_use]
     pub fn permission(mut self, permission: Permission) -> Self {
         self.spec.permission = permission;
         self
     }
 
-    #[must_use]
     pub fn guard(mut self, guard: Guard) -> Self {
         self.spec.guard = guard;
         self
     }
 
     /// Short for [`Guard::Names`].
-    #[must_use]
     pub fn names(self, fields: &'static [&'static str]) -> Self {
         self.guard(Guard::Names(fields))
     }
 
     /// These fields are both the [`names`](Self::names) that need the role and the positional arguments.
-    #[must_use]
     pub fn positional_names(self, fields: &'static [&'static str]) -> Self {
         self.names(fields).positional(fields)
     }
 
-    #[must_use]
     pub fn audited(mut self, fields: &'static [&'static str]) -> Self {
         self.spec.audited = fields;
         self
     }
 
-    #[must_use]
     pub fn changes_with(mut self, field: &'static str) -> Self {
         self.spec.changes_with = Some(field);
         self
     }
 
-    #[must_use]
     pub fn always_audited(mut self) -> Self {
         self.spec.always_audited = true;
         self
     }
 
-    #[must_use]
     pub fn scope(mut self, scope: Scope) -> Self {
         self.spec.scope = scope;
         self
     }
 
-    #[must_use]
     pub fn idempotency(mut self, idempotency: Idempotency) -> Self {
         self.spec.idempotency = idempotency;
         self
     }
 
     /// Adds to the codes that the handler may fail with.
-    #[must_use]
     pub fn errors(mut self, errors: &[ErrorCode]) -> Self {
         self.spec.errors.extend(errors);
         self
     }
 
     /// The operation reads the cluster's state through the leader, and may fail with [`READ_ERRORS`].
-    #[must_use]
     pub fn reads_state(self) -> Self {
         self.scope(Scope::Leader).errors(READ_ERRORS)
     }
 
     /// The operation changes the cluster's state through the leader, and may fail with [`WRITE_ERRORS`].
-    #[must_use]
     pub fn changes_state(self, permission: Permission, idempotency: Idempotency) -> Self {
         self.permission(permission).scope(Scope::Leader).idempotency(idempotency).errors(WRITE_ERRORS)
     }
 
-    #[must_use]
     pub fn limits(mut self, limits: Limits) -> Self {
         self.spec.limits = limits;
         self
     }
 
-    #[must_use]
     pub fn single(mut self, field: &'static str) -> Self {
         self.spec.single = Some(field);
         self
     }
 
-    #[must_use]
     pub fn resumes(mut self) -> Self {
         self.spec.resumes = true;
         self
     }
 
-    #[must_use]
     pub fn pages(mut self, rows: &'static str, by: &'static str) -> Self {
         self.spec.pages = Some(Pages { rows, by });
         self
     }
 
-    #[must_use]
     pub fn words(mut self, words: &'static [&'static str]) -> Self {
         self.spec.words = words;
         self
     }
 
-    #[must_use]
     pub fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
         self.spec.aliases = aliases;
         self
     }
 
-    #[must_use]
     pub fn positional(mut self, fields: &'static [&'static str]) -> Self {
         self.spec.positional = fields;
         self
     }
 
-    #[must_use]
     pub fn short(mut self, letters: &'static [(&'static str, char)]) -> Self {
         self.spec.short = letters;
         self
     }
 
-    #[must_use]
     pub fn follow_up(mut self, follow_up: FollowUp) -> Self {
         self.spec.follow_up = Some(follow_up);
         self
     }
 
-    #[must_use]
     pub fn stdin(mut self, field: &'static str) -> Self {
         self.spec.stdin = Some(field);
         self
     }
 
-    #[must_use]
     pub fn carries_records(mut self) -> Self {
         self.spec.carries_records = true;
         self
     }
 
-    #[must_use]
     pub fn trailing(mut self, field: &'static str) -> Self {
         self.spec.trailing = Some(field);
         self
     }
 
-    #[must_use]
     pub fn local(mut self, fields: &'static [(&'static str, crate::Local)]) -> Self {
         self.spec.local = fields;
         self
     }
 
-    #[must_use]
     pub fn human(mut self, human: Human) -> Self {
         self.spec.human = human;
         self
     }
 
     /// Short for [`Human::Table`].
-    #[must_use]
     pub fn table(self, rows: &'static str, columns: &'static [Column], empty: &'static str) -> Self {
         self.human(Human::Table { rows, columns, empty })
     }
@@ -306,21 +274,18 @@ impl<C: Send + Sync + 'static> Operation<C> {
     /// The operation's own text for its output, or for each item of its stream.
     ///
     /// The text ends without a newline, and is not printed if it is empty. `render` escapes control characters where needed.
-    #[must_use]
     pub fn text<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> String) -> Self {
         self.spec.text_renderer = Some(Renderer::new(render));
         self
     }
 
     /// Like [`Operation::text`], but escapes all control characters in the text except newlines and tabs.
-    #[must_use]
     pub fn escaped_text<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> String) -> Self {
         self.spec.text_renderer = Some(Renderer::new(move |output: O| crate::human::many_lines(&render(output))));
         self
     }
 
     /// The bytes that the output stands for. They replace the text where standard output is a file or a pipe.
-    #[must_use]
     pub fn bytes<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> Vec<u8>) -> Self {
         self.spec.bytes_renderer = Some(Renderer::new(render));
         self

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
-use base::{ErrorCode, Millis, Mono, limits};
+use base::limits::IDEMPOTENCY_KEY_BYTES_MAX;
+use base::{ErrorCode, Millis, Mono};
 use futures::future::{BoxFuture, Either, FutureExt, select};
 use futures::stream::{Stream, StreamExt};
 use serde_json::Value;
@@ -95,42 +96,32 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
     /// Whatever stage refuses it, or what the handler failed with.
     pub async fn invoke(&self, invocation: Invocation) -> Result<Output, OpError> {
         let mut account = self.open_account(&invocation);
-        let (principal, operation) = match self.admit(&invocation, &mut account).await {
-            Ok(admitted) => admitted,
-            Err(error) => return Err(account.fail(error)),
-        };
+        let (principal, operation) =
+            self.admit(&invocation, &mut account).await.map_err(|error| account.fail(error))?;
         let spec = operation.spec();
         account.record.stage = Stage::Validate;
-        let once = match once_of(operation, &principal, &invocation) {
-            Ok(once) => once,
-            Err(error) => return Err(account.fail(error)),
-        };
-        let prepared =
-            match check_deadline(spec, invocation.deadline).and_then(|()| operation.prepare(invocation.input)) {
-                Ok(prepared) if spec.waits_long() && spec.guard != Guard::Public => {
-                    until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials))
-                }
-                Ok(prepared) => prepared,
-                Err(error) => return Err(account.fail(error)),
-            };
+        let once = once_of(spec, &principal, &invocation).map_err(|error| account.fail(error))?;
+        check_deadline(spec, invocation.deadline).map_err(|error| account.fail(error))?;
+        let mut prepared = operation.prepare(invocation.input).map_err(|error| account.fail(error))?;
+        if spec.waits_long() && spec.guard != Guard::Public {
+            prepared = until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials));
+        }
+
         account.record.stage = Stage::RateLimit;
-        let permit = match self.permit(&principal, &invocation.credentials, spec, account.started) {
-            Ok(permit) => permit,
-            Err(error) => return Err(account.fail(error)),
-        };
-        let turn = match (&once, &invocation.idempotency_key) {
-            (Some(once), Some(key)) => {
-                match self.results.claim(&principal.name, spec.name, key, once.digest(), account.started) {
-                    Ok(Claim::First(turn)) => Some(turn),
-                    Ok(Claim::Again(value)) => {
-                        account.end(Ended::Replayed);
-                        return Ok(Output::Value(value));
-                    }
-                    Err(error) => return Err(account.fail(error)),
+        let permit = self.permit(&principal, &invocation.credentials, spec, account.started);
+        let permit = permit.map_err(|error| account.fail(error))?;
+        let mut turn = None;
+        if let (Some(once), Some(key)) = (&once, &invocation.idempotency_key) {
+            match self.results.claim(&principal.name, spec.name, key, once.digest(), account.started) {
+                Ok(Claim::First(first)) => turn = Some(first),
+                Ok(Claim::Again(value)) => {
+                    account.close(Ended::Replayed);
+                    return Ok(Output::Value(value));
                 }
+                Err(error) => return Err(account.fail(error)),
             }
-            _ => None,
-        };
+        }
+
         account.record.stage = Stage::Run;
         let allowed = invocation.deadline.unwrap_or(spec.limits.deadline);
         let call = Call {
@@ -202,12 +193,8 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         account.identify(&principal);
         account.record.principal.take_if(|_| principal == Principal::nobody());
         let Some(operation) = operation else {
-            let error =
-                OpError::new(ErrorCode::NotFound, format!("there is no operation `{}`", account.record.operation));
-            return Err(match self.registry.nearest(&invocation.operation) {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error,
-            });
+            let error = OpError::not_found(format!("there is no operation `{}`", account.record.operation));
+            return Err(error.suggest(&invocation.operation, self.registry.specs().map(|spec| spec.name)));
         };
         authorize::check(&principal, operation.spec(), &invocation.input)?;
         Ok((principal, operation))
@@ -250,11 +237,6 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
     fn deliver(&self, spec: &Spec, output: Output, permit: Permit, turn: Option<Turn>, mut account: Account) -> Output {
         match output {
             Output::Value(value) => {
-                if spec.guard == Guard::Public
-                    && let Some(user) = value["user"].as_str()
-                {
-                    account.record.principal = Some(user.to_owned());
-                }
                 if let Some(turn) = turn.filter(|_| !spec.resumes) {
                     turn.keep(&value, self.clock.now().mono);
                 }
@@ -263,7 +245,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
                 if account.record.principal.is_none() {
                     account.record.principal = value["user"].as_str().map(str::to_owned);
                 }
-                account.end(Ended::Ok);
+                account.close(Ended::Ok);
                 Output::Value(value)
             }
             Output::Stream(items) => Output::Stream(guarded(items, permit, account).boxed()),
@@ -281,21 +263,8 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
                 id: self.calls.fetch_add(1, Ordering::Relaxed) + 1,
                 frontend: invocation.frontend,
                 operation: invocation.operation.chars().take(64).collect(),
-                known: false,
-                principal: None,
-                method: None,
                 source: invocation.credentials.source(),
-                input: Vec::new(),
-                changes: false,
-                always_audited: false,
-                stage: Stage::Authenticate,
-                ended: Ended::Abandoned,
-                message: None,
-                undeclared: false,
-                panicked: false,
-                items: 0,
-                took: Millis(0),
-                took_ns: 0,
+                ..Record::default()
             },
         }
     }
@@ -321,23 +290,13 @@ fn until_revoked<C: 'static>(prepared: Prepared<C>, revoked: BoxFuture<'static, 
 }
 
 /// What makes the call known again, if it has a key and the operation heeds that. Without a key it costs nothing.
-fn once_of<C: Send + Sync + 'static>(
-    operation: &Operation<C>,
-    principal: &Principal,
-    invocation: &Invocation,
-) -> Result<Option<Once>, OpError> {
+fn once_of(spec: &Spec, principal: &Principal, invocation: &Invocation) -> Result<Option<Once>, OpError> {
     let Some(key) = &invocation.idempotency_key else { return Ok(None) };
-    if key.is_empty() || key.len() > limits::IDEMPOTENCY_KEY_BYTES_MAX {
-        return Err(OpError::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "an Idempotency-Key must have 1 to {} bytes, this one has {}",
-                limits::IDEMPOTENCY_KEY_BYTES_MAX,
-                key.len()
-            ),
-        ));
+    if key.is_empty() || key.len() > IDEMPOTENCY_KEY_BYTES_MAX {
+        let message =
+            format!("an Idempotency-Key must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes, this one has {}", key.len());
+        return Err(OpError::invalid_argument(message));
     }
-    let spec = operation.spec();
     let heeds = spec.idempotency == Idempotency::Keyed && !spec.streams;
     // Older nodes call every caller `local`, and a retry may go through one of them.
     let name = if principal.identity == auth::Identity::Anonymous { Principal::LOCAL } else { &principal.name };
@@ -350,7 +309,7 @@ fn check_deadline(spec: &Spec, asked: Option<Millis>) -> Result<(), OpError> {
         return Ok(());
     }
     let message = format!("the deadline of {} can be at most {}", spec.name, crate::human::duration(deadline_max.0));
-    Err(OpError::new(ErrorCode::InvalidArgument, message).hint("name a shorter deadline, or none"))
+    Err(OpError::invalid_argument(message).hint("name a shorter deadline, or none"))
 }
 
 fn panicked(operation: &str, panic: &(dyn std::any::Any + Send)) -> OpError {
@@ -370,7 +329,7 @@ fn guarded(items: ItemStream, permit: Permit, account: Account) -> impl Stream<I
         let (mut items, permit, mut account) = state?;
         match items.next().await {
             None => {
-                account.end(Ended::Ok);
+                account.close(Ended::Ok);
                 None
             }
             Some(Ok(Ok(value))) => {
@@ -418,14 +377,10 @@ impl Account {
         }
     }
 
-    fn fail(mut self, error: OpError) -> OpError {
+    fn fail(&mut self, error: OpError) -> OpError {
         self.record.message = Some(error.message.clone());
-        self.end(Ended::Failed(error.code));
+        self.close(Ended::Failed(error.code));
         error
-    }
-
-    fn end(mut self, ended: Ended) {
-        self.close(ended);
     }
 
     fn close(&mut self, ended: Ended) {

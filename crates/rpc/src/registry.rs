@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::{Operation, Spec, nearest};
+use crate::{Operation, Spec};
 
 /// The operations, by name.
 pub struct Registry<C> {
@@ -33,10 +33,9 @@ impl<C: Send + Sync + 'static> Registry<C> {
             let name = spec.name;
             let route = format!("{} {}", spec.route.method.as_str(), shape(spec.route.path));
             for claim in [spec.name.to_owned(), route, format!("command {}", spec.command_words().join(" "))] {
-                if taken.contains(&claim) {
+                if !taken.insert(claim.clone()) {
                     return Err(RegistryError { operation: name, problem: format!("`{claim}` is taken") });
                 }
-                taken.insert(claim);
             }
             operations.insert(name, operation);
         }
@@ -77,12 +76,6 @@ impl<C: Send + Sync + 'static> Registry<C> {
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Operation<C>> {
         self.operations.get(name)
-    }
-
-    /// The nearest name to a mistyped one.
-    #[must_use]
-    pub fn nearest(&self, name: &str) -> Option<&'static str> {
-        nearest(name, self.operations.keys().copied())
     }
 
     /// What each operation says of itself, in the order of their names.

@@ -1,7 +1,6 @@
 //! An operation's output as people see it.
 
-use std::any::{TypeId, type_name};
-use std::fmt;
+use std::any::TypeId;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
@@ -12,12 +11,12 @@ use crate::{Human, Spec, decode_output, human};
 type Render<T> = dyn Fn(&Spec, &Value) -> Option<T> + Send + Sync;
 
 /// An operation's own function from its typed output to a `T`.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub(crate) struct Renderer<T> {
     /// The type that the function takes. `Registry::check_schemas` compares it with the handler's output.
     pub output_type: TypeId,
-    output_type_name: &'static str,
     /// Returns `None` if the output cannot be decoded.
+    #[debug(skip)]
     render: Arc<Render<T>>,
 }
 
@@ -25,15 +24,8 @@ impl<T: 'static> Renderer<T> {
     pub fn new<O: DeserializeOwned + 'static>(render: impl Fn(O) -> T + Send + Sync + 'static) -> Self {
         Renderer {
             output_type: TypeId::of::<O>(),
-            output_type_name: type_name::<O>(),
             render: Arc::new(move |spec: &Spec, output: &Value| decode_output(spec, output).ok().map(&render)),
         }
-    }
-}
-
-impl<T> fmt::Debug for Renderer<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Renderer({})", self.output_type_name)
     }
 }
 

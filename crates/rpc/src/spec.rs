@@ -10,7 +10,8 @@ use crate::render::Renderer;
 use crate::schema::Schemas;
 
 /// What a caller must be allowed. Each includes those before it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Permission {
     /// See.
     Read,
@@ -34,16 +35,13 @@ impl Permission {
     /// As in the OpenAPI document.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            Permission::Read => "read",
-            Permission::Operate => "operate",
-            Permission::Admin => "admin",
-        }
+        self.into()
     }
 }
 
 /// Where an operation is carried out. Any node takes the call.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Scope {
     /// On the node that took the call, from what it knows.
     Local,
@@ -59,17 +57,13 @@ impl Scope {
     /// As in the OpenAPI document.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            Scope::Local => "local",
-            Scope::Leader => "leader",
-            Scope::Owner => "owner",
-            Scope::EveryNode => "every-node",
-        }
+        self.into()
     }
 }
 
 /// What sending a call twice does.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Idempotency {
     /// Changes nothing.
     Read,
@@ -83,16 +77,13 @@ impl Idempotency {
     /// As in the OpenAPI document.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            Idempotency::Read => "read",
-            Idempotency::Idempotent => "idempotent",
-            Idempotency::Keyed => "keyed",
-        }
+        self.into()
     }
 }
 
 /// HTTP method of an operation's route.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum Method {
     Get,
     Post,
@@ -104,12 +95,7 @@ impl Method {
     /// As in a request line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            Method::Get => "GET",
-            Method::Post => "POST",
-            Method::Put => "PUT",
-            Method::Delete => "DELETE",
-        }
+        self.into()
     }
 
     /// Whether inputs that are not in the path travel in a body (otherwise in the query).

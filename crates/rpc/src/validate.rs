@@ -3,10 +3,9 @@
 //! Covers the part of JSON Schema that [`crate::schema_of`] gives out for inputs: types, enumerations, bounds,
 //! lengths, arrays, objects, alternatives. serde checks the rest afterwards.
 
-use base::ErrorCode;
 use serde_json::{Map, Number, Value};
 
-use crate::{OpError, nearest};
+use crate::OpError;
 
 /// Fields deeper than this are refused (inputs are shallow; JSON from outside need not be).
 const DEPTH_MAX: usize = 16;
@@ -21,7 +20,7 @@ pub fn validate(schema: &Value, value: &mut Value) -> Result<(), OpError> {
     }
     if !value.is_object() {
         let problem = format!("the input must be a JSON object, not {}", kind(value));
-        return Err(OpError::new(ErrorCode::InvalidArgument, problem));
+        return Err(OpError::invalid_argument(problem));
     }
     check(schema, value, "", 0)
 }
@@ -70,11 +69,7 @@ fn check_choice(allowed: &[&str], value: &Value, path: &str) -> Result<(), OpErr
         Value::String(text) if allowed.contains(&text.as_str()) => Ok(()),
         _ => {
             let error = OpError::field(path, format!("must be one of {}, is {}", quoted(allowed), shown(value)));
-            let near = value.as_str().and_then(|text| nearest(text, allowed.iter().copied()));
-            Err(match near {
-                Some(near) => error.hint(format!("did you mean `{near}`?")),
-                None => error,
-            })
+            Err(error.suggest(value.as_str().unwrap_or_default(), allowed.iter().copied()))
         }
     }
 }
@@ -164,15 +159,9 @@ fn check_object(schema: &Value, object: &mut Map<String, Value>, path: &str, dep
 }
 
 fn unknown_field(path: &str, name: &str, properties: &Map<String, Value>) -> OpError {
-    let error = OpError::field(path, "is not a field of this operation");
-    match nearest(name, properties.keys().map(String::as_str)) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None if properties.is_empty() => error.hint("it takes no input"),
-        None => {
-            let names: Vec<&str> = properties.keys().map(String::as_str).collect();
-            error.hint(format!("its fields are {}", quoted(&names)))
-        }
-    }
+    let names: Vec<&str> = properties.keys().map(String::as_str).collect();
+    let hint = if names.is_empty() { "it takes no input".into() } else { format!("its fields are {}", quoted(&names)) };
+    OpError::field(path, "is not a field of this operation").hint(hint).suggest(name, names)
 }
 
 fn check_array(schema: &Value, items: &mut [Value], path: &str, depth: usize) -> Result<(), OpError> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::report::{self, Survey, survey_all};
 use crate::Ports;
-use crate::common::latest;
+use crate::common::{latest, random};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -70,7 +70,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let (record, password) = crate::user::new_password(&call, None)?;
     let (user, password) = if has_admin { (None, None) } else { (Some(input.admin), password) };
     let mode = if input.trial { AccessMode::Trial } else { AccessMode::Enforced };
-    let (decoy_seed, admin) = (TokenHash(super::random(&call)?), user.clone().map(|user| (user, record)));
+    let (decoy_seed, admin) = (TokenHash(random(&call)?), user.clone().map(|user| (user, record)));
     let after = super::change_secret(&call, AccessChange::SetMode { mode, decoy_seed, admin }).await?;
     let survey = Survey { clients_without_login, ..survey_all(&call, &after, after.applied).await };
     Ok(Output { mode, user, password, fingerprint, survey })

@@ -1,7 +1,6 @@
 //! `access.login`: exchanges a password for a token.
 
 use auth::Identity;
-use base::ErrorCode;
 use metadata::TokenHolder;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
@@ -37,13 +36,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {
     super::require_enabled(&call.context.core.metadata())?;
     // A token that could renew itself would never expire.
     let Identity::User { name, .. } = &call.principal.identity else {
-        return Err(OpError::new(ErrorCode::FailedPrecondition, "only a password can be exchanged for a token")
+        return Err(OpError::failed_precondition("only a password can be exchanged for a token")
             .hint("use `muster login`, or send `Authorization: Basic`"));
     };
-    let expires = call
-        .clock
-        .now()
-        .wall
-        .plus(auth::limits::LOGIN_LIFETIME.min(base::Millis(input.lifetime_ms.unwrap_or(u64::MAX))));
+    let lifetime = auth::limits::LOGIN_LIFETIME.min(base::Millis(input.lifetime_ms.unwrap_or(u64::MAX)));
+    let expires = call.clock.now().wall.plus(lifetime);
     super::issue_login(&call, TokenHolder::User(name.clone()), expires).await
 }

@@ -13,14 +13,14 @@ pub(crate) mod whoami;
 use std::sync::Arc;
 
 use auth::{AccessMode, Grant, Role, TokenHash};
-use base::{ErrorCode, Wall};
+use base::Wall;
 use metadata::{AccessChange, Command, Metadata, TokenHolder};
 use rpc::{Call, OpError, Operation, human, require};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{command, failure};
+use crate::common::{command, random};
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
     vec![
@@ -54,12 +54,6 @@ pub(crate) async fn change_secret(call: &Call<Ports>, change: AccessChange) -> R
     Ok(crate::common::command_again(call, call.deadline, Command::ChangeAccess { change }).await?.1)
 }
 
-pub(crate) fn random(call: &Call<Ports>) -> Result<[u8; 32], OpError> {
-    let mut bytes = [0; 32];
-    call.context.random.fill(&mut bytes).map_err(failure)?;
-    Ok(bytes)
-}
-
 /// Creates a token and returns its secret.
 pub(crate) async fn issue(call: &Call<Ports>, holder: TokenHolder, expires: Wall) -> Result<String, OpError> {
     let token = auth::token_text(&random(call)?);
@@ -91,7 +85,7 @@ pub(crate) fn roles(grants: &[Grant]) -> Vec<String> {
 
 pub(crate) fn require_enabled(metadata: &Metadata) -> Result<(), OpError> {
     if metadata.access.mode == AccessMode::Off {
-        return Err(OpError::new(ErrorCode::FailedPrecondition, "logins are off in this cluster")
+        return Err(OpError::failed_precondition("logins are off in this cluster")
             .hint("switch them on with `muster access enable`, or gradually with `--trial`"));
     }
     Ok(())

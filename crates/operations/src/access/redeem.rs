@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::Login;
 use crate::Ports;
-use crate::common::latest;
+use crate::common::{latest, random};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -37,7 +37,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Login, OpError> {
     // Checked here as well, so that strangers cannot write to the log.
     let metadata = latest(&call).await?;
     let user = metadata.access.invited(&invitation, now).map_err(|(code, message)| OpError::new(code, message))?;
-    let (token, expires) = (auth::token_text(&super::random(&call)?), now.plus(auth::limits::LOGIN_LIFETIME));
+    let (token, expires) = (auth::token_text(&random(&call)?), now.plus(auth::limits::LOGIN_LIFETIME));
     super::change_secret(&call, AccessChange::Redeem { invitation, login: TokenHash::of(&token), expires }).await?;
     Ok(Login { token, user: user.to_owned(), expires_ms: expires.0 })
 }

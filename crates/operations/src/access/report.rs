@@ -3,6 +3,7 @@
 use auth::{AccessMode, AnonymousClient, Role};
 use base::{ClusterVersion, NodeId};
 use futures::future::join_all;
+use itertools::Itertools;
 use metadata::Metadata;
 use minicbor::{Decode, Encode};
 use rpc::{Call, Column, human};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::HostCall;
 use crate::Ports;
-use crate::common::NodeAnswer;
+use crate::common::{NodeAnswer, statuses};
 use crate::common::{count, fan_out_deadline, node_name};
 
 /// How many clients `status` names.
@@ -106,9 +107,8 @@ pub(crate) async fn warnings(call: &Call<Ports>, metadata: &Metadata, asked: &[N
     if metadata.access.mode == AccessMode::Enforced || !call.principal.may_everywhere(Role::Viewer) {
         return warnings;
     }
-    let running = asked.iter().filter_map(|one| one.answer.as_ref().ok());
-    let able =
-        running.filter(|status| status.versions.max >= ClusterVersion::V3 || status.node == call.context.core.me());
+    let able = statuses(asked)
+        .filter(|status| status.versions.max >= ClusterVersion::V3 || status.node == call.context.core.me());
     let survey = survey(call, metadata, able.map(|status| status.node).collect(), 0).await;
     warnings.extend(open_listeners_warning(&survey.open_listeners));
     if metadata.access.mode == AccessMode::Trial {
@@ -118,10 +118,8 @@ pub(crate) async fn warnings(call: &Call<Ports>, metadata: &Metadata, asked: &[N
 }
 
 fn trial_warning(clients: &[ClientView]) -> String {
-    let mut names: Vec<_> =
-        clients.iter().map(|it| format!("{:?} at {} ({})", it.client, it.address, it.interface)).collect();
-    names.sort();
-    names.dedup();
+    let names = clients.iter().map(|it| format!("{:?} at {} ({})", it.client, it.address, it.interface));
+    let mut names: Vec<_> = names.sorted().dedup().collect();
     if names.is_empty() {
         return "logins are on trial, and no client is without one: require them with `muster access enable`".into();
     }

@@ -4,7 +4,7 @@ use auth::acl::{Acl, AclOperation, PatternType, WILDCARD};
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
-use super::{AclList, Rules, invalid};
+use super::{AclList, Rules};
 use crate::Ports;
 use crate::common::{command, latest};
 
@@ -43,12 +43,12 @@ pub(super) fn must_exist(user: &str) -> bool {
 pub(super) fn check_effective(Acl { resource_type, operation, name, pattern_type, .. }: &Acl) -> Result<(), OpError> {
     if *operation != AclOperation::All && !resource_type.operations().contains(operation) {
         let known: Vec<String> = resource_type.operations().iter().map(ToString::to_string).collect();
-        return Err(invalid(format!("a {resource_type} has no operation {operation}"))
+        return Err(OpError::invalid_argument(format!("a {resource_type} has no operation {operation}"))
             .hint(format!("it has {}", known.join(", "))));
     }
     if name.contains(WILDCARD) && (name != WILDCARD || *pattern_type == PatternType::Prefixed) {
         let hint = "use `*` alone for all names, or give the beginning of the names and --prefixed";
-        return Err(invalid(format!("the `*` in {name:?} would not act as a wildcard")).hint(hint));
+        return Err(OpError::invalid_argument(format!("the `*` in {name:?} would not act as a wildcard")).hint(hint));
     }
     Ok(())
 }

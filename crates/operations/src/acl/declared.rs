@@ -65,7 +65,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
 fn absent(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Result<(), OpError> {
     let (acls, _) = split(planner, entry)?;
     if let Some(acl) = acls.iter().find(|acl| planner.acls.contains(acl)) {
-        return Err(super::invalid(format!("another entry declares `{acl}` as present")));
+        return Err(OpError::invalid_argument(format!("another entry declares `{acl}` as present")));
     }
     let removed = add_steps(change, "acl.remove", &acls);
     change.compare(&removed, &Value::Null);

@@ -70,14 +70,13 @@ impl Rules {
             for &operation in &operations {
                 let user = user_name(&self.user).to_owned();
                 let acl = Acl { user, resource_type, name: name.to_owned(), pattern_type, operation, permission, host };
-                acl.check().map_err(|error| invalid(error.to_string()))?;
+                acl.check().map_err(|error| OpError::invalid_argument(error.to_string()))?;
                 acls.push(acl);
             }
         }
         if acls.is_empty() {
-            return Err(
-                invalid("an ACL needs a resource").hint("give --topic, --group, --transactional-id or --cluster")
-            );
+            return Err(OpError::invalid_argument("an ACL needs a resource")
+                .hint("give --topic, --group, --transactional-id or --cluster"));
         }
         Ok(acls)
     }
@@ -106,10 +105,6 @@ pub(crate) fn require_manager(call: &Call<Ports>, metadata: &Metadata, name: &st
 /// Kafka's tools write `User:NAME`.
 fn user_name(given: &str) -> &str {
     given.strip_prefix("User:").unwrap_or(given)
-}
-
-fn invalid(reason: impl Into<String>) -> OpError {
-    OpError::new(base::ErrorCode::InvalidArgument, reason)
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

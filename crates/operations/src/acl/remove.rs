@@ -1,6 +1,5 @@
 //! `acl.remove`: deletes ACLs.
 
-use base::ErrorCode;
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
@@ -25,7 +24,7 @@ pub(super) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
     let (acls, metadata) = (rules.acls()?, latest(&call).await?);
     if let Some(missing) = acls.iter().find(|acl| !metadata.acls.of_user(&acl.user).any(|known| known == *acl)) {
-        let error = OpError::new(ErrorCode::NotFound, format!("there is no ACL `{missing}`"));
+        let error = OpError::not_found(format!("there is no ACL `{missing}`"));
         return Err(error.hint("see all ACLs with `muster acl list`"));
     }
     command(&call, Command::DeleteAcls { acls: acls.clone() }).await?;

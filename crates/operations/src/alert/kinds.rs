@@ -61,7 +61,7 @@ fn unreachable_nodes(facts: &Facts<'_>) -> Vec<Alert> {
 }
 
 fn filling_disks(facts: &Facts<'_>) -> Vec<Alert> {
-    let one = |(node, report): (_, &HealthReport)| {
+    let one = |(&node, report): (&base::NodeId, &HealthReport)| {
         let name = node_name(facts.metadata, node);
         // As `df` counts: blocks that are reserved for root are neither used nor free.
         let usable = report.disk_used_bytes.saturating_add(report.disk_free_bytes);
@@ -78,12 +78,12 @@ fn filling_disks(facts: &Facts<'_>) -> Vec<Alert> {
         let threshold = if raised { DISK_ALERT_CLEARED_PERCENT } else { DISK_ALERT_PERCENT };
         (report.disk_full || percent >= threshold).then_some(alert)
     };
-    facts.reports.iter().map(|(node, report)| (*node, report)).filter_map(one).collect()
+    facts.reports.iter().filter_map(one).collect()
 }
 
 /// Only those from files: nodes renew the others themselves.
 fn expiring_certificates(facts: &Facts<'_>) -> Vec<Alert> {
-    let one = |(node, report): (_, &HealthReport)| {
+    let one = |(&node, report): (&base::NodeId, &HealthReport)| {
         let ServedCertificate { file, valid_from, expires, .. } = report.certificate.as_ref()?;
         let (name, when) = (node_name(facts.metadata, node), expiry(*valid_from, *expires, facts.now)?);
         let summary = format!("the certificate of {name} in {} {when}", file.as_ref()?);
@@ -91,7 +91,7 @@ fn expiring_certificates(facts: &Facts<'_>) -> Vec<Alert> {
         let remedy = "replace the file; no restart is needed";
         Some(Alert { reported_by: Some(node), ..alert("certificate_expiring", &name, severity, &summary, remedy) })
     };
-    facts.reports.iter().map(|(node, report)| (*node, report)).filter_map(one).collect()
+    facts.reports.iter().filter_map(one).collect()
 }
 
 fn expiring_authority(facts: &Facts<'_>) -> Vec<Alert> {

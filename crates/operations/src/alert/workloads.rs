@@ -66,13 +66,8 @@ pub(super) fn beam_problems(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |(name, attachment): (&String, &metadata::Attachment)| {
         let remedy = format!("see `muster beam status {name}`");
         if !attachment.nodes.values().any(|answers| *answers) {
-            return Some(alert(
-                "beam_problem",
-                name,
-                Critical,
-                &format!("no node of Erlang cluster {name} answers"),
-                &remedy,
-            ));
+            let summary = format!("no node of Erlang cluster {name} answers");
+            return Some(alert("beam_problem", name, Critical, &summary, &remedy));
         }
         let report = facts.reports.get(&attachment.holder);
         let Some(problems) = report.and_then(|report| report.beam_problems.get(name)) else {

@@ -1,6 +1,7 @@
 //! `api-token.list`: the tokens of programs, without their secrets.
 
 use auth::Role;
+use itertools::Itertools;
 use metadata::TokenHolder;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Permission, READ_ERRORS};
 use schemars::JsonSchema;
@@ -64,7 +65,5 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         }),
         _ => None,
     });
-    let mut tokens: Vec<_> = views.collect();
-    tokens.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(Output { tokens })
+    Ok(Output { tokens: views.sorted_by(|one, other| one.name.cmp(&other.name)).collect() })
 }

@@ -1,14 +1,13 @@
 //! `api-token.revoke`: deletes a token.
 
-use base::ErrorCode;
 use metadata::AccessChange;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::Ports;
 use crate::access;
-use crate::common::latest;
+use crate::common::{Named, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -18,27 +17,22 @@ struct Input {
     name: String,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
-    name: String,
-}
-
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("api-token.revoke", "Revoke an API token", (Method::Delete, "/v1/api-tokens/{name}"), run)
         .docs("It stops working, also on open streams.")
         .examples(&[Example { command: "muster api-token revoke ci", says: "after it has leaked" }])
         .changes_state(Permission::Admin, Idempotency::Keyed)
         .positional_names(&["name"])
-        .text(|output: Output| format!("API token {} is revoked", human::one_line(&output.name)))
+        .text(|output: Named| format!("API token {} is revoked", human::one_line(&output.name)))
 }
 
-async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, Input { name }: Input) -> Result<Named, OpError> {
     let metadata = latest(&call).await?;
     let Some((hash, grants)) = metadata.access.api_token(&name) else {
-        return Err(OpError::new(ErrorCode::NotFound, format!("there is no API token {name:?}"))
+        return Err(OpError::not_found(format!("there is no API token {name:?}"))
             .hint("see all of them with `muster api-token list`"));
     };
     access::require_admin_of(&call, grants)?;
     access::change(&call, AccessChange::RevokeToken { hash }).await?;
-    Ok(Output { name })
+    Ok(Named { name })
 }

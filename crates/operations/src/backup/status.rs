@@ -1,5 +1,6 @@
 //! `backup.status`: the schedule, what runs, and how the last backup ended.
 
+use itertools::Itertools;
 use metadata::Metadata;
 use rpc::{Call, Example, Method, OpError, Operation, Role, human};
 use schemars::JsonSchema;
@@ -151,8 +152,7 @@ pub(super) fn text(status: Status) -> String {
     if let Some(failure) = &status.last_failure {
         lines.push(("failed", format!("{} ago: {}", human::duration(failure.age_ms), failure.reason)));
     }
-    let lines: Vec<_> = lines.iter().map(|(title, text)| format!("{title:<13}{}", human::one_line(text))).collect();
-    lines.join("\n")
+    lines.iter().map(|(title, text)| format!("{title:<13}{}", human::one_line(text))).join("\n")
 }
 
 /// The titles and texts of the lines that describe a schedule.

@@ -87,12 +87,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let sample = if exists { Sample::default() } else { probe(&call, &name, &settings).await? };
     let change = BeamChange::Attach { settings: Box::new(settings), holder, nodes: known_nodes(&sample) };
     let attached = command(&call, Command::ChangeBeam { name: name.clone(), change }).await;
-    let (_, metadata) = attached.map_err(|error| match error.code {
-        ErrorCode::AlreadyExists => {
-            error.hint(format!("to change its settings, run `muster beam detach {name}` first; its history is kept"))
-        }
-        _ => error,
-    })?;
+    let hint = format!("to change its settings, run `muster beam detach {name}` first; its history is kept");
+    let (_, metadata) = attached.map_err(|error| error.hint_if(ErrorCode::AlreadyExists, hint))?;
     let attachment = AttachmentView::new(&call, &metadata, &name, holder::find(&call, &metadata, &name)?);
     Ok(Output { attachment, silent: sample.silent })
 }
@@ -109,10 +105,8 @@ fn check(input: &Input) -> Result<(), OpError> {
     }
     for (field, pem) in [("tls_ca", &input.tls_ca), ("tls_cert", &input.tls_cert), ("tls_key", &input.tls_key)] {
         if pem.as_ref().is_some_and(|pem| pem.len() > ATTACHMENT_PEM_BYTES_MAX) {
-            return Err(OpError::field(
-                field,
-                format!("is larger than {}", rpc::human::limit(ATTACHMENT_PEM_BYTES_MAX as u64)),
-            ));
+            let problem = format!("is larger than {}", rpc::human::limit(ATTACHMENT_PEM_BYTES_MAX as u64));
+            return Err(OpError::field(field, problem));
         }
     }
     if input.tls_cert.is_some() != input.tls_key.is_some() {

@@ -5,13 +5,13 @@
 
 use base::{ErrorCode, GroupId, Mono, Wall};
 use beam::Sample;
-use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
+use engine::ReadPartition;
 use rpc::OpError;
 use serde_json::{Value, json};
 use stream::Record;
 
 use crate::Core;
-use crate::common::{failure, unexpected};
+use crate::topic::position::read_partition;
 
 /// The record for a sample that was taken at `time`.
 #[must_use]
@@ -60,9 +60,13 @@ pub async fn sample_at(
     time: Wall,
     deadline: Mono,
 ) -> Result<Option<(Wall, Sample)>, OpError> {
-    let ends = read(core, group, i64::MAX, Some(time.0.saturating_add(1).max(0)), deadline).await?;
+    let read = |offset, since| {
+        let request = ReadPartition { group, offset, bytes_max: 1, since, wait_ms: None, read_committed: None };
+        read_partition(core, deadline, request)
+    };
+    let ends = read(i64::MAX, Some(time.0.saturating_add(1).max(0))).await?;
     let offset = (ends.begin.unwrap_or(ends.high_watermark) - 1).max(ends.log_start_offset);
-    let Some(batch) = read(core, group, offset, None, deadline).await?.batches.into_iter().next() else {
+    let Some(batch) = read(offset, None).await?.batches.into_iter().next() else {
         return Ok(None);
     };
     let record = stream::record::decode_batch(&batch).ok().and_then(|records| records.into_iter().next());
@@ -70,20 +74,6 @@ pub async fn sample_at(
     sample
         .map(Some)
         .ok_or_else(|| OpError::new(ErrorCode::Corrupt, format!("the record at offset {offset} is not a sample")))
-}
-
-async fn read(
-    core: &dyn Core,
-    group: GroupId,
-    offset: i64,
-    since: Option<i64>,
-    deadline: Mono,
-) -> Result<PartitionBatches, OpError> {
-    let read = ReadPartition { group, offset, bytes_max: 1, since, wait_ms: None, read_committed: None };
-    match core.request(Target::Leader(group), deadline, Request::ReadPartition(read)).await.map_err(failure)? {
-        Reply::PartitionBatches(read) => Ok(read),
-        _ => Err(unexpected()),
-    }
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ impl<'a> Attached<'a> {
         let name = match (name, visible(call, metadata).as_slice()) {
             (Some(name), _) | (None, &[name]) => name,
             (None, []) => {
-                return Err(OpError::new(ErrorCode::NotFound, "no Erlang cluster is attached").hint(HOW_TO_ATTACH));
+                return Err(OpError::not_found("no Erlang cluster is attached").hint(HOW_TO_ATTACH));
             }
             (None, several) => {
                 let problem =
@@ -65,11 +65,8 @@ impl<'a> Attached<'a> {
         loop {
             let (holder, ask) = self.address(&request)?;
             let moved = self.moved(ask.epoch);
-            let answer = call.context.hosts.call(
-                holder,
-                call.deadline,
-                AskHolder { once, fenced: !request.only_reads(), ..ask },
-            );
+            let ask = AskHolder { once, fenced: !request.only_reads(), ..ask };
+            let answer = call.context.hosts.call(holder, call.deadline, ask);
             let error = match select(answer.boxed(), moved).await {
                 Either::Left((Ok(outcome), _)) => return decode(outcome),
                 Either::Left((Err(error), _)) => failure(error),
@@ -108,7 +105,7 @@ impl<'a> Attached<'a> {
             if metadata.attachments.contains_key(&name) {
                 OpError::new(ErrorCode::Unreachable, format!("another muster node took over the connections to {name}"))
             } else {
-                OpError::new(ErrorCode::NotFound, format!("{name} was detached"))
+                OpError::not_found(format!("{name} was detached"))
             }
         })
     }
@@ -121,9 +118,8 @@ pub(super) fn time_left(call: &Call<Ports>) -> Millis {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(outcome: BeamOutcome) -> Result<T, OpError> {
-    let json = outcome.map_err(|(code, message)| match code {
-        ErrorCode::DeadlineExceeded => OpError::new(code, message).hint("allow more time with --deadline"),
-        _ => OpError::new(code, message),
+    let json = outcome.map_err(|(code, message)| {
+        OpError::new(code, message).hint_if(ErrorCode::DeadlineExceeded, "allow more time with --deadline")
     })?;
     serde_json::from_str(&json).map_err(|_| {
         let code = ErrorCode::UnsupportedVersion;
@@ -134,7 +130,7 @@ pub(super) fn decode<T: DeserializeOwned>(outcome: BeamOutcome) -> Result<T, OpE
 pub(super) fn find<'m>(call: &Call<Ports>, metadata: &'m Metadata, name: &str) -> Result<&'m Attachment, OpError> {
     metadata.attachments.get(name).ok_or_else(|| {
         let message = format!("no Erlang cluster is attached as `{}`", rpc::human::shorten(name, 64));
-        let error = OpError::new(ErrorCode::NotFound, message);
+        let error = OpError::not_found(message);
         match visible(call, metadata).as_slice() {
             [] => error.hint(HOW_TO_ATTACH),
             names => error.hint(format!("attached clusters: {}", names.join(", "))),

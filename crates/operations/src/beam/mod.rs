@@ -20,7 +20,7 @@ pub(crate) mod tree;
 
 use base::{ErrorCode, Millis};
 use beam::Affected;
-use rpc::{Call, Guard, Idempotency, Limits, OpError, Operation, Permission, Scope};
+use rpc::{Call, Guard, Idempotency, Limits, OpError, Operation, Permission, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -31,18 +31,13 @@ use crate::Ports;
 /// Shorter than that of other operations, because one silent Erlang node uses all of it.
 const DEADLINE: Millis = Millis(10_000);
 
+/// What a call to an Erlang cluster may fail with, besides [`READ_ERRORS`].
 const ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
     ErrorCode::FailedPrecondition,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
     ErrorCode::Corrupt,
     ErrorCode::TooLarge,
     ErrorCode::StaleEpoch,
     ErrorCode::UnsupportedVersion,
-    ErrorCode::ShuttingDown,
 ];
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
@@ -68,7 +63,8 @@ pub(crate) fn operations() -> Vec<Operation<Ports>> {
 /// What all operations on one attached cluster share. [`Attached`] checks the caller's prefix.
 fn for_viewers(operation: Operation<Ports>) -> Operation<Ports> {
     let limits = Limits { deadline: DEADLINE, ..Limits::default() };
-    operation.guard(Guard::Handler).scope(Scope::Owner).errors(ERRORS).limits(limits).short(&[("cluster", 'c')])
+    let operation = operation.errors(READ_ERRORS).errors(ERRORS);
+    operation.guard(Guard::Handler).scope(Scope::Owner).limits(limits).short(&[("cluster", 'c')])
 }
 
 /// The same for those that change something, or show an application's data.

@@ -1,6 +1,6 @@
 //! `beam.status`: the nodes of an Erlang cluster and what is wrong with them, now or in the past.
 
-use base::{ErrorCode, Wall};
+use base::Wall;
 use beam::{NodeSample, Sample, Status, Usage};
 use jiff::Timestamp;
 use jiff::fmt::temporal::Pieces;
@@ -87,7 +87,7 @@ async fn recorded(call: &Call<Ports>, cluster: String, at: Wall, zone: Offset) -
         return Err(attachment.err().unwrap_or_else(unexpected));
     };
     let found = history::sample_at(&*call.context.core, *group, at, call.deadline).await?;
-    let missing = || OpError::new(ErrorCode::NotFound, format!("there is no sample of {cluster} from that time"));
+    let missing = || OpError::not_found(format!("there is no sample of {cluster} from that time"));
     let (time, sample) = found.ok_or_else(missing)?;
     let second = Timestamp::from_second(time.0 / 1_000).map_err(|_| missing())?;
     let recorded = second.display_with_offset(zone).to_string().replace('T', " ");

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use stream::topic;
 
 use crate::Ports;
-use crate::common::{command, count};
+use crate::common::{command, count, not_valid};
 use crate::topic::configure::DEFAULT;
 
 #[derive(Deserialize, JsonSchema)]
@@ -65,7 +65,7 @@ pub(super) fn checked(
     config: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Vec<(String, Option<String>)>, OpError> {
     let asked = config.into_iter().map(|(key, value)| (key, Some(value).filter(|value| value != DEFAULT)));
-    cluster_settings::checked(asked).map_err(|error| OpError::field(field, format!("is not valid: {error}")))
+    cluster_settings::checked(asked).map_err(|error| not_valid(field, error))
 }
 
 /// The defaults of topics that do not work as in Kafka.

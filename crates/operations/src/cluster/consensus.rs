@@ -154,7 +154,7 @@ struct GroupCounts {
     term_max: u64,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct GroupEntry {
     group: u64,
     /// `__meta`, or `TOPIC/PARTITION`.
@@ -219,7 +219,7 @@ fn consensus(stats: &ConsensusStats) -> Consensus {
     let engine::Elections { pre_votes, started, won, term_changes, leader_changes, step_downs } = stats.elections;
     let engine::Ticks { passed, skipped, pauses } = stats.ticks;
     let queues = stats.queues;
-    let groups = stats.groups;
+    let engine::GroupTotals { all, led, without_leader, recovering, term_max, .. } = stats.groups;
     let interval = Millis(stats.heartbeat_interval_ms);
     Consensus {
         counted_ms: stats.counted_ms,
@@ -242,13 +242,7 @@ fn consensus(stats: &ConsensusStats) -> Consensus {
             outbox: queues.outbox,
         },
         arrivals: stats.arrivals.map(arrivals),
-        groups: GroupCounts {
-            all: groups.all,
-            led: groups.led,
-            without_leader: groups.without_leader,
-            recovering: groups.recovering,
-            term_max: groups.term_max,
-        },
+        groups: GroupCounts { all, led, without_leader, recovering, term_max },
     }
 }
 
@@ -278,7 +272,11 @@ fn notable(metadata: &Metadata, asked: &[NodeAnswer<ConsensusStats>]) -> Vec<Gro
     for one in asked {
         let name = &one.record.member.name;
         for view in one.answer.iter().flat_map(|stats| &stats.listed) {
-            let entry = groups.entry(view.group).or_insert_with(|| unheard_of(metadata, view.group));
+            let entry = groups.entry(view.group).or_insert_with(|| GroupEntry {
+                group: view.group.0,
+                name: group_name(metadata, view.group),
+                ..GroupEntry::default()
+            });
             add(metadata, entry, name, view);
         }
     }
@@ -287,19 +285,6 @@ fn notable(metadata: &Metadata, asked: &[NodeAnswer<ConsensusStats>]) -> Vec<Gro
     entries.sort_by_key(|it| (it.leader.is_some(), std::cmp::Reverse(it.term), it.group));
     entries.truncate(CONSENSUS_GROUPS_LISTED_MAX as usize);
     entries
-}
-
-fn unheard_of(metadata: &Metadata, group: GroupId) -> GroupEntry {
-    GroupEntry {
-        group: group.0,
-        name: group_name(metadata, group),
-        term: 0,
-        leader: None,
-        without_leader_on: Vec::new(),
-        elections: 0,
-        leader_changes: 0,
-        unapplied: 0,
-    }
 }
 
 fn add(metadata: &Metadata, entry: &mut GroupEntry, node: &str, view: &GroupConsensus) {
@@ -326,10 +311,10 @@ fn text(output: Output) -> String {
     }
     let statistics: Vec<_> =
         answered.iter().filter_map(|node| Some((node.node.as_str(), node.consensus.as_ref()?))).collect();
-    text += &elections_table(&statistics);
+    text += &node_table(ELECTIONS, &statistics);
     text += &latency_table(&statistics);
-    text += &queues_table(&statistics);
-    text += &arrivals_table(&statistics);
+    text += &node_table(QUEUES, &statistics);
+    text += &node_table(ARRIVALS, &statistics);
     if !answered.is_empty() {
         text += &group_table(&output.groups);
     }
@@ -340,43 +325,55 @@ fn section(header: &[&str], rows: &[Vec<String>]) -> String {
     if rows.is_empty() { String::new() } else { format!("\n{}\n", human::table(header, rows)) }
 }
 
-fn elections_table(nodes: &[(&str, &Consensus)]) -> String {
+/// The title of a column, and its cell for one node.
+type Figure = (&'static str, fn(&Consensus) -> String);
+
+const ELECTIONS: &[Figure] = &[
+    ("SINCE", |it| human::duration(it.counted_ms)),
+    ("GROUPS", |it| it.groups.all.to_string()),
+    ("LED", |it| it.groups.led.to_string()),
+    ("NO LEADER", |it| it.groups.without_leader.to_string()),
+    ("TERM MAX", |it| it.groups.term_max.to_string()),
+    ("ELECTIONS", |it| it.elections.started.to_string()),
+    ("WON", |it| it.elections.won.to_string()),
+    ("PRE-VOTES", |it| it.elections.pre_votes.to_string()),
+    ("TERMS", |it| it.elections.term_changes.to_string()),
+    ("LEADERS", |it| it.elections.leader_changes.to_string()),
+    ("STEP-DOWNS", |it| it.elections.step_downs.to_string()),
+    ("SKIPPED TICKS", |it| it.ticks.skipped.to_string()),
+    ("PAUSES", |it| it.ticks.pauses.to_string()),
+];
+
+const QUEUES: &[Figure] = &[
+    ("REQUESTS", |it| it.queues.requests.to_string()),
+    ("WAITING", |it| it.queues.requests_waiting.to_string()),
+    ("PROPOSALS", |it| it.queues.proposals.to_string()),
+    ("ROUNDS", |it| it.queues.rounds.to_string()),
+    ("UNAPPLIED", |it| it.queues.unapplied.to_string()),
+    ("WORST", |it| it.queues.unapplied_max.to_string()),
+    ("LOG READS", |it| it.queues.log_reads.to_string()),
+    ("QUESTIONS", |it| it.queues.questions.to_string()),
+    ("OUTBOX", |it| it.queues.outbox.to_string()),
+];
+
+const ARRIVALS: &[Figure] = &[
+    ("NEW REQUESTS", |it| human::optional(it.arrivals.as_ref().map(|waiting| waiting.requests), "-")),
+    ("FROM PEERS", |it| human::optional(it.arrivals.as_ref().map(|waiting| waiting.control), "-")),
+    ("IN BULK", |it| human::optional(it.arrivals.as_ref().map(|waiting| waiting.bulk), "-")),
+    ("FROM DISK", |it| human::optional(it.arrivals.as_ref().map(|waiting| waiting.disk), "-")),
+    ("FROM VMS", |it| human::optional(it.arrivals.as_ref().map(|waiting| waiting.vms), "-")),
+];
+
+/// A table with one row for each node.
+fn node_table(figures: &[Figure], nodes: &[(&str, &Consensus)]) -> String {
+    let mut header = vec!["NODE"];
+    header.extend(figures.iter().map(|(title, _)| *title));
     let mut rows = Vec::new();
-    for (node, Consensus { counted_ms, groups, elections, ticks, .. }) in nodes {
-        let counts = [
-            groups.all,
-            groups.led,
-            groups.without_leader,
-            groups.term_max,
-            elections.started,
-            elections.won,
-            elections.pre_votes,
-            elections.term_changes,
-            elections.leader_changes,
-            elections.step_downs,
-            ticks.skipped,
-            ticks.pauses,
-        ];
-        let mut row = vec![node.to_string(), human::duration(*counted_ms)];
-        row.extend(counts.map(|count| count.to_string()));
+    for (node, consensus) in nodes {
+        let mut row = vec![node.to_string()];
+        row.extend(figures.iter().map(|(_, cell)| cell(consensus)));
         rows.push(row);
     }
-    let header = [
-        "NODE",
-        "SINCE",
-        "GROUPS",
-        "LED",
-        "NO LEADER",
-        "TERM MAX",
-        "ELECTIONS",
-        "WON",
-        "PRE-VOTES",
-        "TERMS",
-        "LEADERS",
-        "STEP-DOWNS",
-        "SKIPPED TICKS",
-        "PAUSES",
-    ];
     section(&header, &rows)
 }
 
@@ -408,53 +405,6 @@ fn millis(us: Option<u64>) -> String {
     }
 }
 
-fn queues_table(nodes: &[(&str, &Consensus)]) -> String {
-    let mut rows = Vec::new();
-    for (node, Consensus { queues, .. }) in nodes {
-        let depths = [
-            queues.requests,
-            queues.requests_waiting,
-            queues.proposals,
-            queues.rounds,
-            queues.unapplied,
-            queues.unapplied_max,
-            queues.log_reads,
-            queues.questions,
-            queues.outbox,
-        ];
-        let mut row = vec![node.to_string()];
-        row.extend(depths.map(|depth| depth.to_string()));
-        rows.push(row);
-    }
-    let header = [
-        "NODE",
-        "REQUESTS",
-        "WAITING",
-        "PROPOSALS",
-        "ROUNDS",
-        "UNAPPLIED",
-        "WORST",
-        "LOG READS",
-        "QUESTIONS",
-        "OUTBOX",
-    ];
-    section(&header, &rows)
-}
-
-fn arrivals_table(nodes: &[(&str, &Consensus)]) -> String {
-    let mut rows = Vec::new();
-    for (node, consensus) in nodes {
-        let depths = match &consensus.arrivals {
-            Some(it) => [it.requests, it.control, it.bulk, it.disk, it.vms].map(Some),
-            None => [None; 5],
-        };
-        let mut row = vec![node.to_string()];
-        row.extend(depths.map(|depth| human::optional(depth, "-")));
-        rows.push(row);
-    }
-    section(&["NODE", "NEW REQUESTS", "FROM PEERS", "IN BULK", "FROM DISK", "FROM VMS"], &rows)
-}
-
 fn group_table(groups: &[GroupEntry]) -> String {
     if groups.is_empty() {
         return "\nall groups have a leader and a term of at most 2\n".to_owned();
@@ -474,10 +424,7 @@ fn group_table(groups: &[GroupEntry]) -> String {
     let header = ["GROUP", "TERM", "LEADER", "NO LEADER ON", "ELECTIONS", "LEADERS", "UNAPPLIED"];
     let mut text = section(&header, &rows);
     if groups.len() > rows.len() {
-        text.push_str(&format!(
-            "... and {} more: `muster status --consensus --output json`\n",
-            groups.len() - rows.len()
-        ));
+        text += &format!("... and {} more: `muster status --consensus --output json`\n", groups.len() - rows.len());
     }
     text
 }

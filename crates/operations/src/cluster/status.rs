@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId};
-use engine::{NodeStatus, Request};
+use engine::Request;
 use futures::future::join;
+use itertools::Itertools;
 use metadata::{Metadata, PartitionRecord};
 use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
@@ -14,7 +15,7 @@ use wire::RaftTiming;
 use super::tolerance::{self, Voters};
 use super::version::{self, VersionView};
 use crate::Ports;
-use crate::common::{NodeAnswer, ask_every_node, count, node_name};
+use crate::common::{NodeAnswer, ask_every_node, count, node_name, statuses};
 use crate::node::list::{NodeView, best_informed, views};
 use crate::rights;
 use crate::topic::leaders;
@@ -141,14 +142,8 @@ fn vm_views(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Ve
 /// The topics that the caller may see, with what the leaders of their partitions report.
 fn topic_statuses(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<TopicStatus> {
     let leaders = leaders(asked);
-    let leader_name = |group: &GroupId| {
-        let (node, _) = leaders.get(group)?;
-        Some(node_name(metadata, *node))
-    };
-    let records_written = |group: &GroupId| {
-        let (_, replica) = leaders.get(group)?;
-        replica.high_watermark
-    };
+    let leader_name = |group: &GroupId| leaders.get(group).map(|(node, _)| node_name(metadata, *node));
+    let records_written = |group: &GroupId| leaders.get(group).and_then(|(_, replica)| replica.high_watermark);
     let records_kept = |group: &GroupId| {
         let (_, replica) = leaders.get(group)?;
         Some(replica.high_watermark? - replica.log_start_offset?)
@@ -172,11 +167,6 @@ fn topic_statuses(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer])
     statuses
 }
 
-/// The statuses of the nodes that answered.
-fn answers(asked: &[NodeAnswer]) -> impl Iterator<Item = &NodeStatus> {
-    asked.iter().filter_map(|node| node.answer.as_ref().ok())
-}
-
 /// The failure of a node that is not a member yet, with the reason.
 pub(crate) async fn not_a_member_yet(call: &Call<Ports>) -> OpError {
     let status = call.context.core.request(engine::Target::Here, call.deadline, Request::Status).await;
@@ -191,7 +181,7 @@ pub(crate) async fn not_a_member_yet(call: &Call<Ports>) -> OpError {
 
 fn meta_view(metadata: &Metadata, asked: &[NodeAnswer]) -> MetaView {
     let replicas: Vec<_> =
-        answers(asked).flat_map(|status| &status.groups).filter(|replica| replica.group == GroupId::META).collect();
+        statuses(asked).flat_map(|status| &status.groups).filter(|replica| replica.group == GroupId::META).collect();
     let names = |nodes: &[NodeId]| nodes.iter().map(|node| node_name(metadata, *node)).collect::<Vec<_>>();
     let best_informed = best_informed(asked);
     MetaView {
@@ -207,7 +197,7 @@ fn meta_view(metadata: &Metadata, asked: &[NodeAnswer]) -> MetaView {
 fn fault_tolerance(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> String {
     // Count running replicas instead of ready nodes. Without a majority no node is ready, however many could vote.
     let mut running: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
-    for status in answers(asked) {
+    for status in statuses(asked) {
         for replica in status.groups.iter().filter(|replica| replica.role != "recovering") {
             running.insert((replica.group, status.node));
         }
@@ -226,7 +216,7 @@ fn fault_tolerance(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]
     }
 
     let zones = metadata.nodes.values().filter_map(|record| Some((record.member.node, record.zone()?))).collect();
-    let has_leader = answers(asked).any(|status| status.ready);
+    let has_leader = statuses(asked).any(|status| status.ready);
     tolerance::describe(metadata.nodes.len(), has_leader, &zones, &groups)
 }
 
@@ -378,9 +368,6 @@ fn summarize_leaders(leaders: &[Option<String>]) -> String {
     for leader in leaders {
         *counts.entry(leader.as_deref().unwrap_or("none known")).or_default() += 1;
     }
-    let shown: Vec<String> = counts
-        .into_iter()
-        .map(|(name, count)| if count == 1 { name.to_owned() } else { format!("{name}×{count}") })
-        .collect();
-    human::list(&shown)
+    let shown = |(name, count): (&str, usize)| if count == 1 { name.to_owned() } else { format!("{name}×{count}") };
+    human::one_line(&counts.into_iter().map(shown).join(","))
 }

@@ -39,13 +39,10 @@ pub(crate) fn describe(
         }
         None => "fault tolerance unknown: no node says who votes".into(),
         Some((0, _)) if nodes <= 2 => format!("no fault tolerance: {}", count(nodes, "node")),
-        Some((0, group)) => {
-            if group.reachable.len() == group.nodes.len() {
-                format!("no fault tolerance: {} has {}", group.name, count(group.nodes.len(), "voter"))
-            } else {
-                format!("no further fault tolerance: for {}, {}", group.name, reachable(group))
-            }
+        Some((0, group)) if group.reachable.len() == group.nodes.len() => {
+            format!("no fault tolerance: {} has {}", group.name, count(group.nodes.len(), "voter"))
         }
+        Some((0, group)) => format!("no further fault tolerance: for {}, {}", group.name, reachable(group)),
         Some((spare, _)) => format!("survives the loss of {}{}", count(spare, "node"), of_zones(zones, groups)),
     }
 }

@@ -79,21 +79,33 @@ fn link<'a>(from: &'a Node, to: &Node) -> Option<&'a Link> {
     from.answer.as_ref().ok()?.examination.links.iter().find(|link| link.to == to.record.member.node)
 }
 
+/// Why one node does not reach another.
+#[derive(Clone, Debug, thiserror::Error)]
+enum Unreached {
+    #[error("{0}")]
+    NoConnection(String),
+    #[error("nothing was heard from it for {}", human::duration(*.0))]
+    SilentForMs(u64),
+    #[error("nothing was heard from it")]
+    NeverHeard,
+}
+
 /// The round trip, if `from` measures it, or what is wrong. None if `from` does not tell.
-fn reach(from: &Node, to: &Node) -> Option<Result<Option<u64>, String>> {
+fn reach(from: &Node, to: &Node) -> Option<Result<Option<u64>, Unreached>> {
     let status = from.status.as_ref().filter(|status| status.node != to.record.member.node)?;
-    let round_trip_us = link(from, to).map(|link| link.round_trip_us.clone()).transpose();
+    let round_trip_us =
+        link(from, to).map(|link| link.round_trip_us.clone().map_err(Unreached::NoConnection)).transpose();
     Some(round_trip_us.and_then(|round_trip_us| match status.peers.get(&to.record.member.node) {
         Some(ms) if *ms < NODE_UNREACHABLE_AFTER.0 => Ok(round_trip_us),
-        Some(ms) => Err(format!("nothing was heard from it for {}", human::duration(*ms))),
-        None => Err("nothing was heard from it".to_owned()),
+        Some(ms) => Err(Unreached::SilentForMs(*ms)),
+        None => Err(Unreached::NeverHeard),
     }))
 }
 
 fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
     let (check, address) = ("peers", to.record.member.address.direct.join(", "));
     let views: Vec<_> = nodes.iter().filter_map(|from| Some((name(from), reach(from, to)?))).collect();
-    let (cut, reasons): (Vec<&str>, Vec<&String>) =
+    let (cut, reasons): (Vec<&str>, Vec<&Unreached>) =
         views.iter().filter_map(|(from, reach)| Some((*from, reach.as_ref().err()?))).unzip();
     if let Some(reason) = reasons.first() {
         return Some(Finding::error(

@@ -1,26 +1,11 @@
 //! `group.delete`: deletes a consumer group.
 
 use coordinator::GroupsRequest;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Scope, human};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, READ_ERRORS, Scope, human};
 
-use super::GROUP_ERRORS;
+use super::{ByName, GROUP_ERRORS};
 use crate::Ports;
-use crate::common::latest;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// The group's name.
-    #[schemars(length(min = 1, max = 249))]
-    name: String,
-}
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
-    name: String,
-}
+use crate::common::{Named, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("group.delete", "Delete a consumer group", (Method::Delete, "/v1/groups/{name}"), run)
@@ -33,13 +18,14 @@ pub(crate) fn operation() -> Operation<Ports> {
         .positional_names(&["name"])
         .scope(Scope::Owner)
         .idempotency(Idempotency::Keyed)
+        .errors(READ_ERRORS)
         .errors(GROUP_ERRORS)
         .aliases(&["rm"])
-        .text(|output: Output| format!("consumer group {} is deleted", human::one_line(&output.name)))
+        .text(|output: Named| format!("consumer group {} is deleted", human::one_line(&output.name)))
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, input: ByName) -> Result<Named, OpError> {
     let metadata = latest(&call).await?;
     super::ask(&call, &metadata, &input.name, GroupsRequest::Delete { group: input.name.clone() }).await?;
-    Ok(Output { name: input.name })
+    Ok(Named { name: input.name })
 }

@@ -4,23 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::{GroupsReply, GroupsRequest, TopicOffsets};
 use metadata::CoordinatorKind;
-use rpc::{Call, Example, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::GROUP_ERRORS;
 use super::membership::{Member, Membership};
+use super::{ByName, GROUP_ERRORS};
 use crate::Ports;
 use crate::common::{ask_every_node, latest, node_name, unexpected};
 use crate::rights;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// The group's name.
-    #[schemars(length(min = 1, max = 249))]
-    name: String,
-}
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -74,12 +66,13 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster group describe billing", says: "its members, offsets and lag" }])
         .positional_names(&["name"])
         .scope(Scope::EveryNode)
+        .errors(READ_ERRORS)
         .errors(GROUP_ERRORS)
         .aliases(&["inspect", "show"])
         .text(text)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
     let group = input.name.clone();
     let mut membership = Membership::of(&call, &metadata, &group).await?;

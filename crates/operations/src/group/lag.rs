@@ -65,19 +65,15 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     let asked = ask_every_node(&call, &metadata).await;
     let leaders = crate::topic::leaders(&asked);
-    let (replies, mut failures) = super::ask_all(&call, &metadata, &GroupsRequest::List).await;
-    let (mut listed, mut groups) = (Vec::new(), Vec::new());
-    for reply in replies {
-        let GroupsReply::Listed(some) = reply else { continue };
-        listed.extend(some.into_iter().filter(|one| call.principal.sees(&one.group)));
-    }
-    listed.sort_by(|a, b| a.group.cmp(&b.group));
+    let (listed, mut unreachable) = super::list_all(&call, &metadata).await;
+    let mut groups = Vec::new();
     for some in listed.chunks(GROUPS_AT_ONCE) {
         let request = |group: &str| GroupsRequest::Offsets { group: group.to_owned(), topics: None };
         let asked: Vec<_> =
             some.iter().map(|one| super::ask(&call, &metadata, &one.group, request(&one.group))).collect();
         for (reply, one) in join_all(asked).await.into_iter().zip(some) {
-            let Ok(GroupsReply::Offsets(mut offsets)) = reply.map_err(|error| failures.push(error)) else { continue };
+            let reply = reply.map_err(|error| unreachable.push(error.message));
+            let Ok(GroupsReply::Offsets(mut offsets)) = reply else { continue };
             offsets.retain(|topic, _| {
                 let wanted = input.topic.as_ref().is_none_or(|only| only == topic);
                 wanted && metadata.topics.contains_key(topic) && rights::sees_topic(&call, topic)
@@ -94,7 +90,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             }
         }
     }
-    let mut unreachable: Vec<_> = failures.into_iter().map(|failed| failed.message).collect();
     unreachable.dedup();
     Ok(Output { groups, unreachable })
 }

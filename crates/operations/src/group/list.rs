@@ -1,6 +1,5 @@
 //! `group.list`: lists consumer groups.
 
-use coordinator::{GroupsReply, GroupsRequest};
 use metadata::CoordinatorKind;
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
@@ -45,25 +44,20 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     let asked = ask_every_node(&call, &metadata).await;
-    let (replies, failures) = super::ask_all(&call, &metadata, &GroupsRequest::List).await;
+    let (listed, mut unreachable) = super::list_all(&call, &metadata).await;
     let leaders = crate::topic::leaders(&asked);
     let coordinator = |name: &str| {
         let group = metadata.coordinator(CoordinatorKind::ConsumerGroups, name)?;
         leaders.get(&group).map(|(node, _)| node_name(&metadata, *node))
     };
-    let mut groups = Vec::new();
-    for reply in replies {
-        let GroupsReply::Listed(listed) = reply else { continue };
-        groups.extend(listed.into_iter().filter(|one| call.principal.sees(&one.group)).map(|one| GroupEntry {
-            coordinator: coordinator(&one.group),
-            name: one.group,
-            state: one.state.as_str().to_owned(),
-            group_protocol: one.kind.as_str().to_owned(),
-            protocol_type: one.protocol_type,
-        }));
-    }
-    groups.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut unreachable: Vec<String> = failures.into_iter().map(|failed| failed.message).collect();
+    let groups = listed.into_iter().map(|one| GroupEntry {
+        coordinator: coordinator(&one.group),
+        name: one.group,
+        state: one.state.as_str().to_owned(),
+        group_protocol: one.kind.as_str().to_owned(),
+        protocol_type: one.protocol_type,
+    });
+    let groups = groups.collect();
     unreachable.dedup();
     drop(leaders);
     let nodes = if call.principal.may_everywhere(Role::Viewer) { of_nodes(&metadata, asked) } else { Vec::new() };

@@ -1,11 +1,13 @@
 //! Consumer groups: who reads topics together, and how far they are.
 
 use base::ErrorCode;
-use coordinator::{GroupError, GroupsReply, GroupsRequest};
+use coordinator::{GroupError, GroupsReply, GroupsRequest, Listed};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
 use metadata::{CoordinatorKind, Metadata};
 use rpc::{Call, OpError, human};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use crate::Ports;
 use crate::common::{failure, unexpected};
@@ -19,20 +21,22 @@ pub(crate) mod offsets;
 pub(crate) mod replicas;
 pub(crate) mod reset;
 
-/// What calls about one group may fail with.
+/// What calls about one group may fail with, besides [`rpc::READ_ERRORS`].
 const GROUP_ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
     ErrorCode::FailedPrecondition,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
     ErrorCode::DiskFull,
     ErrorCode::TooLarge,
     ErrorCode::OffsetOutOfRange,
     ErrorCode::UnsupportedVersion,
-    ErrorCode::ShuttingDown,
 ];
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ByName {
+    /// The group's name.
+    #[schemars(length(min = 1, max = 249))]
+    name: String,
+}
 
 /// Asks the coordinator of a group.
 async fn ask(
@@ -50,35 +54,36 @@ async fn ask(
     }
 }
 
-/// Asks all coordinators; what those say that answer, and why others do not.
-async fn ask_all(call: &Call<Ports>, metadata: &Metadata, request: &GroupsRequest) -> (Vec<GroupsReply>, Vec<OpError>) {
+/// The groups that the caller may see, by name, and why some coordinators did not answer.
+async fn list_all(call: &Call<Ports>, metadata: &Metadata) -> (Vec<Listed>, Vec<String>) {
     let groups = metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).cloned().unwrap_or_default();
     let deadline = crate::common::fan_out_deadline(call);
-    let one = |group| async move {
-        let request = Request::Groups { group, request: request.clone() };
-        match call.context.core.request(Target::Leader(group), deadline, request).await.map_err(failure)? {
-            Reply::Groups(reply) => Ok(reply),
-            _ => Err(unexpected()),
-        }
+    let one = |group| {
+        let request = Request::Groups { group, request: GroupsRequest::List };
+        async move { call.context.core.request(Target::Leader(group), deadline, request).await }
     };
-    let (mut replies, mut failures) = (Vec::new(), Vec::new());
+    let mut listed = Vec::new();
+    let mut unreachable = Vec::new();
     for answer in join_all(groups.into_iter().map(one)).await {
         match answer {
-            Ok(reply) => replies.push(reply),
-            Err(failed) => failures.push(failed),
+            Ok(Reply::Groups(GroupsReply::Listed(some))) => listed.extend(some),
+            Ok(Reply::Groups(_)) => {}
+            Ok(_) => unreachable.push(unexpected().message),
+            Err(error) => unreachable.push(error.message),
         }
     }
-    (replies, failures)
+    listed.retain(|one| call.principal.sees(&one.group));
+    listed.sort_by(|a, b| a.group.cmp(&b.group));
+    (listed, unreachable)
 }
 
 fn missing(name: &str) -> OpError {
-    OpError::new(ErrorCode::NotFound, format!("there is no consumer group {name:?}"))
-        .hint("see all groups with `muster group list`")
+    OpError::not_found(format!("there is no consumer group {name:?}")).hint("see all groups with `muster group list`")
 }
 
 fn refusal(name: &str, refused: &GroupError) -> OpError {
     let in_use = || {
-        OpError::new(ErrorCode::FailedPrecondition, format!("consumer group {name:?} has members"))
+        OpError::failed_precondition(format!("consumer group {name:?} has members"))
             .hint("stop its consumers first: `muster group describe` shows where they run")
     };
     match refused {
@@ -87,7 +92,7 @@ fn refusal(name: &str, refused: &GroupError) -> OpError {
         GroupError::NonEmptyGroup | GroupError::UnknownMemberId | GroupError::IllegalGeneration => in_use(),
         GroupError::InvalidGroupId => OpError::field("name", format!("is refused: {refused}")),
         GroupError::Busy => OpError::new(ErrorCode::Busy, refused.to_string()),
-        other => OpError::new(ErrorCode::FailedPrecondition, format!("consumer group {name:?}: {other}")),
+        other => OpError::failed_precondition(format!("consumer group {name:?}: {other}")),
     }
 }
 

@@ -42,12 +42,8 @@ impl Progress {
         Progress { group, topic: topic.name.clone(), topic_id: topic.topic_id }
     }
 
-    /// Everything below `offset` of one partition was read.
-    pub async fn commit(&self, call: &Call<Ports>, partition: usize, offset: i64) -> Result<(), OpError> {
-        self.commit_all(call, BTreeMap::from([(partition, offset)])).await
-    }
-
-    pub async fn commit_all(&self, call: &Call<Ports>, offsets: BTreeMap<usize, i64>) -> Result<(), OpError> {
+    /// Everything below these offsets was read, by partition.
+    pub async fn commit(&self, call: &Call<Ports>, offsets: BTreeMap<usize, i64>) -> Result<(), OpError> {
         let now = call.clock.now();
         let committed = |(partition, offset): (usize, i64)| {
             let committed = CommittedOffset {

@@ -64,13 +64,12 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 /// What each node said of its replicas.
 pub(crate) fn of_nodes(metadata: &Metadata, asked: Vec<NodeAnswer>) -> Vec<NodeGroups> {
     let nodes = asked.into_iter().map(|one| {
+        let reachable = one.answer.is_ok();
         let (groups, reason) = match one.answer {
-            Ok(status) => (status.groups.into_iter().map(|view| entry(metadata, view)).collect(), None),
-            Err(error) => (Vec::new(), Some(error.message)),
+            Ok(status) => (status.groups.into_iter().map(|view| entry(metadata, view)).collect(), String::new()),
+            Err(error) => (Vec::new(), error.message),
         };
-        let member = one.record.member;
-        let reachable = reason.is_none();
-        NodeGroups { node: member.name, id: member.node.0, reachable, reason: reason.unwrap_or_default(), groups }
+        NodeGroups { node: one.record.member.name, id: one.record.member.node.0, reachable, reason, groups }
     });
     nodes.collect()
 }

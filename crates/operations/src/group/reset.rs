@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, Scope, human};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .audited(&["topic", "to"])
         .scope(Scope::Owner)
         .idempotency(Idempotency::Idempotent)
+        .errors(READ_ERRORS)
         .errors(GROUP_ERRORS)
         .text(text)
 }
@@ -77,7 +78,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     };
     let offsets: BTreeMap<usize, i64> = try_join_all(wanted.into_iter().map(locate)).await?.into_iter().collect();
     if !input.dry_run {
-        Progress::new(input.name.clone(), topic).commit_all(&call, offsets.clone()).await?;
+        Progress::new(input.name.clone(), topic).commit(&call, offsets.clone()).await?;
     }
     Ok(Output { name: input.name, topic: input.topic, offsets, dry_run: input.dry_run })
 }

@@ -24,7 +24,6 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("A command that still runs is killed, with its process group.")
         .examples(&[Example { command: "muster command close web job", says: "its id is free again" }])
         .idempotency(Idempotency::Idempotent)
-        .names(&["name"])
         .positional(&["name", "id"])
 }
 

@@ -38,7 +38,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Unlike `vm logs`, this includes unfinished lines such as prompts. The last 64 KiB are kept.")
         .examples(&[Example { command: "muster console read web", says: "the latest output" }])
         .idempotency(Idempotency::Read)
-        .positional_names(&["name"])
+        .positional(&["name"])
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {

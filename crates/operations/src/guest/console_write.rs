@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
+use crate::common::failure;
 use crate::kv::Encoding;
 
 #[derive(Deserialize, JsonSchema)]
@@ -33,17 +34,13 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("The first line starts a root shell, unless the guest is a whole system with a login of its own.")
         .examples(&[Example { command: "muster console write web Cg== --encoding base64", says: "press Enter" }])
         .idempotency(Idempotency::Keyed)
-        .names(&["name"])
         .positional(&["name", "data"])
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let keys = super::decode("data", input.data, input.encoding)?;
-    let ((node, vm), bytes) = (super::locate(&call, &input.name).await?, keys.len());
-    call.context
-        .hosts
-        .call(node, call.deadline, super::WriteConsole { vm, keys })
-        .await
-        .map_err(crate::common::failure)?;
+    let bytes = keys.len();
+    let (node, vm) = super::locate(&call, &input.name).await?;
+    call.context.hosts.call(node, call.deadline, super::WriteConsole { vm, keys }).await.map_err(failure)?;
     Ok(Output { bytes })
 }

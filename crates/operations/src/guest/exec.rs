@@ -12,21 +12,12 @@ use crate::Ports;
 use crate::kv::Encoding;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The VM.
     #[schemars(length(min = 1, max = 63))]
     name: String,
-    /// The program and its arguments; by default a shell.
-    #[serde(default)]
-    command: Vec<String>,
-    /// A variable as NAME=VALUE, in addition to those of the VM's program.
-    #[serde(default)]
-    env: Vec<String>,
-    /// USER or USER:GROUP, by name or number; by default that of the VM's program.
-    user: Option<String>,
-    /// The working directory; by default that of the VM's program.
-    workdir: Option<String>,
+    #[serde(flatten)]
+    process: super::ProcessInput,
     /// All of its input.
     #[serde(default)]
     stdin: String,
@@ -55,7 +46,7 @@ pub(super) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster vm exec web -- ps", says: "list its processes" }])
         .idempotency(Idempotency::Keyed)
-        .positional_names(&["name"])
+        .positional(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])
         .local(&[("env", rpc::Local::Environment)])
@@ -64,7 +55,7 @@ pub(super) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let (name, id) = (&input.name, &super::new_id(&call)?);
     let stdin = super::decode("stdin", input.stdin, input.encoding)?;
-    let process = super::process(input.command, input.env, input.user, input.workdir)?;
+    let process = input.process.checked()?;
     super::act(&call, name, id, Action::Start { process, terminal: None }).await?;
     let (fed, collected) =
         (Box::pin(feed(&call, name, id, &stdin)), Box::pin(collect(&call, name, id, input.encoding)));

@@ -48,7 +48,6 @@ pub(super) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster command input web job hello --end", says: "give it all of its input" }])
         .idempotency(Idempotency::Idempotent)
-        .names(&["name"])
         .positional(&["name", "id", "data"])
 }
 

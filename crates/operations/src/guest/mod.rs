@@ -18,12 +18,12 @@ use guest_protocol::limits::{CHUNK_BYTES_MAX, WAIT_MS_MAX};
 use guest_protocol::{Action, Answer, Chunk, Process};
 use rpc::{Call, Limits, OpError, Operation, Permission, READ_ERRORS, Scope};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub use host_calls::{GuestCommand, ReadConsole, WriteConsole};
 
 use crate::Ports;
-use crate::common::{failure, latest};
+use crate::common::{latest, random};
 use crate::kv::Encoding;
 
 /// What a call to a guest may fail with, besides [`READ_ERRORS`].
@@ -52,7 +52,8 @@ pub(crate) fn operations() -> impl Iterator<Item = Operation<Ports>> {
         start::operation(),
     ];
     all.into_iter().map(move |one| {
-        one.permission(Permission::Operate).scope(Scope::Owner).errors(READ_ERRORS).errors(ERRORS).limits(limits)
+        let one = one.permission(Permission::Operate).names(&["name"]);
+        one.scope(Scope::Owner).errors(READ_ERRORS).errors(ERRORS).limits(limits)
     })
 }
 
@@ -112,7 +113,7 @@ async fn read(
 }
 
 fn nonsense(name: &str) -> OpError {
-    OpError::new(ErrorCode::FailedPrecondition, format!("the guest agent of VM {name} gave an invalid answer"))
+    OpError::failed_precondition(format!("the guest agent of VM {name} gave an invalid answer"))
 }
 
 fn longest_wait() -> u64 {
@@ -124,29 +125,39 @@ fn wait_within(call: &Call<Ports>, wait_ms: u64) -> u64 {
 }
 
 fn new_id(call: &Call<Ports>) -> Result<String, OpError> {
-    let mut bytes = [0; 8];
-    call.context.random.fill(&mut bytes).map_err(failure)?;
-    Ok(HEXLOWER.encode(&bytes))
+    Ok(HEXLOWER.encode(&random::<8>(call)?))
 }
 
-fn process(
-    arguments: Vec<String>,
+#[derive(Deserialize, JsonSchema)]
+struct ProcessInput {
+    /// The program and its arguments; by default a shell.
+    #[serde(default)]
+    command: Vec<String>,
+    /// A variable as NAME=VALUE, in addition to those of the VM's program.
+    #[serde(default)]
     env: Vec<String>,
+    /// USER or USER:GROUP, by name or number; by default that of the VM's program.
     user: Option<String>,
+    /// The working directory; by default that of the VM's program.
     workdir: Option<String>,
-) -> Result<Process, OpError> {
-    if let Some(entry) = env.iter().find(|entry| entry.find('=').is_none_or(|at| at == 0)) {
-        return Err(OpError::field("env", format!("must be NAME=VALUE, is {entry:?}")));
-    }
-    let process = Process { arguments, env, user: user.unwrap_or_default(), workdir: workdir.unwrap_or_default() };
-    if wire::encode(&process).len() > CHUNK_BYTES_MAX {
-        let problem = format!("may have {} with its environment", rpc::human::bytes(CHUNK_BYTES_MAX));
-        return Err(OpError::field("command", problem));
-    }
-    Ok(process)
 }
 
-fn decode(field: &str, data: String, encoding: Encoding) -> Result<Vec<u8>, OpError> {
+impl ProcessInput {
+    fn checked(self) -> Result<Process, OpError> {
+        let ProcessInput { command: arguments, env, user, workdir } = self;
+        if let Some(entry) = env.iter().find(|entry| entry.find('=').is_none_or(|at| at == 0)) {
+            return Err(OpError::field("env", format!("must be NAME=VALUE, is {entry:?}")));
+        }
+        let process = Process { arguments, env, user: user.unwrap_or_default(), workdir: workdir.unwrap_or_default() };
+        if wire::encode(&process).len() > CHUNK_BYTES_MAX {
+            let problem = format!("may have {} with its environment", rpc::human::bytes(CHUNK_BYTES_MAX));
+            return Err(OpError::field("command", problem));
+        }
+        Ok(process)
+    }
+}
+
+pub(crate) fn decode(field: &str, data: String, encoding: Encoding) -> Result<Vec<u8>, OpError> {
     match encoding {
         Encoding::Text => Ok(data.into_bytes()),
         Encoding::Base64 => {

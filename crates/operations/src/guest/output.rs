@@ -52,7 +52,6 @@ pub(super) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster command output web job", says: "its output from the beginning" }])
         .idempotency(Idempotency::Idempotent)
-        .names(&["name"])
         .positional(&["name", "id"])
 }
 

@@ -28,7 +28,6 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("The command must have been started with a terminal.")
         .examples(&[Example { command: "muster command resize web job 50 132", says: "50 rows of 132 columns" }])
         .idempotency(Idempotency::Idempotent)
-        .names(&["name"])
         .positional(&["name", "id", "rows", "columns"])
 }
 

@@ -26,7 +26,6 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("The whole process group of the command receives it. Signal 0 only keeps the command from expiring.")
         .examples(&[Example { command: "muster command signal web job INT", says: "as Ctrl-C does" }])
         .idempotency(Idempotency::Keyed)
-        .names(&["name"])
         .positional(&["name", "id", "signal"])
 }
 

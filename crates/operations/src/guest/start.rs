@@ -8,21 +8,12 @@ use serde::Deserialize;
 use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The VM.
     #[schemars(length(min = 1, max = 63))]
     name: String,
-    /// The program and its arguments; by default a shell.
-    #[serde(default)]
-    command: Vec<String>,
-    /// A variable as NAME=VALUE, in addition to those of the VM's program.
-    #[serde(default)]
-    env: Vec<String>,
-    /// USER or USER:GROUP, by name or number; by default that of the VM's program.
-    user: Option<String>,
-    /// The working directory; by default that of the VM's program.
-    workdir: Option<String>,
+    #[serde(flatten)]
+    process: super::ProcessInput,
     /// An id of your choice, which makes it safe to repeat the call; by default a random one.
     #[schemars(length(min = 1, max = 64))]
     id: Option<String>,
@@ -48,7 +39,7 @@ pub(super) fn operation() -> Operation<Ports> {
             says: "start cat as the command job",
         }])
         .idempotency(Idempotency::Keyed)
-        .positional_names(&["name"])
+        .positional(&["name"])
         .trailing("command")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])
         .local(&[("env", rpc::Local::Environment)])
@@ -56,7 +47,7 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<super::CommandId, OpError> {
     let id = input.id.map_or_else(|| super::new_id(&call), Ok)?;
-    let process = super::process(input.command, input.env, input.user, input.workdir)?;
+    let process = input.process.checked()?;
     let size = TerminalSize { rows: input.rows.unwrap_or(24), columns: input.columns.unwrap_or(80) };
     super::act(&call, &input.name, &id, Action::Start { process, terminal: input.tty.then_some(size) }).await?;
     Ok(super::CommandId { id })

@@ -45,12 +45,6 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
-    Ok(Output {
-        images: metadata
-            .images
-            .iter()
-            .filter(|(name, _)| call.principal.sees(name))
-            .map(|(name, record)| super::view(&call, &metadata, name, record))
-            .collect(),
-    })
+    let visible = metadata.images.iter().filter(|(name, _)| call.principal.sees(name));
+    Ok(Output { images: visible.map(|(name, record)| super::view(&call, &metadata, name, record)).collect() })
 }

@@ -123,7 +123,7 @@ fn not_found(metadata: &Metadata, name: &str) -> OpError {
         Some(near) => format!("did you mean `{near}`?"),
         None => "see all images with `muster image list`".into(),
     };
-    OpError::new(base::ErrorCode::NotFound, format!("there is no imported image {name:?}")).hint(hint)
+    OpError::not_found(format!("there is no imported image {name:?}")).hint(hint)
 }
 
 /// Callers choose the ids of their uploads. Those whose roles have a prefix must not reach the uploads of others.

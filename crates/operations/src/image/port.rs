@@ -1,6 +1,5 @@
 //! What the operations on images need of the node that took the call.
 
-use base::ErrorCode;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use rpc::OpError;
@@ -60,5 +59,5 @@ impl Images for crate::NoHosts {
 }
 
 fn no_disk<T>() -> Result<T, OpError> {
-    Err(OpError::new(ErrorCode::FailedPrecondition, "this node stores no images"))
+    Err(OpError::failed_precondition("this node stores no images"))
 }

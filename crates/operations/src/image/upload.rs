@@ -1,6 +1,5 @@
 //! `image.upload`: sends a part of a file that is to be imported.
 
-use data_encoding::BASE64;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -41,9 +40,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let data = BASE64
-        .decode(input.data.as_bytes())
-        .map_err(|error| OpError::field("data", format!("is not base64: {error}")))?;
+    let data = crate::guest::decode("data", input.data, crate::kv::Encoding::Base64)?;
     if input.offset == 0 {
         super::progress::check_version(&call).await?;
     }

@@ -63,10 +63,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Put, OpError> {
         _ => return Err(OpError::field("revision", "or `expect` is required, but not both")),
     };
     let life = life(input.ttl_s, input.lease)?;
-    put(&call, input.key, value, Some(expect), life).await.map_err(|error| match error.code {
-        ErrorCode::FailedPrecondition => {
-            error.hint("read the key again (`muster kv get`) and retry with its current revision or value")
-        }
-        _ => error,
-    })
+    let hint = "read the key again (`muster kv get`) and retry with its current revision or value";
+    put(&call, input.key, value, Some(expect), life)
+        .await
+        .map_err(|error| error.hint_if(ErrorCode::FailedPrecondition, hint))
 }

@@ -78,7 +78,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let range =
         metadata.kv.range(&input.prefix, input.after.as_deref()).filter(|(key, _)| rights::sees_key(&call, key));
     let keys = range.map(|(key, record)| view(key, record, !input.keys_only));
-    let (keys, more) = page(keys, Some(input.limit), KeyView::size);
-    let next = keys.last().filter(|_| more).map(|last| last.key.clone());
-    Ok(Output { keys, more, next, revision: metadata.revision() })
+    let (keys, next) = page(keys, Some(input.limit), KeyView::size, |last| last.key.clone());
+    Ok(Output { keys, more: next.is_some(), next, revision: metadata.revision() })
 }

@@ -99,14 +99,9 @@ pub fn plain_text(value: &[u8]) -> Option<&str> {
 
 /// The bytes that a text stands for, if they are not too many for a value.
 pub(crate) fn bytes_of(field: &str, text: String, encoding: Encoding) -> Result<Bytes, OpError> {
-    let bytes = match encoding {
-        Encoding::Text => text.into_bytes(),
-        Encoding::Base64 => BASE64
-            .decode(text.as_bytes())
-            .map_err(|error| OpError::field(field, format!("is not valid base64: {error}")))?,
-    };
+    let bytes = crate::topic::records::given(field, text, encoding)?;
     match bytes.len() {
-        0..=KV_VALUE_BYTES_MAX => Ok(bytes.into()),
+        0..=KV_VALUE_BYTES_MAX => Ok(bytes),
         size => Err(value_too_large(field, &human::bytes(size))),
     }
 }
@@ -196,5 +191,5 @@ pub(crate) fn value_text(view: KeyView) -> String {
 }
 
 pub(crate) fn missing(key: &str) -> OpError {
-    OpError::new(ErrorCode::NotFound, format!("there is no key {key:?}"))
+    OpError::not_found(format!("there is no key {key:?}"))
 }

@@ -91,7 +91,6 @@ struct Watching {
     told: u64,
     /// As the history has them: their values are shared until they are told.
     ready: VecDeque<KeyChange>,
-    over: bool,
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
@@ -102,21 +101,18 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
     let told = match input.from_revision {
         None => metadata.revision(),
         Some(from) if from > metadata.revision() + 1 => {
-            let problem = format!(
-                "must be at most {}: the cluster is at revision {}",
-                metadata.revision() + 1,
-                metadata.revision()
-            );
+            let revision = metadata.revision();
+            let problem = format!("must be at most {}: the cluster is at revision {revision}", revision + 1);
             return Err(OpError::field("from_revision", problem));
         }
         Some(from) => from.saturating_sub(1),
     };
     metadata.kv.changes_after(told).map(drop).map_err(|kept| compacted(told, kept))?;
     let begin = Item { what: What::Watching, revision: told, key: None, now: None };
-    let watching = Watching { call, input, told, ready: VecDeque::new(), over: false };
-    let changes = futures::stream::unfold(watching, |mut watching| async move {
+    let watching = Watching { call, input, told, ready: VecDeque::new() };
+    let changes = futures::stream::try_unfold(watching, |mut watching| async move {
         let item = watching.next().await?;
-        Some((item, watching))
+        Ok(Some((item, watching)))
     });
     Ok(futures::stream::iter([Ok(begin)]).chain(changes).boxed())
 }
@@ -132,20 +128,14 @@ fn compacted(told: u64, kept: u64) -> OpError {
 }
 
 impl Watching {
-    async fn next(&mut self) -> Option<Result<Item, OpError>> {
+    async fn next(&mut self) -> Result<Item, OpError> {
         loop {
-            if self.over {
-                return None;
-            }
             if let Some(change) = self.ready.pop_front() {
-                return Some(item(&change).inspect_err(|_| self.over = true));
+                return item(&change);
             }
             let core = &self.call.context.core;
             let metadata = core.metadata_after(self.told.saturating_sub(core.metadata().revision_base)).await;
-            if let Err(error) = self.prepare(&metadata) {
-                self.over = true;
-                return Some(Err(error));
-            }
+            self.prepare(&metadata)?;
         }
     }
 

@@ -59,21 +59,18 @@ struct Keeping {
     /// When to renew next, and when it is too late for that.
     next: Mono,
     ends: Option<Mono>,
-    over: bool,
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Renewed>, OpError> {
     rights::lease(&call, LeaseId(input.lease)).await?;
     let next = call.clock.now().mono;
-    let mut keeping = Keeping { call, input, next, ends: None, over: false };
+    let mut keeping = Keeping { call, input, next, ends: None };
     let first = keeping.renewed().await?;
-    let more = futures::stream::unfold(keeping, |mut keeping| async move {
-        if keeping.over {
-            return None;
+    let more = futures::stream::try_unfold(keeping, |mut keeping| async move {
+        if keeping.input.once {
+            return Ok(None);
         }
-        let item = keeping.renewed().await;
-        keeping.over |= item.is_err();
-        Some((item, keeping))
+        Ok(Some((keeping.renewed().await?, keeping)))
     });
     Ok(futures::stream::iter([Ok(first)]).chain(more).boxed())
 }
@@ -87,7 +84,6 @@ impl Keeping {
         let ttl_ms = renew(&self.call, LeaseId(self.input.lease), deadline).await?;
         self.next = sent.plus(Millis(ttl_ms / 3));
         self.ends = Some(sent.plus(Millis(ttl_ms)));
-        self.over = self.input.once;
         Ok(Renewed { lease: self.input.lease, ttl_ms })
     }
 }

@@ -1,14 +1,12 @@
 //! `lease.list`: the leases.
 
-use std::ops::Bound;
-
 use base::LeaseId;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{age_ms, page, read};
+use crate::common::{age_ms, keys_after, page, read};
 use crate::kv::LIMITS;
 use crate::rights;
 
@@ -78,15 +76,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         key_count: metadata.kv.keys_of(record.id).count(),
         keys: metadata.kv.keys_of(record.id).take(KEYS_SHOWN_MAX).cloned().collect(),
     };
-    let from = input.after.map_or(Bound::Unbounded, |after| Bound::Excluded(LeaseId(after)));
-    let leases = metadata
-        .kv
-        .leases
-        .range((from, Bound::Unbounded))
-        .filter(|(lease, _)| rights::may_lease(&call, &metadata, Role::Viewer, **lease))
-        .map(|(_, record)| view(record));
+    let listed = metadata.kv.leases.range(keys_after(input.after.map(LeaseId)));
+    let visible = listed.filter(|(lease, _)| rights::may_lease(&call, &metadata, Role::Viewer, **lease));
+    let leases = visible.map(|(_, record)| view(record));
     let size = |lease: &LeaseView| 128 + lease.keys.iter().map(String::len).sum::<usize>();
-    let (leases, more) = page(leases, input.limit, size);
-    let next = leases.last().filter(|_| more).map(|last| last.lease);
+    let (leases, next) = page(leases, input.limit, size, |last| last.lease);
     Ok(Output { leases, next })
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{check_name, key_of, queue, queue_changed, value_of};
 use crate::Ports;
-use crate::common::{command_again, failure, latest, unexpected};
+use crate::common::{command_again, latest, random, unexpected};
 use crate::lease::renew;
 
 /// How often a call tries to enter the queue. A try fails only if another call under the same Idempotency-Key entered or left
@@ -88,8 +88,7 @@ async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let give_up = call.clock.now().mono.plus(Millis(u64::from(input.timeout_s) * 1_000)).min(call.deadline);
     // The deadline is that of the longest wait; without a leader nothing is asked for so long.
     call.deadline = call.deadline.min(give_up.plus(REQUEST_DEADLINE_DEFAULT));
-    let mut mark = [0; 16];
-    call.context.random.fill(&mut mark).map_err(failure)?;
+    let mark = random::<16>(&call)?;
     let place = call.once.as_ref().map_or(mark, |once| once.next_command());
     let wanted = Wanted {
         name: &input.name,
@@ -257,7 +256,7 @@ async fn wait(
             Place::Behind { holder } => holder,
             Place::Lost => {
                 let message = format!("the call lost its place in the queue for lock {name}: its lease ended");
-                return Err(OpError::new(ErrorCode::FailedPrecondition, message));
+                return Err(OpError::failed_precondition(message));
             }
         };
         let now = call.clock.now().mono;

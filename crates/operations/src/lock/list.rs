@@ -1,7 +1,6 @@
 //! `lock.list`: who holds which lock, and who waits.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use metadata::Metadata;
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PREFIX, owner_of, prefix_of, queue};
 use crate::Ports;
-use crate::common::{page, read};
+use crate::common::{keys_after, page, read};
 use crate::kv::LIMITS;
 
 #[derive(Deserialize, JsonSchema)]
@@ -73,14 +72,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let name = |key: &str| Some(key.strip_prefix(PREFIX)?.rsplit_once('/')?.0.to_owned());
     let names: BTreeSet<String> = metadata.kv.range(PREFIX, None).filter_map(|(key, _)| name(key)).collect();
-    let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let locks = names
-        .range((from, Bound::Unbounded))
-        .filter(|name| call.principal.sees(name))
-        .filter_map(|name| view(&metadata, name));
+    let visible = names.range(keys_after(input.after)).filter(|name| call.principal.sees(name));
+    let locks = visible.filter_map(|name| view(&metadata, name));
     let size = |lock: &LockView| 128 + lock.name.len() + lock.owner.len() + 8 * lock.waiting;
-    let (locks, more) = page(locks, input.limit, size);
-    let next = locks.last().filter(|_| more).map(|last| last.name.clone());
+    let (locks, next) = page(locks, input.limit, size, |last| last.name.clone());
     Ok(Output { locks, next })
 }
 

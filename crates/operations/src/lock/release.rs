@@ -1,14 +1,14 @@
 //! `lock.release`: frees a lock, or leaves its queue.
 
-use base::{ErrorCode, LeaseId};
+use base::LeaseId;
 use metadata::{Command, OnceKey};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{check_name, queue};
 use crate::Ports;
-use crate::common::{command_result, latest};
+use crate::common::{Named, command_result, latest};
 use crate::kv::LIMITS;
 use crate::rights;
 
@@ -22,11 +22,6 @@ struct Input {
     lease: u64,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
-    name: String,
-}
-
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/locks/{name}/release");
     Operation::new("lock.release", "Free a lock, or stop waiting for it", route, run)
@@ -36,22 +31,22 @@ pub(crate) fn operation() -> Operation<Ports> {
         .names(&["name"])
         .limits(LIMITS)
         .positional(&["name", "lease"])
-        .text(|output: Output| format!("lock {} is released", human::one_line(&output.name)))
+        .text(|output: Named| format!("lock {} is released", human::one_line(&output.name)))
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<Named, OpError> {
     check_name(&input.name)?;
     let lease = LeaseId(input.lease);
     let metadata = latest(&call).await?;
     if !queue(&metadata, &input.name).iter().any(|(standing, _)| *standing == lease) {
         // Not so any more because the first call under the same key has ended the lease.
         if call.once.as_ref().is_some_and(|once| metadata.once.records.contains_key(&OnceKey(once.next_command()))) {
-            return Ok(Output { name: input.name });
+            return Ok(Named { name: input.name });
         }
         let message = format!("lease {lease} neither holds lock {} nor waits for it", input.name);
-        return Err(OpError::new(ErrorCode::NotFound, message).hint("see who does with `muster lock list`"));
+        return Err(OpError::not_found(message).hint("see who does with `muster lock list`"));
     }
     rights::lease(&call, lease).await?;
     command_result(&call, Command::EndLease { lease, expired: false }).await?;
-    Ok(Output { name: input.name })
+    Ok(Named { name: input.name })
 }

@@ -11,7 +11,6 @@ mod tests;
 mod typing;
 mod yaml;
 
-use base::ErrorCode;
 use metadata::Metadata;
 use rpc::{Call, OpError, Operation};
 use serde::de::DeserializeOwned;
@@ -66,7 +65,7 @@ pub(crate) fn operations() -> [Operation<Ports>; 2] {
 
 /// An entry as the type whose schema it was checked against.
 pub(crate) fn typed<T: DeserializeOwned>(entry: &Value) -> Result<T, OpError> {
-    T::deserialize(entry).map_err(|error| OpError::new(ErrorCode::InvalidArgument, error.to_string()))
+    T::deserialize(entry).map_err(|error| OpError::invalid_argument(error.to_string()))
 }
 
 /// Drops the fields that say nothing: null, false and empty collections.

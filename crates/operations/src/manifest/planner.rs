@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::acl::Acl;
-use base::{ErrorCode, NodeId};
+use base::NodeId;
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata};
 use rpc::{Call, OpError, human};
 use serde_json::Value;
@@ -55,9 +55,7 @@ impl Planner<'_> {
             let mut change =
                 Change { kind: kind.noun.into(), name: name.into(), line: file.line_of(&path), ..Change::default() };
             let planned = match entry.get("name").and_then(|_| seen.insert((kind.list, name), change.line)) {
-                Some(line) => {
-                    Err(OpError::new(ErrorCode::InvalidArgument, format!("it is also declared in line {line}")))
-                }
+                Some(line) => Err(OpError::invalid_argument(format!("it is also declared in line {line}"))),
                 None => self.plan_entry(kind, &mut change, entry),
             };
             planned.map_err(|error| {
@@ -78,7 +76,7 @@ impl Planner<'_> {
             (kind.present)(self, change, entry)?;
         }
         crate::revocation::check(self.call, &self.state).map_err(|_| {
-            OpError::new(ErrorCode::FailedPrecondition, "you would lose your own role before the file is applied")
+            OpError::failed_precondition("you would lose your own role before the file is applied")
                 .hint("let another administrator apply it, or use `muster user revoke`")
         })
     }

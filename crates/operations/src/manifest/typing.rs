@@ -56,11 +56,8 @@ fn unknown(name: &str, line: usize, schema: &Value) -> OpError {
     let known: Vec<&str> = schema["properties"].as_object().into_iter().flatten().map(|(name, _)| &**name).collect();
     // `NAME=VALUE` outside of its list is taken for a key.
     let name = human::shorten(name.split('=').next().unwrap_or_default(), 64);
-    let hint = match rpc::nearest(&name, known.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("the fields here are {}", known.join(", ")),
-    };
-    at_line(line, format!("there is no field `{name}`")).hint(hint)
+    let hint = format!("the fields here are {}", known.join(", "));
+    at_line(line, format!("there is no field `{name}`")).hint(hint).suggest(&name, known)
 }
 
 fn integer(content: &Content, field: &str) -> Option<Value> {

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::ErrorCode;
 use rpc::{OpError, human};
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
@@ -60,7 +59,7 @@ impl Node {
 }
 
 pub(super) fn at_line(line: usize, problem: impl std::fmt::Display) -> OpError {
-    OpError::new(ErrorCode::InvalidArgument, format!("line {line}: {problem}"))
+    OpError::invalid_argument(format!("line {line}: {problem}"))
 }
 
 /// The one document in `text`.
@@ -77,9 +76,7 @@ pub(super) fn read(text: &str) -> Result<Node, OpError> {
             return Err(at_line(line, "a second document begins").hint("remove the `---`, and merge the lists"));
         }
     }
-    root.ok_or_else(|| {
-        OpError::new(ErrorCode::InvalidArgument, "the file is empty").hint("`muster export` writes one to start from")
-    })
+    root.ok_or_else(|| OpError::invalid_argument("the file is empty").hint("`muster export` writes one to start from"))
 }
 
 /// Text that was copied from a web page has no-break spaces, which look like the spaces that YAML needs.

@@ -1,6 +1,5 @@
 //! `node.leave`: removes a running node after everything on it has moved.
 
-use base::ErrorCode;
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
@@ -43,7 +42,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
         if !is_alive(&call, node).await {
             let message = format!("{} does not answer, so its data cannot be moved away from it", input.node);
             let hint = format!("start it; if it is gone for good, use `muster node remove {}`", input.node);
-            return Err(OpError::new(ErrorCode::FailedPrecondition, message).hint(hint));
+            return Err(OpError::failed_precondition(message).hint(hint));
         }
         if !input.force {
             check_topics(&metadata, node)?;

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{NodeAnswer, ask_every_node};
+use crate::common::{NodeAnswer, ask_every_node, statuses};
 
 /// A node of the cluster.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -124,15 +124,14 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 /// The state of all nodes, from their answers.
 pub(crate) fn views(metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<NodeView> {
     let best = best_informed(asked);
-    let answers = || asked.iter().filter_map(|one| one.answer.as_ref().ok());
     // Of all nodes, the one that heard from it last.
-    let heard = |node| answers().filter_map(|status| status.peers.get(&node).copied()).min();
+    let heard = |node| statuses(asked).filter_map(|status| status.peers.get(&node).copied()).min();
     asked.iter().map(|one| view(metadata, one, best, heard(one.record.member.node))).collect()
 }
 
 /// The answer of the node that has applied most of the cluster's log.
 pub(crate) fn best_informed(asked: &[NodeAnswer]) -> Option<&NodeStatus> {
-    asked.iter().filter_map(|one| one.answer.as_ref().ok()).max_by_key(|status| status.meta_applied)
+    statuses(asked).max_by_key(|status| status.meta_applied)
 }
 
 fn view(metadata: &Metadata, asked: &NodeAnswer, best: Option<&NodeStatus>, heard: Option<u64>) -> NodeView {

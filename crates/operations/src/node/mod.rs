@@ -2,14 +2,13 @@
 
 use base::{ErrorCode, Millis, NodeId};
 use compute::{Placement, VmDesired, place};
-use engine::{Reply, Request, Target};
 use metadata::{Command, Metadata, NodeLifecycle};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{command, count, find_node, node_name, within};
+use crate::common::{command, count, find_node, node_name, status_of};
 
 pub(crate) mod drain;
 pub(crate) mod leave;
@@ -70,15 +69,8 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let (replicas, vms) = load(metadata, node);
     let name = departed.unwrap_or_else(|| node_name(metadata, node));
     let volumes = metadata.volumes_on(node).map(|volume| volume.name.clone()).collect();
-    NodeRemovalStatus {
-        id: node.0,
-        name,
-        lifecycle: lifecycle.into(),
-        replicas,
-        vms,
-        unmovable: unmovable(metadata, node),
-        volumes,
-    }
+    let unmovable = unmovable(metadata, node);
+    NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, volumes }
 }
 
 /// The VMs that a node which hands over its work cannot pass on, and what becomes of them.
@@ -118,7 +110,7 @@ pub(crate) fn load(metadata: &Metadata, node: NodeId) -> (usize, usize) {
 
 /// Why a node that is to leave cannot: VMs that are tied to it, or partitions whose replicas fit on no other node.
 pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
-    if metadata.nodes.get(&node).is_none_or(|record| record.lifecycle.stays()) {
+    if !goes_already(metadata, node) {
         return None;
     }
     if let Some((vm, tie)) = metadata.vms.values().filter(|vm| vm.is_on(node)).find_map(|vm| Some((vm, vm.spec.tie()?)))
@@ -155,12 +147,7 @@ async fn change(call: &Call<Ports>, node: NodeId, order: Command) -> Result<Node
 
 /// Whether a node answers.
 async fn is_alive(call: &Call<Ports>, node: NodeId) -> bool {
-    if node == call.context.core.me() {
-        return true;
-    }
-    let deadline = call.clock.now().mono.plus(ALIVE_WAIT);
-    let answer = call.context.core.request(Target::Node(node), deadline, Request::Status);
-    within(call, deadline, answer).await.is_ok_and(|reply| matches!(reply, Reply::Status(_)))
+    node == call.context.core.me() || status_of(call, node, call.clock.now().mono.plus(ALIVE_WAIT)).await.is_ok()
 }
 
 /// Topics whose replication factor is higher than the number of other nodes.
@@ -187,7 +174,7 @@ fn check_topics(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
         node_name(metadata, node),
         shown.join(", ")
     );
-    Err(OpError::new(ErrorCode::FailedPrecondition, message).hint("add a node first, or use `--force` to override"))
+    Err(OpError::failed_precondition(message).hint("add a node first, or use `--force` to override"))
 }
 
 /// Whether a node is being removed already.

@@ -1,6 +1,5 @@
 //! `node.remove`: removes a node that is gone for good.
 
-use base::ErrorCode;
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
@@ -49,7 +48,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
             "use `muster node leave {}`, which moves everything away first, or `--force` to override",
             input.node
         );
-        return Err(OpError::new(ErrorCode::FailedPrecondition, message).hint(hint));
+        return Err(OpError::failed_precondition(message).hint(hint));
     }
     change(&call, node, Command::RemoveNode { node, dead: true, successor: None }).await
 }

@@ -1,6 +1,5 @@
 //! `node.replace`: moves everything from one node to another one.
 
-use base::ErrorCode;
 use metadata::Command;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
@@ -47,7 +46,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
     }
     if !is_alive(&call, with).await {
         let message = format!("{} does not answer, so nothing can move to it", input.with);
-        return Err(OpError::new(ErrorCode::FailedPrecondition, message).hint("start it first"));
+        return Err(OpError::failed_precondition(message).hint("start it first"));
     }
     let dead = !is_alive(&call, node).await;
     change(&call, node, Command::RemoveNode { node, dead, successor: Some(with) }).await

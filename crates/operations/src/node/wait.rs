@@ -1,6 +1,6 @@
 //! `node.wait`: follows a node that drains or leaves.
 
-use base::{ErrorCode, NodeId};
+use base::NodeId;
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
 use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed, WRITE_ERRORS};
@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::{NodeRemovalStatus, find_going, going, kept_by};
 use crate::Ports;
-use crate::common::{NodeAnswer, count, latest};
+use crate::common::{NodeAnswer, count, latest, statuses};
 use crate::moves::{self, Progress, State};
 
 pub(super) const FLAG: FollowUp =
@@ -54,19 +54,19 @@ fn look(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId) -> Result<State
                 kept_by(metadata, node).map_or_else(|| moves::backlog(asked, is_there), |why| format!("; {why}"));
             Ok(State::Moving(format!("{name} still has {} and {}{more}", count(replicas, "replica"), count(vms, "VM"))))
         }
-        Some(_) => Err(OpError::new(ErrorCode::FailedPrecondition, format!("{name} is {lifecycle}"))
+        Some(_) => Err(OpError::failed_precondition(format!("{name} is {lifecycle}"))
             .hint("this waits for `muster node drain`, `leave`, `remove` or `replace`")),
     }
 }
 
 /// Counts only what can move.
 fn draining(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId, name: &str) -> State {
-    let statuses = || asked.iter().filter_map(|one| one.answer.as_ref().ok());
-    if !statuses().any(|status| status.node == node) {
+    if !statuses(asked).any(|status| status.node == node) {
         return State::Moving(format!("{name} does not answer"));
     }
     let leaders = crate::topic::leaders(asked);
-    let elsewhere = statuses().filter(|status| metadata.takes_replicas(status.node)).flat_map(|status| &status.groups);
+    let elsewhere =
+        statuses(asked).filter(|status| metadata.takes_replicas(status.node)).flat_map(|status| &status.groups);
     let followed = elsewhere.filter(|view| view.role == "follower").map(|view| view.group);
     let led: std::collections::BTreeSet<_> =
         followed.filter(|group| leaders.get(group).is_some_and(|(leader, _)| *leader == node)).collect();

@@ -1,13 +1,11 @@
 //! `schema.list`: the subjects of the schema registry.
 
-use std::ops::Bound;
-
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Ports;
-use crate::common::{page, read};
+use crate::common::{keys_after, page, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -66,22 +64,18 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let store = &read(&call, input.stale).await?.schemas;
-    let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let subjects =
-        store.subjects.range((from, Bound::Unbounded)).filter(|(name, _)| call.principal.sees(name)).filter_map(
-            |(name, subject)| {
-                let (version, latest) = subject.listed(false).next_back()?;
-                Some(SubjectView {
-                    name: name.clone(),
-                    version,
-                    id: latest.id,
-                    schema_type: store.schemas[&latest.id].format.name(),
-                    compatibility: store.level(Some(name)).name(),
-                    mode: store.mode(Some(name)).name(),
-                })
-            },
-        );
-    let (subjects, more) = page(subjects, input.limit, |subject| 160 + subject.name.len());
-    let next = subjects.last().filter(|_| more).map(|last| last.name.clone());
+    let visible = store.subjects.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
+    let subjects = visible.filter_map(|(name, subject)| {
+        let (version, latest) = subject.listed(false).next_back()?;
+        Some(SubjectView {
+            name: name.clone(),
+            version,
+            id: latest.id,
+            schema_type: store.schemas[&latest.id].format.name(),
+            compatibility: store.level(Some(name)).name(),
+            mode: store.mode(Some(name)).name(),
+        })
+    });
+    let (subjects, next) = page(subjects, input.limit, |subject| 160 + subject.name.len(), |last| last.name.clone());
     Ok(Output { subjects, next })
 }

@@ -1,6 +1,5 @@
 //! `schema.show`: one version of a subject.
 
-use base::ErrorCode;
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -57,7 +56,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         store.subjects.get(&input.subject).into_iter().flat_map(|found| found.listed(false)).collect();
     let Some(&(version, found)) = versions.iter().rfind(|(number, _)| input.at.is_none_or(|at| at == *number)) else {
         let version = input.at.map(|at| format!(" with a version {at}")).unwrap_or_default();
-        let error = OpError::new(ErrorCode::NotFound, format!("there is no subject {:?}{version}", input.subject));
+        let error = OpError::not_found(format!("there is no subject {:?}{version}", input.subject));
         return Err(error.hint("`muster schema list` shows all subjects"));
     };
     let (schema, versions) = (&store.schemas[&found.id], versions.iter().map(|(number, _)| *number).collect());

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use super::show::{SsoView, roles};
 use crate::Ports;
+use crate::common::not_valid;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -21,7 +22,7 @@ pub(super) struct Input {
 
 impl Input {
     pub fn parse(self) -> Result<(String, Grant), OpError> {
-        let grant = self.role.parse().map_err(|reason| OpError::field("role", format!("is not valid: {reason}")))?;
+        let grant = self.role.parse().map_err(|reason| not_valid("role", reason))?;
         Ok((self.group, grant))
     }
 }

@@ -62,7 +62,7 @@ async fn change(call: &Call<Ports>, change: SsoChange) -> Result<SsoView, OpErro
 
 async fn current(call: &Call<Ports>) -> Result<Arc<Sso>, OpError> {
     let metadata = latest(call).await?;
-    metadata.require_sso().cloned().map_err(|reason| OpError::new(ErrorCode::FailedPrecondition, reason))
+    metadata.require_sso().cloned().map_err(OpError::failed_precondition)
 }
 
 async fn client(call: &Call<Ports>) -> Result<SsoClient, OpError> {

@@ -1,6 +1,5 @@
 //! `tls.export`: what clients have to trust.
 
-use base::ErrorCode;
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -29,7 +28,7 @@ pub(super) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let pem = super::bundle(&*latest(&call).await?);
     if pem.is_empty() {
-        let error = OpError::new(ErrorCode::NotFound, "the cluster has no certificate authority");
+        let error = OpError::not_found("the cluster has no certificate authority");
         return Err(
             error.hint("`muster access enable` creates one; with --trial, clients without a login keep working")
         );

@@ -1,7 +1,7 @@
 //! `tls.issue`: a client certificate for a user.
 
 use base::Millis;
-use metadata::{AccessChange, Command, UserChange};
+use metadata::{AccessChange, UserChange};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use tls::Issued;
 use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN, USER_CERTIFICATE_LIFETIME};
 
 use crate::Ports;
-use crate::common::{command_again, failure, unexpected};
+use crate::common::{failure, unexpected};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -67,6 +67,6 @@ pub(crate) async fn issue_for(call: &Call<Ports>, user: &str, lifetime: Millis) 
     let change = UserChange::AddCertificate(issued.description.fingerprint.0, issued.description.expires);
     let change = AccessChange::ChangeUser { name: user.to_owned(), change };
     // A retry through another node has another key, which must be recorded too.
-    command_again(call, call.deadline, Command::ChangeAccess { change }).await?;
+    crate::access::change_secret(call, change).await?;
     Ok(issued)
 }

@@ -1,14 +1,13 @@
 //! `tls.revoke`: ends client certificates.
 
-use base::ErrorCode;
-use metadata::{AccessChange, Command, UserChange};
+use metadata::{AccessChange, UserChange};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Fingerprint;
 
 use crate::Ports;
-use crate::common::{command, count, latest};
+use crate::common::{count, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -39,17 +38,17 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Output, OpError> {
     let only = fingerprint.map(|text| text.parse().map(|Fingerprint(bytes)| bytes)).transpose();
-    let only = only.map_err(|error| OpError::new(ErrorCode::InvalidArgument, error.to_string()))?;
+    let only = only.map_err(|error| OpError::invalid_argument(error.to_string()))?;
     let metadata = latest(&call).await?;
     crate::user::require_manager(&call, &metadata, &user)?;
     let held = metadata.access.users.get(&user).into_iter().flat_map(|user| &user.certificates);
     let revoked = held.filter(|(known, _)| only.is_none_or(|only| only == *known)).count();
     if revoked == 0 && only.is_some() {
-        let error = OpError::new(ErrorCode::NotFound, format!("{user:?} has no certificate with this fingerprint"));
+        let error = OpError::not_found(format!("{user:?} has no certificate with this fingerprint"));
         return Err(error.hint("see all certificates with `muster tls status`"));
     }
     let change = AccessChange::ChangeUser { name: user.clone(), change: UserChange::RemoveCertificates(only) };
-    command(&call, Command::ChangeAccess { change }).await?;
+    crate::access::change(&call, change).await?;
     Ok(Output { user, revoked })
 }
 

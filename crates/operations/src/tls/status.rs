@@ -106,11 +106,8 @@ fn text(output: Output) -> String {
         parts.push(table(&output.authorities, "AUTHORITY", &fingerprint));
     }
     if !output.nodes.is_empty() {
-        parts.push(table(
-            &output.nodes,
-            "NODE",
-            &[Column::plain("SOURCE", "/source"), Column::plain("VALID FOR", "/hosts")],
-        ));
+        let columns = [Column::plain("SOURCE", "/source"), Column::plain("VALID FOR", "/hosts")];
+        parts.push(table(&output.nodes, "NODE", &columns));
     }
     if !output.users.is_empty() {
         parts.push(table(&output.users, "USER", &fingerprint));

@@ -2,15 +2,15 @@
 
 use std::net::SocketAddr;
 
-use base::{ErrorCode, Millis, Wall};
-use metadata::{Command, CommandResult, Metadata, token_hash};
+use base::Millis;
+use metadata::{Command, CommandResult, token_hash};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wire::{JoinToken, TokenRecovery, TokenSeed};
 
 use crate::Ports;
-use crate::common::{command, failure, unexpected};
+use crate::common::{command, random, unexpected};
 
 /// How many members a token names. One that answers is enough to join.
 const SEEDS_MAX: usize = 16;
@@ -69,21 +69,13 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     // The secret is made here, and the cluster keeps only its hash: a retry elsewhere gives another token, not half of one.
     call.once = None;
-    let mut secret = [0; 32];
-    call.context.random.fill(&mut secret).map_err(failure)?;
+    let secret = random::<32>(&call)?;
     let expires = call.clock.now().wall.plus(Millis(u64::from(input.expires_in_minutes) * 60_000));
     let create = Command::CreateToken { secret_hash: token_hash(&secret), expires, uses: input.uses };
     let (result, metadata) = command(&call, create).await?;
-    let CommandResult::TokenCreated { token_id } = result else { return Err(unexpected()) };
-    output(&metadata, token_id, secret, input.uses, expires)
-}
-
-fn output(metadata: &Metadata, id: u64, secret: [u8; 32], uses: u32, expires: Wall) -> Result<Output, OpError> {
-    let seeds: Vec<TokenSeed> = metadata
-        .nodes
-        .values()
-        .map(|node| &node.member.address)
-        .take(SEEDS_MAX)
+    let CommandResult::TokenCreated { token_id: id } = result else { return Err(unexpected()) };
+    let addresses = metadata.nodes.values().map(|node| &node.member.address).take(SEEDS_MAX);
+    let seeds: Vec<TokenSeed> = addresses
         .map(|address| TokenSeed {
             endpoint: address.endpoint,
             direct: address.direct.clone(),
@@ -91,10 +83,7 @@ fn output(metadata: &Metadata, id: u64, secret: [u8; 32], uses: u32, expires: Wa
         })
         .collect();
     if seeds.is_empty() {
-        return Err(OpError::new(
-            ErrorCode::FailedPrecondition,
-            "this node knows no member through which others could join",
-        ));
+        return Err(OpError::failed_precondition("this node knows no member through which others could join"));
     }
     let incarnation = metadata.cluster_incarnation;
     let recovery = metadata.recovery.map(|id| TokenRecovery { incarnation, id });
@@ -104,7 +93,7 @@ fn output(metadata: &Metadata, id: u64, secret: [u8; 32], uses: u32, expires: Wa
     } else {
         format!("muster join {token} --peer-listen ADDR:PORT")
     };
-    Ok(Output { id, token: token.to_string(), uses, expires_ms: expires.0, command })
+    Ok(Output { id, token: token.to_string(), uses: input.uses, expires_ms: expires.0, command })
 }
 
 fn text(output: Output) -> String {

@@ -32,9 +32,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    command(&call, Command::RevokeToken { token_id: input.id }).await.map_err(|error| match error.code {
-        ErrorCode::NotFound => error.hint("see all tokens with `muster token list`"),
-        _ => error,
-    })?;
+    let revoked = command(&call, Command::RevokeToken { token_id: input.id }).await;
+    revoked.map_err(|error| error.hint_if(ErrorCode::NotFound, "see all tokens with `muster token list`"))?;
     Ok(Output { id: input.id })
 }

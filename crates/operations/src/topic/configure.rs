@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{age_ms, command};
+use crate::common::{age_ms, command, not_valid};
 use crate::rights;
 
 /// The value that resets a setting.
@@ -55,8 +55,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
     }
     let value = |value: String| (value != DEFAULT).then_some(value);
     let changes: Vec<_> = input.config.into_iter().map(|(key, text)| (key, value(text))).collect();
-    metadata::check_topic_changes(&input.name, &changes)
-        .map_err(|error| OpError::field("config", format!("is not valid: {error}")))?;
+    metadata::check_topic_changes(&input.name, &changes).map_err(|error| not_valid("config", error))?;
     let configure = Command::ConfigureTopic { name: input.name.clone(), changes, replace: false };
     let (_, metadata) =
         command(&call, configure).await.map_err(|failed| super::with_nearest(&call, &input.name, failed))?;

@@ -11,7 +11,7 @@ use engine::ReadPartition;
 use futures::future::try_join_all;
 use futures::stream::select_all;
 use futures::{StreamExt, TryStreamExt};
-use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Role, Scope, Typed};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::BatchHeader;
@@ -92,6 +92,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .changes_with("group")
         .audited(&["group", "from", "tail"])
         .scope(Scope::Owner)
+        .errors(READ_ERRORS)
         .errors(ERRORS)
         .limits(Limits { concurrent: API_WAITS_MAX, ..Limits::default() })
         .positional(&["name"])
@@ -99,14 +100,9 @@ pub(crate) fn operation() -> Operation<Ports> {
         .text(text)
 }
 
+/// What reading records may fail with, besides [`READ_ERRORS`].
 pub(crate) const ERRORS: &[ErrorCode] = &[
-    ErrorCode::NotFound,
     ErrorCode::FailedPrecondition,
-    ErrorCode::NoLeader,
-    ErrorCode::NotLeader,
-    ErrorCode::LeaderChanged,
-    ErrorCode::Unreachable,
-    ErrorCode::ShuttingDown,
     ErrorCode::Corrupt,
     ErrorCode::OffsetOutOfRange,
     ErrorCode::UnsupportedVersion,
@@ -154,13 +150,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<RecordView>, OpErr
         let (call, left, progress) = (call.clone(), left.clone(), progress.clone());
         let (ready, isolation) = (VecDeque::new(), input.isolation);
         let reading = Reading { call, partition, group, isolation, next, end, ready, left, progress, committed: next };
-        futures::stream::unfold(Some(reading), |reading| async move {
-            let mut reading = reading?;
-            match reading.next().await {
-                Ok(None) => None,
-                Ok(Some(record)) => Some((Ok(record), Some(reading))),
-                Err(error) => Some((Err(error), None)),
-            }
+        futures::stream::try_unfold(reading, |mut reading| async move {
+            Ok(reading.next().await?.map(|record| (record, reading)))
         })
         .boxed()
     });
@@ -227,7 +218,7 @@ impl Reading {
 
     async fn commit(&mut self) -> Result<(), OpError> {
         if let Some(progress) = self.progress.as_ref().filter(|_| self.next > self.committed) {
-            progress.commit(&self.call, self.partition, self.next).await?;
+            progress.commit(&self.call, [(self.partition, self.next)].into()).await?;
             self.committed = self.next;
         }
         Ok(())
@@ -241,7 +232,7 @@ impl Reading {
         let (group, offset) = (self.group, self.next);
         let read_committed = Some(self.isolation == Isolation::ReadCommitted);
         let read = ReadPartition { group, offset, bytes_max: READ_BYTES, since: None, wait_ms, read_committed };
-        let read = read_partition(&self.call, asked.plus(REQUEST_DEADLINE_DEFAULT), read).await?;
+        let read = read_partition(&*self.call.context.core, asked.plus(REQUEST_DEADLINE_DEFAULT), read).await?;
         if read.batches.is_empty() {
             if clock.now().mono.since(asked) < PAUSE {
                 clock.sleep_until(asked.plus(PAUSE)).await;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{command, failure};
+use crate::common::{command, not_valid, random};
 use crate::common::{count, notes_text};
 use crate::rights;
 
@@ -55,24 +55,19 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<TopicView, OpError> {
     rights::topic(&call, Role::Operator, &input.name)?;
-    stream::topic::check_name(&input.name).map_err(|error| OpError::field("name", format!("is not valid: {error}")))?;
-    call.context
-        .core
-        .metadata()
+    stream::topic::check_name(&input.name).map_err(|error| not_valid("name", error))?;
+    let known = call.context.core.metadata();
+    known
         .check_new_name(&input.name)
         .map_err(|reason| OpError::field("name", format!("is not available: {reason}")))?;
     for (key, value) in &input.config {
-        stream::topic::check_config(key, value)
-            .map_err(|error| OpError::field("config", format!("is not valid: {error}")))?;
+        stream::topic::check_config(key, value).map_err(|error| not_valid("config", error))?;
     }
-    let mut id = [0; 16];
-    call.context.random.fill(&mut id).map_err(failure)?;
-    let defaults = call.context.core.metadata();
     let create = Command::CreateTopic {
         name: input.name.clone(),
-        topic_id: TopicId(id),
-        partitions: input.partitions.or(defaults.cluster_setting(NUM_PARTITIONS.key)).unwrap_or(1),
-        replication_factor: input.replication_factor.or(defaults.default_replication_factor()),
+        topic_id: TopicId(random(&call)?),
+        partitions: input.partitions.or(known.cluster_setting(NUM_PARTITIONS.key)).unwrap_or(1),
+        replication_factor: input.replication_factor.or(known.default_replication_factor()),
         config: input.config.into_iter().collect(),
     };
     let (_, metadata) = command(&call, create).await?;

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use stream::topic::{Compaction, Retention, check_config, check_name, is_throttle};
 
 use super::configure::DEFAULT;
+use crate::common::not_valid;
 use crate::manifest::{Change, Kind, Planner, concise, items, typed};
 use crate::{Ports, rights};
 
@@ -49,11 +50,11 @@ fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
 fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Result<(), OpError> {
     let mut entry: Entry = typed(entry)?;
     rights::topic(planner.call, Role::Operator, &entry.name)?;
-    check_name(&entry.name).map_err(|error| invalid("name", error))?;
-    planner.state.check_writable(&entry.name).map_err(|reason| invalid("name", reason))?;
+    check_name(&entry.name).map_err(|error| not_valid("name", error))?;
+    planner.state.check_writable(&entry.name).map_err(|reason| not_valid("name", reason))?;
     for (key, value) in &entry.config {
         let field = format!("config.{key}");
-        check_config(key, value).map_err(|error| invalid(&field, error))?;
+        check_config(key, value).map_err(|error| not_valid(&field, error))?;
         if is_throttle(key) {
             return Err(OpError::field(field, "is temporary: set it with `muster topic configure`"));
         }
@@ -62,7 +63,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     if let Some(topic) = planner.state.topics.get(&entry.name).cloned() {
         return update(planner, change, &topic, entry);
     }
-    planner.state.check_collision(&entry.name).map_err(|error| invalid("name", error))?;
+    planner.state.check_collision(&entry.name).map_err(|error| not_valid("name", error))?;
     entry.partitions.get_or_insert(planner.state.cluster_setting(NUM_PARTITIONS.key).unwrap_or(1));
     entry.replication_factor = entry.replication_factor.or(planner.state.default_replication_factor());
     let input = concise(json!(entry));
@@ -119,7 +120,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
             .hint("remove the line, or move the partitions with `muster topic reassign`"));
     }
     if let Some(partitions) = entry.partitions.filter(|wanted| Some(*wanted) != before.partitions) {
-        topic.check_growth(partitions).map_err(|reason| invalid("partitions", reason))?;
+        topic.check_growth(partitions).map_err(|reason| not_valid("partitions", reason))?;
         let one_more = topic.partitions.len() as u32 + 1;
         planner.rehearse(Command::GrowTopic { name: name.clone(), partitions: one_more, replication_factor })?;
         change.step("topic.grow", json!({ "name": name, "partitions": partitions }));
@@ -161,8 +162,4 @@ fn absent(planner: &mut Planner<'_>, change: &mut Change, _: &Value) -> Result<(
         change.data_loss = Some("all its records are deleted".into());
     }
     Ok(())
-}
-
-fn invalid(field: &str, reason: impl std::fmt::Display) -> OpError {
-    OpError::field(field, format!("is not valid: {reason}"))
 }

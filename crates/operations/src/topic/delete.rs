@@ -3,10 +3,10 @@
 use metadata::{Command, EVENTS_TOPIC};
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::Ports;
-use crate::common::command;
+use crate::common::{Named, command};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -14,11 +14,6 @@ use crate::rights;
 struct Input {
     /// The topic's name.
     #[schemars(length(min = 1, max = 249))]
-    name: String,
-}
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
     name: String,
 }
 
@@ -33,18 +28,16 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .positional(&["name"])
         .aliases(&["rm"])
-        .text(|output: Output| format!("topic {} is deleted", human::one_line(&output.name)))
+        .text(|output: Named| format!("topic {} is deleted", human::one_line(&output.name)))
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<Named, OpError> {
     rights::topic(&call, Role::Operator, &input.name)?;
     if input.name == EVENTS_TOPIC {
-        return Err(OpError::field(
-            "name",
-            format!("is {EVENTS_TOPIC}, which the cluster needs for its events: it cannot be deleted"),
-        ));
+        let problem = format!("is {EVENTS_TOPIC}, which the cluster needs for its events: it cannot be deleted");
+        return Err(OpError::field("name", problem));
     }
     let delete = Command::DeleteTopic { name: input.name.clone() };
     command(&call, delete).await.map_err(|failed| super::with_nearest(&call, &input.name, failed))?;
-    Ok(Output { name: input.name })
+    Ok(Named { name: input.name })
 }

@@ -127,14 +127,13 @@ fn settings(metadata: &Metadata, topic: &TopicRecord) -> Vec<SettingView> {
         |setting: &Setting| topic.config.iter().find(|(key, _)| key == setting.key).map(|(_, value)| value.clone());
     let effective = stream::topic::effective_settings().map(|(setting, _)| setting);
     let others = stream::topic::settings().filter(|setting| setting.effect().is_none() && own(setting).is_some());
-    let view = |setting: &'static Setting| match (own(setting), metadata.topic_default(&topic.name, setting)) {
-        (Some(value), _) => SettingView { name: setting.key.into(), value, source: "topic".into() },
-        (None, Some(value)) => {
-            SettingView { name: setting.key.into(), value: value.to_owned(), source: "cluster".into() }
-        }
-        (None, None) => {
-            SettingView { name: setting.key.into(), value: setting.default.to_owned(), source: "default".into() }
-        }
+    let view = |setting: &'static Setting| {
+        let (value, source) = match (own(setting), metadata.topic_default(&topic.name, setting)) {
+            (Some(value), _) => (value, "topic"),
+            (None, Some(value)) => (value.to_owned(), "cluster"),
+            (None, None) => (setting.default.to_owned(), "default"),
+        };
+        SettingView { name: setting.key.into(), value, source: source.into() }
     };
     effective.chain(others).map(view).collect()
 }

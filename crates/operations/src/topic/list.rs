@@ -1,14 +1,12 @@
 //! `topic.list`: all topics.
 
-use std::ops::Bound;
-
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{age_ms, page, read};
+use crate::common::{age_ms, keys_after, page, read};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -56,15 +54,13 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
-    let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let topics = metadata.topics.range((from, Bound::Unbounded)).filter(|(name, _)| rights::sees_topic(&call, name));
+    let topics = metadata.topics.range(keys_after(input.after)).filter(|(name, _)| rights::sees_topic(&call, name));
     let topics = topics.map(|(_, topic)| super::view(&metadata, topic, age_ms(&call, topic.created)));
     let size = |topic: &TopicView| {
         384 + 128 * topic.notes.len()
             + topic.name.len()
             + topic.config.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
     };
-    let (topics, more) = page(topics, input.limit, size);
-    let next = topics.last().filter(|_| more).map(|last| last.name.clone());
+    let (topics, next) = page(topics, input.limit, size, |last| last.name.clone());
     Ok(Output { topics, next })
 }

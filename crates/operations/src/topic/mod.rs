@@ -122,11 +122,8 @@ pub(crate) async fn metadata_with(call: &Call<Ports>, name: &str) -> Result<Arc<
 /// The topic of that name.
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a TopicRecord, OpError> {
     metadata.topics.get(name).ok_or_else(|| {
-        let error = OpError::new(ErrorCode::NotFound, format!("there is no topic {name:?}"));
-        match rpc::nearest(name, metadata.topics.keys().map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint("see all topics with `muster topic list`"),
-        }
+        let error = OpError::not_found(format!("there is no topic {name:?}"));
+        error.hint("see all topics with `muster topic list`").suggest(name, metadata.topics.keys().map(String::as_str))
     })
 }
 

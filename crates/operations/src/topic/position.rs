@@ -5,8 +5,8 @@ use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
 use jiff::Timestamp;
 use rpc::{Call, OpError};
 
-use crate::Ports;
 use crate::common::{failure, unexpected};
+use crate::{Core, Ports};
 
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,15 +68,15 @@ impl Position {
 /// Where a partition begins and ends, by the word of its leader.
 pub(crate) async fn ends(call: &Call<Ports>, group: GroupId, since: Option<i64>) -> Result<PartitionBatches, OpError> {
     let read = ReadPartition { group, offset: i64::MAX, bytes_max: 1, since, wait_ms: None, read_committed: None };
-    read_partition(call, call.deadline, read).await
+    read_partition(&*call.context.core, call.deadline, read).await
 }
 
 pub(crate) async fn read_partition(
-    call: &Call<Ports>,
+    core: &dyn Core,
     deadline: Mono,
     read: ReadPartition,
 ) -> Result<PartitionBatches, OpError> {
-    let asked = call.context.core.request(Target::Leader(read.group), deadline, Request::ReadPartition(read));
+    let asked = core.request(Target::Leader(read.group), deadline, Request::ReadPartition(read));
     match asked.await.map_err(failure)? {
         Reply::PartitionBatches(read) => Ok(read),
         _ => Err(unexpected()),

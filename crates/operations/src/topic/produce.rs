@@ -16,7 +16,7 @@ use stream::{ProducerStamp, Record};
 
 use super::records::{given, partition_of};
 use crate::Ports;
-use crate::common::{count, failure, unexpected};
+use crate::common::{count, failure, random, unexpected};
 use crate::kv::{Encoding, LIMITS};
 use crate::rights;
 
@@ -83,11 +83,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::topic(&call, Role::Operator, &input.name)?;
-    call.context
-        .core
-        .metadata()
-        .check_writable(&input.name)
-        .map_err(|reason| OpError::field("name", format!("cannot be written to: {reason}")))?;
+    let writable = call.context.core.metadata().check_writable(&input.name);
+    writable.map_err(|reason| OpError::field("name", format!("cannot be written to: {reason}")))?;
     let metadata = super::metadata_with(&call, &input.name).await?;
     let topic = super::find(&metadata, &input.name)?;
     let rules = WriteRules::of(&metadata.topic_config(topic));
@@ -97,12 +94,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     }
     let values = values(&input)?;
     let key = input.key.map(|key| given("key", key, input.encoding)).transpose()?;
-    let mut name = [0; 16];
-    match &call.once {
-        Some(once) => name = once.next_command(),
-        None => call.context.random.fill(&mut name).map_err(failure)?,
-    }
-    let name = u128::from_be_bytes(name);
+    let name = u128::from_be_bytes(match &call.once {
+        Some(once) => once.next_command(),
+        None => random(&call)?,
+    });
     let partition = match (input.partition, &key) {
         (Some(partition), _) => partition,
         (None, Some(key)) => partition_of(key, topic.partitions.len()),

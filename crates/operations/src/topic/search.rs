@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use base::Millis;
 use futures::future::join_all;
-use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Role, Scope, human};
+use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +73,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .guard(Guard::Handler)
         .scope(Scope::Owner)
+        .errors(READ_ERRORS)
         .errors(super::consume::ERRORS)
         .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
         .positional(&["name", "text"])

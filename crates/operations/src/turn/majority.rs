@@ -7,7 +7,7 @@ use base::{GroupId, NodeId, ReplicaId};
 use engine::{GroupView, NodeStatus};
 use metadata::{Metadata, ReplicaRecord};
 
-use crate::common::{NodeAnswer, node_name};
+use crate::common::{NodeAnswer, node_name, statuses};
 use crate::group::replicas::group_name;
 use crate::node::list::best_informed;
 
@@ -37,22 +37,18 @@ pub(super) struct Survey<'a> {
     meta_voters: &'a [NodeId],
 }
 
-fn answers(asked: &[NodeAnswer]) -> impl Iterator<Item = &NodeStatus> {
-    asked.iter().filter_map(|one| one.answer.as_ref().ok())
-}
-
 impl<'a> Survey<'a> {
     pub fn new(metadata: &'a Metadata, earlier: &[NodeAnswer], asked: &'a [NodeAnswer]) -> Self {
         let mut committed = BTreeMap::new();
-        for view in answers(earlier).flat_map(|status| &status.groups) {
+        for view in statuses(earlier).flat_map(|status| &status.groups) {
             let highest = committed.entry(view.group).or_default();
             *highest = view.commit.max(*highest);
         }
-        let views = answers(asked).flat_map(|status| &status.groups);
+        let views = statuses(asked).flat_map(|status| &status.groups);
         Survey {
             metadata,
             committed,
-            nodes: answers(asked).map(|status| (status.node, status)).collect(),
+            nodes: statuses(asked).map(|status| (status.node, status)).collect(),
             replicas: views.map(|view| ((view.group, view.replica), view)).collect(),
             meta_voters: best_informed(asked).map_or(&[], |status| &status.meta_voters),
         }

@@ -8,7 +8,7 @@ mod end;
 mod majority;
 mod take;
 
-use base::{ErrorCode, Incarnation, Millis, NodeId};
+use base::{Incarnation, Millis, NodeId};
 use metadata::{KeyExpect, Metadata};
 use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use self::majority::Survey;
 use crate::Ports;
-use crate::common::{ask_every_node, count, find_node, node_name};
+use crate::common::{ask_every_node, count, find_node, node_name, statuses};
 
 const KEY: &str = "muster/restart-turn";
 /// A replica is in sync if it has what was committed this long ago.
@@ -71,8 +71,8 @@ fn unchanged(metadata: &Metadata) -> KeyExpect {
 /// The node that has the turn and is not back yet.
 fn restarting(metadata: &Metadata, asked: &[crate::common::NodeAnswer]) -> Option<NodeId> {
     let (node, before) = holder(metadata)?;
-    let mut answers = asked.iter().filter_map(|one| one.answer.as_ref().ok());
-    (!answers.any(|status| status.node == node && status.incarnation > before && status.ready)).then_some(node)
+    let is_back = statuses(asked).any(|status| status.node == node && status.incarnation > before && status.ready);
+    (!is_back).then_some(node)
 }
 
 /// For `status`.
@@ -87,7 +87,7 @@ pub(crate) fn warning(metadata: &Metadata, asked: &[crate::common::NodeAnswer]) 
 /// Whether `node` may restart now, and which of its processes runs.
 async fn clear(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> Result<(Clearance, Holder), OpError> {
     let name = node_name(metadata, node);
-    let refuse = |reason| OpError::new(ErrorCode::FailedPrecondition, format!("{name} cannot restart yet: {reason}"));
+    let refuse = |reason| OpError::failed_precondition(format!("{name} cannot restart yet: {reason}"));
     let earlier = ask_every_node(call, metadata).await;
     if let Some(reason) = warning(metadata, &earlier).filter(|_| restarting(metadata, &earlier) != Some(node)) {
         return Err(refuse(reason));

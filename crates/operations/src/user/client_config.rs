@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use auth::AccessMode;
 use auth::scram::ScramMechanism;
-use base::ErrorCode;
 use metadata::UserRecord;
 use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
@@ -87,7 +86,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         super::require_manager(&call, &metadata, &input.name)?;
     }
     if metadata.access.mode == AccessMode::Off {
-        let error = OpError::new(ErrorCode::FailedPrecondition, "logins are off");
+        let error = OpError::failed_precondition("logins are off");
         return Err(error.hint("run `muster access enable --trial` first: it keeps admitting clients without a login"));
     }
     let (user, trusted) = (super::find(&metadata, &input.name)?, crate::tls::trusted_pem(&call).await?);
@@ -125,7 +124,7 @@ async fn password(
     let mut stored = user.password.credentials().iter().filter(|it| scram.is_none_or(|scram| scram == it.mechanism));
     let refuse = |reason: String| {
         let hint = "give the current password with --password-file, or replace it with --new-password";
-        Err(OpError::new(ErrorCode::InvalidArgument, reason).hint(hint))
+        Err(OpError::invalid_argument(reason).hint(hint))
     };
     let password =
         match (input.password.as_deref().map(|given| given.trim_end_matches(['\r', '\n'])), input.new_password) {

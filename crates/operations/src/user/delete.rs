@@ -3,10 +3,10 @@
 use metadata::AccessChange;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
-use super::{ByName, Named};
+use super::ByName;
 use crate::Ports;
 use crate::access;
-use crate::common::latest;
+use crate::common::{Named, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.delete", "Delete a user", (Method::Delete, "/v1/users/{name}"), run)

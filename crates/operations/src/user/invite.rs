@@ -80,11 +80,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             access::change(&call, AccessChange::ChangeUser { name: name.clone(), change }).await?;
         }
     } else {
-        access::change(
-            &call,
-            AccessChange::CreateUser { name: name.clone(), grants, password: ScramRecord::default() },
-        )
-        .await?;
+        let create = AccessChange::CreateUser { name: name.clone(), grants, password: ScramRecord::default() };
+        access::change(&call, create).await?;
     }
     let invitation = access::issue(&call, TokenHolder::Invitation(name.clone()), expires).await?;
     // Shells expand the brackets of an IPv6 address.

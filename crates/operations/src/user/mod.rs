@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Ports;
 use crate::access;
+use crate::common::random;
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
     vec![
@@ -62,11 +63,6 @@ struct Roles {
     roles: Vec<String>,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Named {
-    name: String,
-}
-
 /// Of operations that hash a password.
 fn hashing_limits() -> Limits {
     Limits { per_second: 20, burst: 200, ..Limits::default() }
@@ -89,16 +85,14 @@ pub(crate) fn require_manager(call: &Call<Ports>, metadata: &Metadata, name: &st
 
 /// The record of the given password, or of a generated one, which is then returned too.
 pub(crate) fn new_password(call: &Call<Ports>, given: Option<&str>) -> Result<(ScramRecord, Option<String>), OpError> {
-    let salt = access::random(call)?;
+    let salt = random::<32>(call)?;
     let Some(password) = given.map(|given| given.trim_end_matches(['\r', '\n'])) else {
-        let password = data_encoding::BASE32_NOPAD.encode(&access::random(call)?[..15]).to_lowercase();
+        let password = data_encoding::BASE32_NOPAD.encode(&random::<32>(call)?[..15]).to_lowercase();
         return Ok((ScramRecord::new(&password, &salt), Some(password)));
     };
     if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
-        return Err(OpError::field(
-            "password",
-            format!("must be one line of {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes"),
-        ));
+        let problem = format!("must be one line of {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
+        return Err(OpError::field("password", problem));
     }
     Ok((ScramRecord::new(password, &salt), None))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{Millis, VmId};
 use compute::{VmPhase, VmRecord};
+use engine::RequestError;
 use minicbor::{Decode, Encode};
 use rpc::Call;
 use schemars::JsonSchema;
@@ -48,11 +49,10 @@ pub struct HostLimit {
     pub detail: String,
 }
 
-pub(super) async fn ask(call: &Call<Ports>, vm: &VmRecord) -> Result<Option<Confinement>, String> {
+pub(super) async fn ask(call: &Call<Ports>, vm: &VmRecord) -> Result<Option<Confinement>, RequestError> {
     let runs = matches!(vm.phase, VmPhase::Booting | VmPhase::Running | VmPhase::Stopping);
     let Some(assignment) = vm.assignment.as_ref().filter(|_| runs) else { return Ok(None) };
     let now = call.clock.now().mono;
     let deadline = now.plus(ANSWER_WITHIN.min(Millis(call.deadline.since(now).0 / 2)));
-    let answer = call.context.hosts.call(assignment.node, deadline, GetConfinement { vm: vm.id }).await;
-    answer.map_err(|error| error.message)
+    call.context.hosts.call(assignment.node, deadline, GetConfinement { vm: vm.id }).await
 }

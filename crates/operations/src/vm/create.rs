@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::VmView;
 use super::settings::{Settings, default_options, with_flags};
 use crate::Ports;
-use crate::common::{command, command_again, latest, node_name};
+use crate::common::{before_deadline, command, command_again, latest, node_name};
 use crate::rights;
 
 /// How much of a call's time is kept for the creation itself, when it has to wait for a deletion.
@@ -87,20 +87,16 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
         None => delete_console(&call, &metadata, &name).await?,
     }
 
-    let metadata = match command(&call, Command::CreateVm { name: name.clone(), spec }).await {
-        Ok((_, metadata)) => metadata,
-        Err(error) if error.code == ErrorCode::AlreadyExists => {
-            return Err(error.hint(format!("`muster vm inspect {name}` shows it; choose another name for a new one")));
-        }
-        Err(error) => return Err(error),
-    };
+    let created = command(&call, Command::CreateVm { name: name.clone(), spec }).await;
+    let hint = format!("`muster vm inspect {name}` shows it; choose another name for a new one");
+    let (_, metadata) = created.map_err(|error| error.hint_if(ErrorCode::AlreadyExists, hint))?;
     let vm = super::find(&metadata, &name)?;
     Ok(super::current_view(&call, &metadata, vm).await)
 }
 
 /// The time at which a call stops waiting for the deletion of a VM, so that it can still do its own work.
 pub(crate) fn deletion_deadline(call: &Call<Ports>) -> Mono {
-    Mono(call.deadline.0.saturating_sub(CREATE_RESERVE.0 * 1_000_000))
+    before_deadline(call, CREATE_RESERVE)
 }
 
 /// Waits until no VM of that name is being deleted, and returns the cluster's state at that point.

@@ -1,7 +1,7 @@
 //! `vm.history`: what happened to a virtual machine, from the cluster's events.
 
 use base::Millis;
-use rpc::{Call, Example, Limits, Method, OpError, Operation, Scope, human};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +62,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         }])
         .positional_names(&["name"])
         .scope(Scope::Owner)
+        .errors(READ_ERRORS)
         .errors(crate::topic::consume::ERRORS)
         .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
         .text(text)

@@ -104,6 +104,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let vm = super::find(&metadata, &input.name)?;
     let settings = vm.spec.options.as_deref().cloned().map(SettingsView::new);
     let (host, host_error) =
-        confinement::ask(&call, vm).await.map_or_else(|error| (None, Some(error)), |host| (host, None));
+        confinement::ask(&call, vm).await.map_or_else(|error| (None, Some(error.message)), |host| (host, None));
     Ok(Output { vm: super::current_view(&call, &metadata, vm).await, settings, host, host_error })
 }

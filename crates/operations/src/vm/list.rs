@@ -1,14 +1,12 @@
 //! `vm.list`: all virtual machines.
 
-use std::ops::Bound;
-
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::VmView;
 use crate::Ports;
-use crate::common::{page, read};
+use crate::common::{keys_after, page, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -57,15 +55,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node).collect();
     let silent = super::SilentNodes::among(&call, hosts).await;
-    let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let vms = metadata
-        .vm_names
-        .range((from, Bound::Unbounded))
-        .filter(|(name, _)| call.principal.sees(name))
-        .filter_map(|(_, id)| metadata.vms.get(id));
+    let visible = metadata.vm_names.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
+    let vms = visible.filter_map(|(_, id)| metadata.vms.get(id));
     let size =
         |vm: &VmView| 1_024 + vm.reason.len() + vm.exit_reason.as_ref().map_or(0, String::len) + vm.placement.len();
-    let (vms, more) = page(vms.map(|vm| super::view(&call, &metadata, vm, &silent)), input.limit, size);
-    let next = vms.last().filter(|_| more).map(|last| last.name.clone());
+    let views = vms.map(|vm| super::view(&call, &metadata, vm, &silent));
+    let (vms, next) = page(views, input.limit, size, |last| last.name.clone());
     Ok(Output { vms, next })
 }

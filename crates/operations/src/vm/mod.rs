@@ -169,11 +169,8 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VmRecor
 
 /// There is no such VM.
 pub(crate) fn missing(metadata: &Metadata, name: &str) -> OpError {
-    let error = OpError::new(ErrorCode::NotFound, format!("there is no VM {name:?}"));
-    match rpc::nearest(name, metadata.vm_names.keys().map(String::as_str)) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error.hint("`muster vm list` shows all VMs"),
-    }
+    let error = OpError::not_found(format!("there is no VM {name:?}"));
+    error.hint("`muster vm list` shows all VMs").suggest(name, metadata.vm_names.keys().map(String::as_str))
 }
 
 /// Applies a command to one VM and returns the VM afterwards, or `None` if it is gone.
@@ -182,15 +179,10 @@ pub(crate) async fn change(
     name: &str,
     change: metadata::Command,
 ) -> Result<Option<VmView>, OpError> {
-    match crate::common::command(call, change).await {
-        Ok((_, metadata)) => match metadata.vm(name) {
-            Some(vm) => Ok(Some(current_view(call, &metadata, vm).await)),
-            None => Ok(None),
-        },
-        Err(error) if error.code == ErrorCode::NotFound => {
-            let metadata = call.context.core.metadata();
-            Err(if metadata.vm(name).is_some() { error } else { missing(&metadata, name) })
-        }
-        Err(error) => Err(error),
-    }
+    let (_, metadata) = crate::common::command(call, change).await.map_err(|error| match error.code {
+        ErrorCode::NotFound => find(&call.context.core.metadata(), name).err().unwrap_or(error),
+        _ => error,
+    })?;
+    let Some(vm) = metadata.vm(name) else { return Ok(None) };
+    Ok(Some(current_view(call, &metadata, vm).await))
 }

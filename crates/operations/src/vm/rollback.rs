@@ -30,13 +30,13 @@ async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Output, OpErr
         return Err(OpError::new(ErrorCode::UnsupportedVersion, reason));
     }
     let Some(previous) = vm.previous_spec() else {
-        return Err(OpError::new(ErrorCode::FailedPrecondition, format!("VM {name} has no earlier settings"))
+        return Err(OpError::failed_precondition(format!("VM {name} has no earlier settings"))
             .hint(format!("change it with `muster vm update {name}`")));
     };
     authorize(&call, &vm.spec, previous)?;
     if vm.spec.keeps_root() && !previous.keeps_root() {
         let message = format!("VM {name} is unchanged, because its earlier settings would delete its kept root disk");
-        return Err(OpError::new(ErrorCode::FailedPrecondition, message)
+        return Err(OpError::failed_precondition(message)
             .hint(format!("change it with `muster vm update {name}`; `--unset keep-root` discards that disk")));
     }
     replace_spec(&call, &metadata, vm, previous.clone()).await

@@ -184,10 +184,8 @@ impl Settings {
         set(&mut policy.spread, self.spread.clone().map(Some));
         let bytes: usize = policy.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
         if bytes > LABELS_BYTES_MAX || policy.labels.contains_key("") {
-            return Err(OpError::field(
-                "node_label",
-                format!("must be KEY=VALUE, at most {LABELS_BYTES_MAX} bytes in all"),
-            ));
+            let problem = format!("must be KEY=VALUE, at most {LABELS_BYTES_MAX} bytes in all");
+            return Err(OpError::field("node_label", problem));
         }
         Ok(())
     }

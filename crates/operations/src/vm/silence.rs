@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::limits::NODE_UNREACHABLE_AFTER;
 use base::{Millis, NodeId};
 use compute::{LEASE_NODES_MIN, VmRecord};
-use engine::{NodeStatus, Reply, Request, Target};
+use engine::NodeStatus;
 use futures::future::join_all;
 use metadata::Metadata;
 use rpc::Call;
 
 use crate::Ports;
-use crate::common::{NodeAnswer, node_name, within};
+use crate::common::{NodeAnswer, node_name, status_of, statuses};
 
 /// How long a node that has not been heard of may take to answer after all.
 const ANSWER_WITHIN: Millis = Millis(500);
@@ -39,14 +39,14 @@ impl SilentNodes {
         if nodes.is_empty() && !may_have_lease {
             return SilentNodes::default();
         }
-        let own = status(call, Target::Here).await;
+        let own = status(call, call.context.core.me()).await;
         let heard = |node: &NodeId| own.as_ref()?.peers.get(node).copied();
         nodes.retain(|node| heard(node).is_none_or(|ms| ms >= NODE_UNREACHABLE_AFTER.0));
-        let answers = join_all(nodes.iter().map(|node| status(call, Target::Node(*node)))).await;
+        let answers = join_all(nodes.iter().map(|node| status(call, *node))).await;
         let silent = nodes.into_iter().zip(answers).filter(|(_, answer)| answer.is_none());
         SilentNodes {
             nodes: silent.map(|(node, _)| (node, heard(&node))).collect(),
-            lacks_majority: own.as_deref().is_some_and(lacks_majority),
+            lacks_majority: own.as_ref().is_some_and(lacks_majority),
         }
     }
 
@@ -61,7 +61,7 @@ impl SilentNodes {
         let silent = answers.iter().filter(|one| one.answer.is_err()).map(|one| one.record.member.node);
         SilentNodes {
             nodes: silent.map(|node| (node, heard(node))).collect(),
-            lacks_majority: answers.iter().filter_map(|one| one.answer.as_ref().ok()).all(lacks_majority),
+            lacks_majority: statuses(answers).all(lacks_majority),
         }
     }
 
@@ -92,10 +92,6 @@ fn lacks_majority(status: &NodeStatus) -> bool {
     !status.ready && 2 * status.meta_voters.iter().filter(is_heard).count() <= status.meta_voters.len()
 }
 
-async fn status(call: &Call<Ports>, target: Target) -> Option<Box<NodeStatus>> {
-    let deadline = call.clock.now().mono.plus(ANSWER_WITHIN);
-    match within(call, deadline, call.context.core.request(target, deadline, Request::Status)).await {
-        Ok(Reply::Status(status)) => Some(status),
-        _ => None,
-    }
+async fn status(call: &Call<Ports>, node: NodeId) -> Option<NodeStatus> {
+    status_of(call, node, call.clock.now().mono.plus(ANSWER_WITHIN)).await.ok()
 }

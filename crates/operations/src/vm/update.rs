@@ -1,6 +1,6 @@
 //! `vm.update`: changes the image or settings of a virtual machine.
 
-use base::{ClusterVersion, ErrorCode, NodeId};
+use base::{ClusterVersion, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, human};
@@ -108,7 +108,7 @@ pub(super) fn stay_on(metadata: &Metadata, vm: &VmRecord, spec: &VmSpec) -> Resu
         Placement::On { .. } => Ok(None),
         Placement::Nowhere { reason } => {
             let message = format!("VM {} is unchanged, because with these settings {reason}", vm.name);
-            Err(OpError::new(ErrorCode::FailedPrecondition, message))
+            Err(OpError::failed_precondition(message))
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{ErrorCode, Millis, Mono, VmId};
+use base::{ErrorCode, Millis, Mono};
 use compute::service::STABLE_AFTER;
 use compute::{StartId, UNCLEAN_SHUTDOWN, VmPhase, VmRecord};
 use futures::StreamExt;
@@ -91,13 +91,9 @@ struct Waiting {
     began: Mono,
     metadata: Arc<Metadata>,
     /// The VM of that name when the call came: a new one of the same name is not the one whose end is waited for.
-    vm: Option<VmId>,
+    original: Option<VmRecord>,
     /// The state that was returned last.
     shown: Option<VmView>,
-    /// The start at which the VM was when the call came.
-    first_start: Option<StartId>,
-    /// Whether its last recorded exit was an unclean shutdown when the call came.
-    was_unclean: bool,
     /// The start that is known to run, and since when.
     running: Option<(StartId, Mono)>,
     now: Mono,
@@ -110,41 +106,25 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
         super::find(&metadata, &input.name)?;
     }
     let began = call.clock.now().mono;
-    let vm = metadata.vm(&input.name).map(|vm| vm.id);
-    let first_start = metadata.vm(&input.name).map(VmRecord::start_id);
-    let was_unclean = metadata.vm(&input.name).is_some_and(has_exited_uncleanly);
-    let waiting = Waiting {
-        call,
-        input,
-        began,
-        metadata,
-        vm,
-        shown: None,
-        first_start,
-        was_unclean,
-        running: None,
-        now: began,
-        over: false,
-    };
-    Ok(futures::stream::unfold(waiting, |mut waiting| async move {
-        let step = waiting.next().await?;
-        Some((step, waiting))
+    let original = metadata.vm(&input.name).cloned();
+    let waiting =
+        Waiting { call, input, began, metadata, original, shown: None, running: None, now: began, over: false };
+    Ok(futures::stream::try_unfold(waiting, |mut waiting| async move {
+        Ok(waiting.next().await?.map(|step| (step, waiting)))
     })
     .boxed())
 }
 
 impl Waiting {
     /// The next change, the final state, or an error when the time is up.
-    async fn next(&mut self) -> Option<Result<Step, OpError>> {
+    async fn next(&mut self) -> Result<Option<Step>, OpError> {
         let deadline = self.began.plus(Millis(u64::from(self.input.timeout_s) * 1_000));
         while !self.over {
-            if let Some(step) = self.look().await.transpose() {
-                self.over |= step.is_err();
-                return Some(step);
+            if let Some(step) = self.look().await? {
+                return Ok(Some(step));
             }
             if self.now >= deadline {
-                self.over = true;
-                return Some(Err(self.too_late()));
+                return Err(self.too_late());
             }
             let wake = self.next_look().map_or(deadline, |at| at.min(deadline));
             let changed = self.call.context.core.metadata_after(self.metadata.applied);
@@ -153,7 +133,7 @@ impl Waiting {
                 Either::Right(_) => self.now = wake,
             }
         }
-        None
+        Ok(None)
     }
 
     /// When the outcome may change even if the tables do not.
@@ -173,14 +153,15 @@ impl Waiting {
         self.now = self.now.max(self.call.clock.now().mono);
         let elapsed_ms = self.now.since(self.began).0;
         let metadata = Arc::clone(&self.metadata);
-        let replaced = |vm: &&VmRecord| self.input.until == Until::Gone && Some(vm.id) != self.vm;
+        let original_id = self.original.as_ref().map(|vm| vm.id);
+        let replaced = |vm: &&VmRecord| self.input.until == Until::Gone && Some(vm.id) != original_id;
         let Some(vm) = metadata.vm(&self.input.name).filter(|vm| !replaced(vm)) else {
             self.over = true;
             return match self.input.until {
                 Until::Gone => {
                     check_written_out(&metadata, &self.input.name).map(|()| Some(Step { elapsed_ms, vm: None }))
                 }
-                _ => Err(OpError::new(ErrorCode::NotFound, format!("VM {} was deleted", self.input.name))),
+                _ => Err(OpError::not_found(format!("VM {} was deleted", self.input.name))),
             };
         };
         let view = super::current_view(&self.call, &metadata, vm).await;
@@ -211,8 +192,9 @@ impl Waiting {
     /// The error, if waiting longer is pointless.
     fn failure(&self, vm: &VmRecord) -> Option<OpError> {
         let name = &vm.name;
-        let was_restarted =
-            vm.phase == VmPhase::Restarting || (vm.restarts > 0 && Some(vm.start_id()) != self.first_start);
+        let first_start = self.original.as_ref().map(VmRecord::start_id);
+        let was_unclean = self.original.as_ref().is_some_and(has_exited_uncleanly);
+        let was_restarted = vm.phase == VmPhase::Restarting || (vm.restarts > 0 && Some(vm.start_id()) != first_start);
         let message = match (self.input.until, vm.phase) {
             (Until::Gone, _) => return None,
             (_, VmPhase::Failed) => format!("VM {name} failed: {}", vm.reason),
@@ -220,7 +202,7 @@ impl Waiting {
             (Until::Stopped, VmPhase::Stopped) if vm.reason == UNCLEAN_SHUTDOWN => {
                 return Some(unclean(name, "stopped", "its disks"));
             }
-            (Until::Stable, _) if has_exited_uncleanly(vm) && !self.was_unclean => {
+            (Until::Stable, _) if has_exited_uncleanly(vm) && !was_unclean => {
                 return Some(unclean(name, "started again", "its disks"));
             }
             (Until::Stable, _) if was_restarted => {
@@ -236,7 +218,7 @@ impl Waiting {
         if vm.previous_spec().is_some_and(|previous| *previous != vm.spec) {
             hint += &format!("; `muster vm rollback {name}` undoes the update");
         }
-        Some(OpError::new(ErrorCode::FailedPrecondition, message).hint(hint))
+        Some(OpError::failed_precondition(message).hint(hint))
     }
 
     fn too_late(&self) -> OpError {
@@ -262,7 +244,7 @@ fn check_written_out(metadata: &Metadata, name: &str) -> Result<(), OpError> {
 fn unclean(name: &str, state: &str, disks: &str) -> OpError {
     let message =
         format!("VM {name} is {state}, but its guest did not power off: {disks} may lack data that was not synced");
-    OpError::new(ErrorCode::FailedPrecondition, message).hint("check the files that it wrote last")
+    OpError::failed_precondition(message).hint("check the files that it wrote last")
 }
 
 fn has_exited_uncleanly(vm: &VmRecord) -> bool {

@@ -1,6 +1,6 @@
 //! `volume.create`: creates an empty volume.
 
-use base::{ErrorCode, NodeId};
+use base::NodeId;
 use compute::VolumeChange;
 use futures::future::join_all;
 use metadata::Metadata;
@@ -70,7 +70,11 @@ pub(super) async fn choose_node(call: &Call<Ports>, metadata: &Metadata) -> Resu
             });
         }
     }
-    join_all(asked).await.into_iter().flatten().max().map(|(.., node)| node.0).ok_or_else(|| {
-        OpError::new(ErrorCode::FailedPrecondition, "no active node answers").hint("see `muster node list`")
-    })
+    join_all(asked)
+        .await
+        .into_iter()
+        .flatten()
+        .max()
+        .map(|(.., node)| node.0)
+        .ok_or_else(|| OpError::failed_precondition("no active node answers").hint("see `muster node list`"))
 }

@@ -54,7 +54,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
         return create(planner, change, entry, node);
     };
     if let Some(state) = unusable(planner.call, &planner.state, &volume) {
-        return Err(OpError::new(base::ErrorCode::FailedPrecondition, format!("its state is {state}"))
+        return Err(OpError::failed_precondition(format!("its state is {state}"))
             .hint(format!("after `muster volume delete {}`, the file creates an empty one", entry.name)));
     }
     if node.is_some_and(|node| node != volume.node) {

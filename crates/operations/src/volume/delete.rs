@@ -2,17 +2,11 @@
 
 use compute::VolumeChange;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
 use super::ByName;
 use super::task::Task;
 use crate::Ports;
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
-    name: String,
-}
+use crate::common::Named;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Delete, "/v1/volumes/{name}");
@@ -25,11 +19,11 @@ pub(crate) fn operation() -> Operation<Ports> {
         .changes_state(Permission::Operate, Idempotency::Keyed)
         .positional_names(&["name"])
         .aliases(&["rm"])
-        .text(|output: Output| format!("volume {} is deleted", human::one_line(&output.name)))
+        .text(|output: Named| format!("volume {} is deleted", human::one_line(&output.name)))
 }
 
-async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, input: ByName) -> Result<Named, OpError> {
     super::outwait_deleted_vms(&call, &input.name).await?;
     Task::begin(call, &input.name, VolumeChange::Delete).await?.finish().await?;
-    Ok(Output { name: input.name })
+    Ok(Named { name: input.name })
 }

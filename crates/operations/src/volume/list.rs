@@ -1,14 +1,12 @@
 //! `volume.list`: all volumes.
 
-use std::ops::Bound;
-
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::VolumeView;
 use crate::Ports;
-use crate::common::{page, read};
+use crate::common::{keys_after, page, read};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -57,13 +55,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let nodes = metadata.volumes.values().map(|volume| volume.node).collect();
     let silent = super::SilentNodes::among(&call, nodes).await;
-    let from = input.after.map_or(Bound::Unbounded, Bound::Excluded);
-    let all = metadata
-        .volumes
-        .range((from, Bound::Unbounded))
-        .filter(|(name, _)| call.principal.sees(name))
-        .map(|(_, volume)| super::current_view(&call, &metadata, volume, &silent));
-    let (volumes, more) = page(all, input.limit, |volume| 320 + volume.reason.len() + 66 * volume.vms.len());
-    let next = volumes.last().filter(|_| more).map(|last| last.name.clone());
+    let visible = metadata.volumes.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
+    let all = visible.map(|(_, volume)| super::current_view(&call, &metadata, volume, &silent));
+    let (volumes, next) =
+        page(all, input.limit, |volume| 320 + volume.reason.len() + 66 * volume.vms.len(), |last| last.name.clone());
     Ok(Output { volumes, next })
 }

@@ -16,7 +16,6 @@ mod task;
 mod tests;
 pub(crate) mod wait;
 
-use base::ErrorCode;
 use compute::{VmDesired, VolumeRecord};
 use futures::future::{Either, select};
 use metadata::Metadata;
@@ -129,11 +128,10 @@ fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, 
 
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeRecord, OpError> {
     metadata.volumes.get(name).ok_or_else(|| {
-        let error = OpError::new(ErrorCode::NotFound, format!("there is no volume {name}"));
-        match rpc::nearest(name, metadata.volumes.keys().map(String::as_str)) {
-            Some(near) => error.hint(format!("did you mean `{near}`?")),
-            None => error.hint(format!("`muster volume create {name}` creates it")),
-        }
+        let error = OpError::not_found(format!("there is no volume {name}"));
+        error
+            .hint(format!("`muster volume create {name}` creates it"))
+            .suggest(name, metadata.volumes.keys().map(String::as_str))
     })
 }
 

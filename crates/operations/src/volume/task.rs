@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::VolumeView;
 use super::calls::VolumeProgress;
 use crate::Ports;
-use crate::common::{command, node_name, unexpected};
+use crate::common::{before_deadline, command, node_name, unexpected};
 
 /// Between two reports of progress.
 const STEP: Millis = Millis(2_000);
@@ -43,18 +43,14 @@ pub(super) struct Task {
 
 impl Task {
     pub async fn begin(call: Call<Ports>, name: &str, change: VolumeChange) -> Result<Task, OpError> {
-        match command(&call, Command::ChangeVolume { name: name.to_owned(), change }).await? {
-            (CommandResult::VolumeTask { task }, metadata) => {
-                Ok(Task { call, name: name.to_owned(), id: task, metadata })
-            }
-            _ => Err(unexpected()),
-        }
+        let (result, metadata) = command(&call, Command::ChangeVolume { name: name.to_owned(), change }).await?;
+        let CommandResult::VolumeTask { task } = result else { return Err(unexpected()) };
+        Ok(Task { call, name: name.to_owned(), id: task, metadata })
     }
 
     /// Waits for a short task, within the call's deadline.
     pub async fn finish(mut self) -> Result<Task, OpError> {
-        let deadline = Mono(self.call.deadline.0.saturating_sub(ANSWER_RESERVE.0 * 1_000_000));
-        if self.wait(deadline).await? {
+        if self.wait(before_deadline(&self.call, ANSWER_RESERVE)).await? {
             return Ok(self);
         }
         Err(self.unfinished(ErrorCode::DeadlineExceeded, "has not finished yet"))
@@ -99,7 +95,7 @@ impl Task {
             }
             if self.metadata.volume_is_lost(volume) {
                 let message = format!("volume {} is lost: its node was removed from the cluster", self.name);
-                return Err(OpError::new(ErrorCode::FailedPrecondition, message));
+                return Err(OpError::failed_precondition(message));
             }
             if volume.task.as_ref().is_none_or(|task| task.id != self.id) {
                 return Ok(true);

@@ -24,11 +24,8 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Typed<Step>, OpError> {
     let silent = super::SilentNodes::among(&call, [volume.node].into()).await;
     let now = super::current_view(&call, &metadata, volume, &silent);
     if now.state == "unreachable" {
-        return Err(OpError::new(
-            base::ErrorCode::Unreachable,
-            format!("volume {} is not ready: {}", now.name, now.reason),
-        )
-        .hint("start that node again"));
+        let message = format!("volume {} is not ready: {}", now.name, now.reason);
+        return Err(OpError::new(base::ErrorCode::Unreachable, message).hint("start that node again"));
     }
     let ended = volume.succeeded.max(volume.failure.as_ref().map(|failure| failure.task));
     let id = volume.task.as_ref().map(|task| task.id).or(ended).unwrap_or(volume.id);

@@ -79,10 +79,7 @@ fn check_event(selector: &str) -> Result<(), OpError> {
     }
     let selector = human::shorten(selector, 80);
     let error = OpError::field("event", format!("must name an event or its subject, is {selector:?}"));
-    Err(match rpc::nearest(&selector, names()) {
-        Some(near) => error.hint(format!("did you mean `{near}`?")),
-        None => error.hint("for example `node.lost` or `vm`; docs/reference/events.md lists all"),
-    })
+    Err(error.hint("for example `node.lost` or `vm`; docs/reference/events.md lists all").suggest(&selector, names()))
 }
 
 fn text(output: Output) -> String {

@@ -89,7 +89,8 @@ impl<'a> Leaders<'a> {
     ) -> Result<PartitionBatches, OpError> {
         let group = self.groups[partition];
         let read = ReadPartition { group, offset, bytes_max, since, wait_ms: None, read_committed: Some(true) };
-        read_partition(self.call, self.call.deadline.min(self.call.clock.now().mono.plus(READ_WITHIN)), read).await
+        let deadline = self.call.deadline.min(self.call.clock.now().mono.plus(READ_WITHIN));
+        read_partition(&*self.call.context.core, deadline, read).await
     }
 }
 
