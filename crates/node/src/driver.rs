@@ -11,7 +11,7 @@ use engine::{Arrivals, Effect, EngineId, Event, Mail, NodeCore, Reply, RequestEr
 use metadata::Metadata;
 use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, take_ready};
 use tokio::sync::{mpsc, oneshot, watch};
-use transport::{Inbox, Incoming, PeerLink, Transport};
+use transport::{Inbox, Incoming, Transport};
 
 use crate::data_dir::ClusterRecordWriter;
 use crate::disk::Disk;

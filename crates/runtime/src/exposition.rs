@@ -6,21 +6,12 @@ use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 
 /// What kind of number a family is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Kind {
     Counter,
     Gauge,
     Histogram,
-}
-
-impl Kind {
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
-            Kind::Histogram => "histogram",
-        }
-    }
 }
 
 /// Labels of one series.
@@ -57,7 +48,7 @@ impl Exposition {
         debug_assert!(new, "the family {name} is there already");
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         line(&mut self.text, format_args!("# HELP {name} {help}"));
-        line(&mut self.text, format_args!("# TYPE {name} {}", kind.as_str()));
+        line(&mut self.text, format_args!("# TYPE {name} {kind}"));
         Family { text: &mut self.text, name, kind }
     }
 
@@ -80,26 +71,26 @@ impl Exposition {
 
 impl Family<'_> {
     /// One series of a counter or gauge.
-    pub fn sample(&mut self, labels: Labels<'_>, value: f64) -> &mut Self {
-        self.rendered(&render_labels(labels), Number(value))
+    pub fn sample(&mut self, labels: Labels<'_>, value: f64) {
+        self.rendered(&render_labels(labels), Number(value));
     }
 
-    /// The same with labels that were rendered before.
-    pub(crate) fn rendered(&mut self, labels: &str, value: impl Display) -> &mut Self {
+    /// One series for each value of `label`.
+    pub fn samples_by(&mut self, label: &str, samples: impl IntoIterator<Item = (impl AsRef<str>, f64)>) {
+        for (key, value) in samples {
+            self.sample(&[(label, key.as_ref())], value);
+        }
+    }
+
+    /// One series, with labels that were rendered before.
+    pub(crate) fn rendered(&mut self, labels: &str, value: impl Display) {
         debug_assert!(self.kind != Kind::Histogram, "{} is a histogram", self.name);
         line(self.text, format_args!("{}{} {value}", self.name, braces(labels)));
-        self
     }
 
     /// One series of a histogram: (bound, values up to it), ascending, without the last one, which is all of them.
-    pub fn histogram(
-        &mut self,
-        labels: Labels<'_>,
-        buckets: impl Iterator<Item = (f64, u64)>,
-        sum: f64,
-        count: u64,
-    ) -> &mut Self {
-        self.rendered_histogram(&render_labels(labels), buckets, sum, count)
+    pub fn histogram(&mut self, labels: Labels<'_>, buckets: impl Iterator<Item = (f64, u64)>, sum: f64, count: u64) {
+        self.rendered_histogram(&render_labels(labels), buckets, sum, count);
     }
 
     pub(crate) fn rendered_histogram(
@@ -108,7 +99,7 @@ impl Family<'_> {
         buckets: impl Iterator<Item = (f64, u64)>,
         sum: f64,
         count: u64,
-    ) -> &mut Self {
+    ) {
         debug_assert!(self.kind == Kind::Histogram, "{} is no histogram", self.name);
         let (name, comma) = (self.name, if labels.is_empty() { "" } else { "," });
         for (bound, up_to) in buckets {
@@ -117,7 +108,6 @@ impl Family<'_> {
         line(self.text, format_args!("{name}_bucket{{{labels}{comma}le=\"+Inf\"}} {count}"));
         line(self.text, format_args!("{name}_sum{} {}", braces(labels), Number(sum)));
         line(self.text, format_args!("{name}_count{} {count}", braces(labels)));
-        self
     }
 }
 
@@ -172,7 +162,7 @@ mod tests {
     fn a_text_is_as_scrapers_want_it() {
         let mut text = Exposition::new();
         text.gauge("muster_rtt_seconds", "Round\ntrip \\ back.", f64::NAN);
-        text.family("muster_x_total", Kind::Counter, "X.").sample(&[("a", "q\"\\\n")], 1.0).sample(&[("a", "ü")], 2.0);
+        text.family("muster_x_total", Kind::Counter, "X.").samples_by("a", [("q\"\\\n", 1.0), ("ü", 2.0)]);
         let buckets = [(0.00001, 1), (0.25, 3)].into_iter();
         text.family("muster_gap_seconds", Kind::Histogram, "Gaps.").histogram(&[("peer", "2")], buckets, 1.5, 4);
         text.family("muster_bound", Kind::Gauge, "B.").sample(&[], f64::INFINITY);

@@ -31,8 +31,8 @@ pub use log_limiter::LogLimiter;
 pub use metrics::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
 pub use punctual::{Pulse, spawn_punctual_thread};
 pub use supervisor::{
-    Cause, HistoryEntry, Intensity, NodeEnd, RestartPolicy, ShutdownReport, Supervisor, SupervisorError, TaskContext,
-    TaskFailure, TaskResult, TaskSnapshot, TaskSpec, TaskState,
+    Cause, HistoryEntry, NodeEnd, RestartPolicy, ShutdownReport, Supervisor, SupervisorError, TaskContext, TaskFailure,
+    TaskResult, TaskSnapshot, TaskSpec, TaskState,
 };
 pub use sys::{clock_is_synchronized, may_run_in_real_time};
 pub use thread::{PriorityRuntime, spawn_priority_thread, take_ready};

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::exposition::{Exposition, Kind, Number, render_labels};
+use crate::exposition::{Exposition, Kind, Labels, Number, render_labels};
 
 /// Series in one registry, at most. Beyond it new series are counted, not kept.
 const SERIES_MAX: usize = 16_384;
@@ -52,7 +52,9 @@ impl Gauge {
 
     /// Adds `delta`, which may be negative.
     pub fn add(&self, delta: f64) {
-        add_f64(&self.0, delta);
+        let add = |bits| Some((f64::from_bits(bits) + delta).to_bits());
+        // The closure always returns Some, so this cannot fail; the result is the old value, of no use here.
+        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 
     /// The present value.
@@ -71,13 +73,13 @@ struct HistogramInner {
     bounds: &'static [f64],
     /// One per bound, and one for what is above all of them; not cumulative.
     counts: Vec<AtomicU64>,
-    sum: AtomicU64,
+    sum: Gauge,
 }
 
 impl Histogram {
     fn new(bounds: &'static [f64]) -> Self {
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
-        Histogram(Arc::new(HistogramInner { bounds, counts, sum: AtomicU64::new(0) }))
+        Histogram(Arc::new(HistogramInner { bounds, counts, sum: Gauge::default() }))
     }
 
     /// Counts one value. NaN is ignored.
@@ -87,7 +89,7 @@ impl Histogram {
         }
         let bucket = self.0.bounds.partition_point(|bound| *bound < value);
         self.0.counts[bucket].fetch_add(1, Ordering::Relaxed);
-        add_f64(&self.0.sum, value);
+        self.0.sum.add(value);
     }
 
     /// (bound, values up to it), and how many values there are: read once, so that they fit together.
@@ -106,12 +108,6 @@ impl Histogram {
     pub fn count(&self) -> u64 {
         self.0.counts.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
-}
-
-fn add_f64(cell: &AtomicU64, delta: f64) {
-    let add = |bits| Some((f64::from_bits(bits) + delta).to_bits());
-    // The closure always returns Some, so this cannot fail; the result is the old value, of no use here.
-    let _ = cell.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
 }
 
 #[derive(Clone, Debug)]
@@ -160,7 +156,7 @@ impl Registry {
     }
 
     /// The counter `name` (which should end in `_total`) with these labels, made if it is not there.
-    pub fn counter(&self, name: &'static str, help: &'static str, labels: &[(&str, &str)]) -> Counter {
+    pub fn counter(&self, name: &'static str, help: &'static str, labels: Labels<'_>) -> Counter {
         match self.series(name, help, labels, Series::Counter(Counter::default())) {
             Some(Series::Counter(counter)) => counter,
             _ => Counter::default(),
@@ -168,7 +164,7 @@ impl Registry {
     }
 
     /// The gauge `name` with these labels, made if it is not there.
-    pub fn gauge(&self, name: &'static str, help: &'static str, labels: &[(&str, &str)]) -> Gauge {
+    pub fn gauge(&self, name: &'static str, help: &'static str, labels: Labels<'_>) -> Gauge {
         match self.series(name, help, labels, Series::Gauge(Gauge::default())) {
             Some(Series::Gauge(gauge)) => gauge,
             _ => Gauge::default(),
@@ -180,7 +176,7 @@ impl Registry {
         &self,
         name: &'static str,
         help: &'static str,
-        labels: &[(&str, &str)],
+        labels: Labels<'_>,
         bounds: &'static [f64],
     ) -> Histogram {
         debug_assert!(bounds.is_sorted(), "bucket bounds of {name} do not ascend");
@@ -230,10 +226,9 @@ impl Registry {
                     Series::Gauge(gauge) => text.rendered(labels, Number(gauge.get())),
                     Series::Histogram(histogram) => {
                         let (buckets, count) = histogram.cumulative();
-                        let sum = f64::from_bits(histogram.0.sum.load(Ordering::Relaxed));
-                        text.rendered_histogram(labels, buckets.into_iter(), sum, count)
+                        text.rendered_histogram(labels, buckets.into_iter(), histogram.0.sum.get(), count);
                     }
-                };
+                }
             }
         }
         let help = "Series that were dropped because there are too many.";
@@ -249,7 +244,7 @@ impl Registry {
     }
 
     /// None: the caller gets a series that counts for itself and is not shown.
-    fn series(&self, name: &'static str, help: &'static str, labels: &[(&str, &str)], fresh: Series) -> Option<Series> {
+    fn series(&self, name: &'static str, help: &'static str, labels: Labels<'_>, fresh: Series) -> Option<Series> {
         debug_assert!(name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_'), "metric name {name:?}");
         let key = render_labels(labels);
         let mut inner = self.inner.lock();
@@ -257,8 +252,7 @@ impl Registry {
         let family =
             inner.families.entry(name).or_insert_with(|| Family { help, kind: fresh.kind(), series: BTreeMap::new() });
         if family.kind != fresh.kind() {
-            let (first, second) = (family.kind.as_str(), fresh.kind().as_str());
-            tracing::error!(metric = name, "registered as {first} and as {second}");
+            tracing::error!(metric = name, "registered as {} and as {}", family.kind, fresh.kind());
             inner.refused += 1;
             return None;
         }

@@ -62,32 +62,29 @@ pub async fn accept_calls(shared: Arc<Shared>, context: TaskContext) -> TaskResu
 async fn accept_call(shared: Arc<Shared>, incoming: iroh::endpoint::Incoming, handshake: OwnedSemaphorePermit) {
     let from = format!("{:?}", incoming.remote_addr());
     let deadline = Duration::from_millis(HELLO_DEADLINE.0);
-    let shaken = match incoming.accept() {
-        Ok(accepting) => match timeout(deadline, accepting).await {
-            Ok(shaken) => shaken.map_err(|error| error.to_string()),
-            Err(_) => Err("it took too long".to_owned()),
-        },
-        Err(error) => Err(error.to_string()),
+    let failed = |reason: String| {
+        // The caller is not proven yet. The lines of all such callers count as one, so that made-up addresses do not
+        // crowd out other complaints.
+        if let Some(held_back) = shared.log.allow("handshake".to_owned()) {
+            tracing::warn!(from, reason, held_back, "an incoming connection failed in its handshake");
+        }
     };
-    let conn = match shaken {
-        Ok(conn) => conn,
-        Err(reason) => return shared.handshake_failed(&from, &reason),
+    let accepting = match incoming.accept() {
+        Ok(accepting) => accepting,
+        Err(error) => return failed(error.to_string()),
+    };
+    let conn = match timeout(deadline, accepting).await {
+        Ok(Ok(conn)) => conn,
+        Ok(Err(error)) => return failed(error.to_string()),
+        Err(_) => return failed("it took too long".to_owned()),
     };
     let endpoint = EndpointId(*conn.remote_id().as_bytes());
     let stranger = if shared.gate.roster().is_member(&endpoint) {
         None
+    } else if let Ok(permit) = shared.gate.strangers.clone().try_acquire_owned() {
+        Some(permit)
     } else {
-        match shared.gate.strangers.clone().try_acquire_owned() {
-            Ok(permit) => Some(permit),
-            Err(_) => {
-                return close::close(
-                    &conn,
-                    close::BUSY,
-                    "too many nodes that are no members are connecting; \
-                 try again",
-                );
-            }
-        }
+        return close::close(&conn, close::BUSY, close::TOO_MANY_STRANGERS);
     };
     let caller = Caller { shared, conn, endpoint, from };
     let heard = timeout(deadline, caller.hear_hello()).await;
@@ -97,10 +94,7 @@ async fn accept_call(shared: Arc<Shared>, incoming: iroh::endpoint::Incoming, ha
         Ok(Some((send, Verdict::Join(request)))) => caller.serve_joiner(send, request).await,
         Ok(Some((send, Verdict::Refused(refusal)))) => caller.refuse(send, refusal).await,
         Ok(None) => {}
-        Err(_) => {
-            caller.complain("no hello came in time");
-            close::close(&caller.conn, close::VIOLATION, "no hello came in time");
-        }
+        Err(_) => caller.close_for_violation("no hello came in time"),
     }
     drop(stranger);
 }
@@ -130,8 +124,17 @@ impl Caller {
     }
 
     async fn refuse(&self, send: SendStream, refusal: Refusal) {
-        self.shared.refused(self.endpoint, &self.from, &refusal);
-        let reason = refusal.reason.clone();
+        let Caller { shared, endpoint, from, .. } = self;
+        let Refusal { code, reason, .. } = refusal.clone();
+        shared.metrics.refused.inc();
+        if let Some(held_back) = shared.log.allow(format!("refused {endpoint} {code}")) {
+            // That this node has no cluster yet is part of every start.
+            if code == ErrorCode::FailedPrecondition {
+                tracing::info!(%endpoint, from, %code, reason, held_back, "refused a peer");
+            } else {
+                tracing::warn!(%endpoint, from, %code, reason, held_back, "refused a peer");
+            }
+        }
         self.last_words(send, HelloAck::Refused(refusal)).await;
         close::close(&self.conn, close::REFUSED, &reason);
     }
@@ -171,7 +174,7 @@ impl Caller {
 
     async fn serve_member(&self, mut send: SendStream, node: NodeId, process: Process) {
         // The member may have been removed since the hello was judged.
-        let (Some(peer), Some(local)) = (self.shared.peer(node), self.shared.gate.roster().local()) else { return };
+        let (Some(peer), Some(local)) = (self.shared.peer(node), self.shared.gate.roster().local) else { return };
         let port = Some(self.shared.tcp_port.load(Ordering::Relaxed)).filter(|port| *port != 0);
         let session = port.and_then(|_| Session::new(self.conn.clone())).map(Arc::new);
         if let Err(refusal) = peer.called(&self.conn, process, session.as_ref()) {
@@ -221,17 +224,17 @@ impl Caller {
                 },
             }
         };
-        self.complain(&violation);
-        close::close(&self.conn, close::VIOLATION, &violation);
+        self.close_for_violation(&violation);
     }
 
-    /// One line about a connection that is being closed for what it sent.
-    fn complain(&self, reason: &str) {
+    /// Closes the connection for what it sent, and logs one line about that.
+    fn close_for_violation(&self, reason: &str) {
         self.shared.metrics.violations.inc();
         if let Some(held_back) = self.shared.log.allow(format!("violation {} {reason}", self.endpoint)) {
             let (endpoint, from) = (self.endpoint, &self.from);
             tracing::warn!(%endpoint, from, reason, held_back, "closing a peer connection that sent invalid data");
         }
+        close::close(&self.conn, close::VIOLATION, reason);
     }
 }
 
@@ -294,6 +297,6 @@ pub async fn deliver(shared: &Shared, peer: &Peer, channel: Channel, bytes: Vec<
         }
     }
     // Without an engine the node is stopping, and what still arrives is for nobody.
-    let _ = shared.delivery.frame((peer.node, channel), messages, size).await;
+    let _ = shared.delivery.frame(peer.node, channel, messages, size).await;
     Ok(())
 }

@@ -13,6 +13,9 @@ pub const SUPERSEDED: VarInt = VarInt::from_u32(3);
 /// Too many strangers, or too many handshakes, at once.
 pub const BUSY: VarInt = VarInt::from_u32(4);
 
+/// The reason that goes with [`BUSY`].
+pub const TOO_MANY_STRANGERS: &str = "too many nodes that are no members are connecting; try again";
+
 /// Closes, telling the other side.
 pub fn close(conn: &Connection, code: VarInt, reason: &str) {
     conn.close(code, reason.as_bytes());

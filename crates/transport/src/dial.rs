@@ -130,16 +130,18 @@ pub async fn say_hello(
 
 /// The task of one peer.
 pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskContext) -> TaskResult {
-    let mut backoff = Backoff::new(&peer);
+    // Jitter needs no secret; without randomness the peer's id spreads it well enough.
+    let mut random = SplitMix64::new(getrandom::u64().unwrap_or(peer.node.0));
+    let mut attempts = 0;
     while !context.cancel.is_cancelled() {
         let attempt = tokio::select! {
-            attempt = call(&shared, &peer, backoff.attempts) => attempt,
+            attempt = call(&shared, &peer, attempts) => attempt,
             () = overtaken(&peer) => continue,
             () = context.cancel.cancelled() => break,
         };
         match attempt {
             Ok(welcomed) => {
-                backoff.reset();
+                attempts = 0;
                 let reason = serve(&shared, &peer, welcomed, &context).await;
                 tracing::info!(peer = %peer.node, reason, "connection to peer ended");
             }
@@ -175,10 +177,11 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(backoff.next()) => {}
+            () = tokio::time::sleep(backoff(attempts, &mut random)) => {}
             () = peer.wake.notified() => {}
             () = context.cancel.cancelled() => {}
         }
+        attempts += 1;
     }
     Ok(())
 }
@@ -211,7 +214,7 @@ struct Welcomed {
 
 /// One attempt, up to the welcome.
 async fn call(shared: &Arc<Shared>, peer: &Peer, attempt: u32) -> Result<Welcomed, DialError> {
-    let local = shared.gate.roster().local().ok_or(DialError::Homeless)?;
+    let local = shared.gate.roster().local.ok_or(DialError::Homeless)?;
     let address = place_to_try(attempt, peer.address(), &shared.hints);
     let addr = endpoint_addr(peer.endpoint, &address.direct, address.relay_url.as_deref())?;
     let began = Instant::now();
@@ -266,10 +269,9 @@ async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, conte
                 }
                 break close::describe(&error);
             }
-            Some(ended) = writers.join_next() => break match ended {
-                Ok(reason) => reason,
-                Err(error) => format!("a stream writer failed: {error}"),
-            },
+            Some(ended) = writers.join_next() => {
+                break ended.unwrap_or_else(|error| format!("a stream writer failed: {error}"));
+            }
             _ = sample.tick() => peer.metrics.rtt_seconds.set(rtt(conn).map_or(f64::NAN, |rtt| rtt.as_secs_f64())),
             () = context.cancel.cancelled() => break "this node is stopping".to_owned(),
         }
@@ -306,31 +308,11 @@ fn start_writers(shared: &Arc<Shared>, peer: &Arc<Peer>, Welcomed { conn, offer,
     writers
 }
 
-/// How long to wait before the next attempt.
-struct Backoff {
-    random: SplitMix64,
-    attempts: u32,
-}
-
-impl Backoff {
-    fn new(peer: &Peer) -> Self {
-        let mut seed = [0; 8];
-        // Jitter needs no secret; without randomness the peer's id spreads it well enough.
-        let seed = getrandom::fill(&mut seed).map_or(peer.node.0, |()| u64::from_le_bytes(seed));
-        Backoff { random: SplitMix64::new(seed), attempts: 0 }
-    }
-
-    fn reset(&mut self) {
-        self.attempts = 0;
-    }
-
-    /// Doubles up to the maximum; between half of it and the whole.
-    fn next(&mut self) -> Duration {
-        let whole = (BACKOFF_MIN * 2u32.pow(self.attempts.min(10))).min(BACKOFF_MAX);
-        self.attempts += 1;
-        let micros = u64::try_from(whole.as_micros()).unwrap_or(u64::MAX);
-        Duration::from_micros(self.random.between(micros / 2, micros))
-    }
+/// The pause before the next attempt. It doubles up to the maximum; jitter takes off up to a half.
+fn backoff(attempts: u32, random: &mut SplitMix64) -> Duration {
+    let whole = (BACKOFF_MIN * 2u32.pow(attempts.min(10))).min(BACKOFF_MAX);
+    let micros = u64::try_from(whole.as_micros()).unwrap_or(u64::MAX);
+    Duration::from_micros(random.between(micros / 2, micros))
 }
 
 #[cfg(test)]

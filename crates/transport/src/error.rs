@@ -1,11 +1,11 @@
 //! What can go wrong, said so that a person knows what to do.
 
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use base::EndpointId;
+use itertools::Itertools;
 use wire::Refusal;
 
 /// Why a node's identity could not be had.
@@ -19,7 +19,6 @@ pub enum IdentityError {
         /// The key file.
         path: PathBuf,
         /// Why it failed.
-        #[source]
         source: io::Error,
     },
     /// The file is there and is not a key.
@@ -43,7 +42,7 @@ pub enum IdentityError {
     },
     /// No randomness for a new key.
     #[error("cannot get random bytes for a new identity key: {0}")]
-    Randomness(String),
+    Randomness(getrandom::Error),
 }
 
 /// Why the transport could not start.
@@ -58,7 +57,6 @@ pub enum TransportError {
         /// The address asked for.
         address: SocketAddr,
         /// Why not.
-        #[source]
         source: io::Error,
     },
     /// iroh refused to start.
@@ -99,7 +97,7 @@ pub enum JoinError {
         refusal: Refusal,
     },
     /// Nobody could be asked, or nobody could decide.
-    #[error("none of the nodes in the join token accepted this node: {}", Tried(.0))]
+    #[error("none of the nodes in the join token accepted this node: {}", .0.iter().join("; "))]
     Unreachable(Vec<SeedFailure>),
     /// The token names nobody.
     #[error("the join token names no node to connect to; create a new one with `muster token create`")]
@@ -107,24 +105,11 @@ pub enum JoinError {
 }
 
 /// One seed that was tried in vain.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}: {reason}", addresses.join(", "))]
 pub struct SeedFailure {
-    /// Whom the token names.
-    pub endpoint: EndpointId,
     /// Where it was looked for.
     pub addresses: Vec<String>,
     /// What happened.
     pub reason: String,
-}
-
-struct Tried<'a>(&'a [SeedFailure]);
-
-impl fmt::Display for Tried<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, seed) in self.0.iter().enumerate() {
-            let separator = if at == 0 { "" } else { "; " };
-            write!(f, "{separator}{}: {}", seed.addresses.join(", "), seed.reason)?;
-        }
-        Ok(())
-    }
 }

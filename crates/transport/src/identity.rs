@@ -16,16 +16,11 @@ use crate::error::IdentityError;
 const KEY_BYTES: usize = 32;
 
 /// Who this node is on the network.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Identity {
+    #[debug(skip)]
     secret: [u8; KEY_BYTES],
     endpoint: EndpointId,
-}
-
-impl std::fmt::Debug for Identity {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").field("endpoint", &self.endpoint).finish_non_exhaustive()
-    }
 }
 
 impl Identity {
@@ -34,15 +29,12 @@ impl Identity {
     /// # Errors
     /// If the file cannot be read or made, is damaged, or is readable by others. A damaged key is never replaced.
     pub fn load_or_create(path: &Path) -> Result<Identity, IdentityError> {
-        match File::open(path) {
-            Ok(file) => Self::read(file, path),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Self::create(path)?;
-                let file = File::open(path).map_err(failed("open", path))?;
-                Self::read(file, path)
-            }
-            Err(source) => Err(failed("open", path)(source)),
+        let mut file = File::open(path);
+        if file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            Self::create(path)?;
+            file = File::open(path);
         }
+        Self::read(file.map_err(failed("open", path))?, path)
     }
 
     /// An identity from secret bytes that are kept elsewhere.
@@ -84,11 +76,10 @@ impl Identity {
 
     fn create(path: &Path) -> Result<(), IdentityError> {
         let mut secret = [0; KEY_BYTES];
-        getrandom::fill(&mut secret).map_err(|error| IdentityError::Randomness(error.to_string()))?;
-        let mut suffix = [0; 8];
-        getrandom::fill(&mut suffix).map_err(|error| IdentityError::Randomness(error.to_string()))?;
+        getrandom::fill(&mut secret).map_err(IdentityError::Randomness)?;
+        let suffix = getrandom::u64().map_err(IdentityError::Randomness)?;
         let mut name = path.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".{:016x}.new", u64::from_le_bytes(suffix)));
+        name.push(format!(".{suffix:016x}.new"));
         let fresh = path.with_file_name(name);
         let written = write_synced(&fresh, &secret).map_err(failed("write", &fresh));
         // A link fails if the name is taken: whoever came first wins, and its key is read back.

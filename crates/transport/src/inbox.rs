@@ -89,12 +89,10 @@ impl Inbox {
     pub fn try_recv(&mut self) -> Option<Incoming> {
         runtime::take_ready(&mut self.queue).map(|(incoming, _)| incoming)
     }
-}
 
-#[allow(clippy::len_without_is_empty, reason = "a number for those who watch")]
-impl Inbox {
     /// How much waits.
     #[must_use]
+    #[allow(clippy::len_without_is_empty, reason = "a number for those who watch")]
     pub fn len(&self) -> usize {
         self.queue.len()
     }
@@ -181,7 +179,8 @@ impl Delivery {
     /// Hands over the messages of a frame of so many bytes, once there is room. If this is cancelled, no engine has any.
     pub async fn frame(
         &self,
-        (from, channel): (NodeId, Channel),
+        from: NodeId,
+        channel: Channel,
         messages: Vec<PeerMessage>,
         bytes: usize,
     ) -> Result<(), InboxGone> {
@@ -227,7 +226,7 @@ mod tests {
         let mut second = delivery.add_engines(1, Box::new(to_both)).remove(0);
         let frame = || {
             let messages = vec![PeerMessage::Gossip(wire::Gossip::default())];
-            delivery.frame((NodeId(2), Channel::Bulk), messages, INBOX_BYTES_MAX)
+            delivery.frame(NodeId(2), Channel::Bulk, messages, INBOX_BYTES_MAX)
         };
         frame().await.expect("room");
         assert!(first.bulk.try_recv().is_some());

@@ -35,7 +35,7 @@ pub async fn join(shared: Arc<Shared>, seeds: Vec<TokenSeed>, request: JoinReque
         };
         tracing::warn!(endpoint = %seed.endpoint, addresses = seed.direct.join(", "), reason, "a node from the \
              join token did not accept this node");
-        failures.push(SeedFailure { endpoint: seed.endpoint, addresses: seed.direct, reason });
+        failures.push(SeedFailure { addresses: seed.direct, reason });
     }
     Err(JoinError::Unreachable(failures))
 }
@@ -51,8 +51,7 @@ async fn ask(shared: &Shared, seed: &TokenSeed, hello: &Hello) -> Result<JoinAcc
         HelloAck::Refused(refusal) => Err(DialError::Refused(refusal)),
         HelloAck::Welcome { .. } => Err(DialError::Refused(Refusal::new(
             ErrorCode::Internal,
-            "it answered a joining node as if it were a \
-                 member",
+            "it answered a joining node as if it were a member",
         ))),
     }
 }

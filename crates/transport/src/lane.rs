@@ -5,7 +5,6 @@
 //! heartbeat.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -59,19 +58,17 @@ fn take(counter: &AtomicUsize, n: usize, max: usize) -> bool {
 /// The queues of one channel of one peer.
 #[derive(Debug)]
 pub struct Lanes {
-    lanes: Vec<Arc<Lane>>,
-    budget: Arc<Budget>,
-    urgent_budget: Arc<Budget>,
+    lanes: Vec<Lane>,
+    frame_bytes_aim: usize,
+    budget: Budget,
+    urgent_budget: Budget,
 }
 
 /// The queue of one stream.
-#[derive(Debug)]
-pub struct Lane {
+#[derive(Debug, Default)]
+struct Lane {
     queues: Mutex<Queues>,
     ready: Notify,
-    frame_bytes_aim: usize,
-    budget: Arc<Budget>,
-    urgent_budget: Arc<Budget>,
 }
 
 #[derive(Debug, Default)]
@@ -104,21 +101,9 @@ impl Lanes {
             Channel::Control => (1, PEER_CONTROL_QUEUE_BYTES_MAX, CONTROL_FRAME_BYTES_AIM),
             Channel::Bulk => (PEER_BULK_STREAMS, PEER_BULK_QUEUE_BYTES_MAX, FRAME_BYTES_AIM),
         };
-        let budget = || Arc::new(Budget { bytes: AtomicUsize::new(0), messages: AtomicUsize::new(0), bytes_max });
-        let (budget, urgent_budget) = (budget(), budget());
-        let lane = || Lane {
-            queues: Mutex::default(),
-            ready: Notify::new(),
-            frame_bytes_aim,
-            budget: budget.clone(),
-            urgent_budget: urgent_budget.clone(),
-        };
-        Lanes { lanes: (0..count).map(|_| Arc::new(lane())).collect(), budget, urgent_budget }
-    }
-
-    /// The lanes, each for one writer.
-    pub fn lanes(&self) -> &[Arc<Lane>] {
-        &self.lanes
+        let budget = || Budget { bytes: AtomicUsize::new(0), messages: AtomicUsize::new(0), bytes_max };
+        let lanes = (0..count).map(|_| Lane::default()).collect();
+        Lanes { lanes, frame_bytes_aim, budget: budget(), urgent_budget: budget() }
     }
 
     /// Queues what fits and returns how many messages did not. After the first one of a lane that does not fit, no
@@ -131,12 +116,17 @@ impl Lanes {
         for message in messages {
             let (at, urgent) = (self.lane_of(&message), message.is_urgent());
             let full = &mut full[at][usize::from(urgent)];
-            if *full || !self.lanes[at].push(message, urgent, now) {
+            let bytes = approximate_bytes(&message);
+            let budget = if urgent { &self.urgent_budget } else { &self.budget };
+            if *full || !budget.take(bytes) {
                 *full = true;
                 dropped += 1;
-            } else {
-                touched[at] = true;
+                continue;
             }
+            let mut queues = self.lanes[at].queues.lock();
+            let queue = if urgent { &mut queues.urgent } else { &mut queues.rest };
+            queue.push_back(Queued { message, bytes, at: now });
+            touched[at] = true;
         }
         self.lanes.iter().zip(touched).filter(|(_, touched)| *touched).for_each(|(lane, _)| lane.ready.notify_one());
         dropped
@@ -161,12 +151,12 @@ impl Lanes {
     /// Throws away what waited too long for a connection; returns how many messages.
     pub fn drop_stale(&self) -> usize {
         let now = Instant::now();
-        self.lanes.iter().map(|lane| lane.retain(|queued| now.duration_since(queued.at) < STALE)).sum()
+        self.retain(|queued| now.duration_since(queued.at) < STALE)
     }
 
     /// Throws away everything; returns how many messages.
     pub fn clear(&self) -> usize {
-        self.lanes.iter().map(|lane| lane.retain(|_| false)).sum()
+        self.retain(|_| false)
     }
 
     /// Messages waiting.
@@ -178,37 +168,20 @@ impl Lanes {
     pub fn bytes(&self) -> usize {
         [&self.budget, &self.urgent_budget].map(|budget| budget.bytes.load(Ordering::Relaxed)).iter().sum()
     }
-}
 
-impl Lane {
-    fn push(&self, message: PeerMessage, urgent: bool, at: Instant) -> bool {
-        let bytes = approximate_bytes(&message);
-        let budget = if urgent { &self.urgent_budget } else { &self.budget };
-        let fits = budget.take(bytes);
-        if fits {
-            let mut queues = self.queues.lock();
-            let queue = if urgent { &mut queues.urgent } else { &mut queues.rest };
-            queue.push_back(Queued { message, bytes, at });
-        }
-        fits
-    }
-
-    /// The messages of the next frame, once there are any. For one caller at a time; safe to cancel.
-    pub async fn next(&self) -> Frame {
+    /// The messages of a lane's next frame, once there are any. For one caller per lane; safe to cancel.
+    pub async fn next(&self, lane: usize) -> Frame {
         loop {
-            if let Some(frame) = self.take_frame() {
+            if let Some(frame) = self.take_frame(lane) {
                 return frame;
             }
-            self.ready.notified().await;
+            self.lanes[lane].ready.notified().await;
         }
     }
 
-    fn take_frame(&self) -> Option<Frame> {
-        let mut queues = self.queues.lock();
-        let (queue, budget) = match queues.urgent.is_empty() {
-            false => (&mut queues.urgent, &self.urgent_budget),
-            true => (&mut queues.rest, &self.budget),
-        };
+    fn take_frame(&self, lane: usize) -> Option<Frame> {
+        let Queues { urgent, rest } = &mut *self.lanes[lane].queues.lock();
+        let (queue, budget) = if urgent.is_empty() { (rest, &self.budget) } else { (urgent, &self.urgent_budget) };
         let oldest = queue.front()?.at;
         let (mut messages, mut bytes) = (Vec::new(), 0);
         while bytes < self.frame_bytes_aim && messages.len() < FRAME_MESSAGES_MAX {
@@ -225,26 +198,21 @@ impl Lane {
         Some(Frame { messages, oldest })
     }
 
+    /// Returns how many messages were thrown away.
     fn retain(&self, keep: impl Fn(&Queued) -> bool) -> usize {
-        let mut queues = self.queues.lock();
-        let Queues { urgent, rest } = &mut *queues;
-        retain(urgent, &self.urgent_budget, &keep) + retain(rest, &self.budget, &keep)
-    }
-}
-
-/// Keeps some; returns how many went.
-fn retain(queue: &mut VecDeque<Queued>, budget: &Budget, keep: impl Fn(&Queued) -> bool) -> usize {
-    let (mut messages, mut bytes) = (0, 0);
-    queue.retain(|queued| {
-        let keep = keep(queued);
-        if !keep {
-            messages += 1;
-            bytes += queued.bytes;
+        let mut dropped = 0;
+        for lane in &self.lanes {
+            let Queues { urgent, rest } = &mut *lane.queues.lock();
+            for (queue, budget) in [(urgent, &self.urgent_budget), (rest, &self.budget)] {
+                for queued in queue.iter().filter(|queued| !keep(queued)) {
+                    budget.give_back(1, queued.bytes);
+                    dropped += 1;
+                }
+                queue.retain(&keep);
+            }
         }
-        keep
-    });
-    budget.give_back(messages, bytes);
-    messages
+        dropped
+    }
 }
 
 /// What a message takes in memory and on the wire, to within a few dozen bytes per entry.
@@ -305,7 +273,7 @@ mod tests {
     fn the_number_of_messages_is_bounded_and_room_comes_back() {
         let lanes = Lanes::new(Channel::Control);
         assert_eq!(lanes.push((0..PEER_QUEUE_MAX as u64 + 5).map(|id| reply(id, 1)).collect()), 5);
-        let first = lanes.lanes()[0].take_frame().unwrap();
+        let first = lanes.take_frame(0).unwrap();
         assert_eq!(first.messages.len(), FRAME_MESSAGES_MAX);
         assert_eq!(lanes.push((0..2_000).map(|id| reply(id, 1)).collect()), 2_000 - FRAME_MESSAGES_MAX);
         assert_eq!(lanes.clear(), PEER_QUEUE_MAX);
@@ -325,8 +293,8 @@ mod tests {
         let lanes = Lanes::new(Channel::Bulk);
         lanes.push((0..1_000).map(|n| chunk(n % 7, n)).collect());
         let mut seen = std::collections::BTreeMap::new();
-        for (at, lane) in lanes.lanes().iter().enumerate() {
-            for message in lane.take_frame().into_iter().flat_map(|frame| frame.messages) {
+        for at in 0..PEER_BULK_STREAMS {
+            for message in lanes.take_frame(at).into_iter().flat_map(|frame| frame.messages) {
                 let PeerMessage::CheckpointChunk(chunk) = message else { panic!("{message:?}") };
                 let (last_lane, last) = seen.insert(chunk.group, (at, chunk.offset)).unwrap_or((at, 0));
                 assert!(last_lane == at && last <= chunk.offset, "group {} moved or was reordered", chunk.group);
@@ -341,9 +309,9 @@ mod tests {
         let lanes = Lanes::new(Channel::Control);
         let heartbeat = || PeerMessage::Gossip(wire::Gossip::default());
         assert_eq!(lanes.push((0..5_000).map(|id| reply(id, 10_000)).chain([heartbeat()]).collect()), 3_339);
-        let first = lanes.lanes()[0].take_frame().unwrap();
+        let first = lanes.take_frame(0).unwrap();
         assert_eq!(first.messages, [heartbeat()]);
-        let second = lanes.lanes()[0].take_frame().unwrap();
+        let second = lanes.take_frame(0).unwrap();
         assert_eq!(second.messages.len(), 13, "a frame that the next heartbeat waits for is small");
         assert!(second.oldest <= first.oldest);
         lanes.clear();
@@ -354,7 +322,7 @@ mod tests {
     fn frames_are_merged_up_to_their_aim_and_a_giant_goes_alone() {
         let lanes = Lanes::new(Channel::Control);
         lanes.push(vec![reply(1, 1_000), reply(2, 5 << 20), reply(3, 75 << 10), reply(4, 75 << 10), reply(5, 1)]);
-        let sizes = std::iter::from_fn(|| Some(lanes.lanes()[0].take_frame()?.messages.len()));
+        let sizes = std::iter::from_fn(|| Some(lanes.take_frame(0)?.messages.len()));
         let sizes: Vec<usize> = sizes.collect();
         assert_eq!(sizes, [1, 1, 2, 1]);
     }

@@ -21,7 +21,7 @@
 //! queueing of bulk frames happen on the node's I/O threads, and so does TCP but for accepting; what is left of bulk on
 //! the QUIC thread is cut into packets one at a time, and the control stream's data goes into the next one.
 //!
-//! **Nothing waits for a peer.** [`PeerLink::send`] puts messages into a bounded queue per peer and channel and
+//! **Nothing waits for a peer.** [`Transport::send`] puts messages into a bounded queue per peer and channel and
 //! returns; what does not fit is dropped and counted, because Raft sends again. Messages to one peer and channel
 //! arrive in the order of sending per Raft group, or not at all.
 //!
@@ -37,7 +37,6 @@ mod inbox;
 mod join;
 mod lane;
 pub mod limits;
-mod link;
 mod metrics;
 mod outgoing;
 mod peer;
@@ -50,14 +49,13 @@ mod transport;
 pub use error::{IdentityError, JoinError, SeedFailure, TransportError};
 pub use identity::Identity;
 pub use inbox::{Inbox, Incoming, Split};
-pub use link::PeerLink;
 #[doc(hidden)]
 pub use metrics::register_metrics;
 pub use peer::PeerStatus;
 pub use roster::{Departed, Local, Members};
 pub use streams::PeerStream;
 pub use tcp::NoTcp;
-pub use transport::{Inboxes, RefusalRecord, Transport, TransportConfig, check_relay};
+pub use transport::{Inboxes, Transport, TransportConfig, check_relay};
 
 /// The application protocol in TLS's ALPN. Versions are told apart in the hello, where a refusal can carry a reason.
 pub const ALPN: &[u8] = b"muster/peer";

@@ -60,6 +60,7 @@ impl ChannelMetrics {
     fn new(registry: &Registry, peer: &str, channel: &str) -> Self {
         let labels: &[(&str, &str)] = &[("peer", peer), ("channel", channel)];
         let counter = |name, help| registry.counter(name, help, labels);
+        let gauge = |name, help| registry.gauge(name, help, labels);
         ChannelMetrics {
             frames_out: counter("muster_peer_frames_sent_total", "Frames sent to another node."),
             bytes_out: counter("muster_peer_bytes_sent_total", "Bytes sent to another node."),
@@ -69,11 +70,7 @@ impl ChannelMetrics {
                 "muster_peer_messages_dropped_total",
                 "Messages to another node that were dropped before they were sent.",
             ),
-            queued: registry.gauge(
-                "muster_peer_messages_queued",
-                "Messages that wait to be sent to another node.",
-                labels,
-            ),
+            queued: gauge("muster_peer_messages_queued", "Messages that wait to be sent to another node."),
             delay: registry.histogram(
                 "muster_peer_send_delay_seconds",
                 "Time that the oldest message of a frame waited before it was sent to another node.",
@@ -92,40 +89,31 @@ impl PeerMetrics {
     pub fn new(registry: &Registry, node: NodeId) -> Self {
         let peer = node.to_string();
         let labels: &[(&str, &str)] = &[("peer", &peer)];
+        let counter = |name, help| registry.counter(name, help, labels);
+        let gauge = |name, help| registry.gauge(name, help, labels);
         PeerMetrics {
             control: ChannelMetrics::new(registry, &peer, "control"),
             bulk: ChannelMetrics::new(registry, &peer, "bulk"),
-            connects: registry.counter(
-                "muster_peer_connects_total",
-                "Connections established with another node.",
-                labels,
-            ),
-            rtt_seconds: registry.gauge("muster_peer_rtt_seconds", "Round-trip time to another node.", labels),
-            connected: registry.gauge(
-                "muster_peer_connected",
-                "1 while there is a connection to another node.",
-                labels,
-            ),
+            connects: counter("muster_peer_connects_total", "Connections established with another node."),
+            rtt_seconds: gauge("muster_peer_rtt_seconds", "Round-trip time to another node."),
+            connected: gauge("muster_peer_connected", "1 while there is a connection to another node."),
             heartbeat_gap: registry.histogram(
                 "muster_peer_heartbeat_gap_seconds",
                 "Time between two heartbeats sent from this node to another.",
                 labels,
                 HEARTBEAT_GAP_BUCKETS_S,
             ),
-            tcp_connections: registry.gauge(
+            tcp_connections: gauge(
                 "muster_peer_tcp_connections",
                 "TCP connections that carry bulk data to another node: 4, or fewer while QUIC takes their place.",
-                labels,
             ),
-            tcp_bytes_out: registry.counter(
+            tcp_bytes_out: counter(
                 "muster_peer_tcp_bytes_sent_total",
                 "Bytes of bulk data sent to another node over TCP.",
-                labels,
             ),
-            tcp_fallbacks: registry.counter(
+            tcp_fallbacks: counter(
                 "muster_peer_tcp_fallbacks_total",
                 "TCP connections to another node that broke or went silent, so that QUIC took over.",
-                labels,
             ),
         }
     }

@@ -43,7 +43,7 @@ impl Outgoing {
 /// The next frame of a lane, once there is one. Safe to cancel.
 pub async fn next_frame(peer: &Peer, channel: Channel, lane: usize) -> Outgoing {
     loop {
-        let Frame { messages, oldest } = peer.lanes(channel).lanes()[lane].next().await;
+        let Frame { messages, oldest } = peer.lanes(channel).next(lane).await;
         let heartbeat = messages.iter().any(|message| matches!(message, PeerMessage::Gossip(_)));
         let (body, messages) = (Body(PeerFrame::encode_parts(&messages)), messages.len() as u64);
         let bytes = body.len();

@@ -28,14 +28,10 @@ const HANG_UP_INTERVAL: Duration = Duration::from_secs(10);
 pub struct PeerStatus {
     /// The member.
     pub node: NodeId,
-    /// Its key.
-    pub endpoint: EndpointId,
     /// Where it is looked for.
     pub addresses: Vec<String>,
     /// Since when messages reach it; None while they do not.
     pub connected_since: Option<Wall>,
-    /// Its process, as it last said; None before the first connection.
-    pub incarnation: Option<Incarnation>,
     /// Round trip of the connection, smoothed; None without one.
     pub rtt: Option<Duration>,
     /// Connections made to it so far.
@@ -63,7 +59,7 @@ pub struct Peer {
     link: Mutex<Link>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Link {
     address: NodeAddress,
     /// The connection that this node dialled and sends on.
@@ -75,8 +71,8 @@ struct Link {
     /// Whether each bulk lane of `outgoing` has a TCP connection, or why not; None until that is known.
     tcp: [Option<Result<(), NoTcp>>; PEER_BULK_STREAMS],
     connected_since: Option<Wall>,
-    /// When the last connection was lost; at first when the peer was made.
-    lost_at: Instant,
+    /// When the last connection was lost; at first when the peer was made. None while there is one.
+    lost_at: Option<Instant>,
     /// The process that answered last when the peer was called.
     process: Option<Process>,
     /// Which processes may speak for the peer.
@@ -107,19 +103,7 @@ impl Link {
 
 impl Peer {
     pub fn new(node: NodeId, endpoint: EndpointId, address: NodeAddress, registry: &Registry) -> Self {
-        let link = Link {
-            address,
-            outgoing: None,
-            incoming: None,
-            session: Weak::new(),
-            tcp: Default::default(),
-            connected_since: None,
-            lost_at: Instant::now(),
-            process: None,
-            known: Known::default(),
-            last_error: None,
-            last_hang_up: None,
-        };
+        let link = Link { address, lost_at: Some(Instant::now()), ..Link::default() };
         Peer {
             node,
             endpoint,
@@ -145,12 +129,8 @@ impl Peer {
 
     /// Queues what fits; counts the rest.
     pub fn send(&self, channel: Channel, messages: Vec<PeerMessage>) {
-        let hopeless = {
-            let link = self.link.lock();
-            link.outgoing.is_none() && link.lost_at.elapsed() > QUEUE_WITHOUT_CONNECTION
-        };
-        let count = messages.len();
-        let dropped = if hopeless { count } else { self.lanes(channel).push(messages) };
+        let hopeless = self.link.lock().lost_at.is_some_and(|at| at.elapsed() > QUEUE_WITHOUT_CONNECTION);
+        let dropped = if hopeless { messages.len() } else { self.lanes(channel).push(messages) };
         self.metrics.channel(channel).dropped.add(dropped as u64);
     }
 
@@ -174,6 +154,7 @@ impl Peer {
         self.drop_stale();
         let mut link = self.link.lock();
         link.outgoing = Some(conn.clone());
+        link.lost_at = None;
         link.connected_since = Some(Clock.now().wall);
         link.process = Some(process);
         self.metrics.connects.inc();
@@ -185,7 +166,7 @@ impl Peer {
         let mut link = self.link.lock();
         link.outgoing = None;
         link.connected_since = None;
-        link.lost_at = Instant::now();
+        link.lost_at = Some(Instant::now());
         link.forget_who_is_gone();
         link.last_error = Some(reason.to_owned());
         link.tcp = Default::default();
@@ -327,10 +308,8 @@ impl Peer {
         let link = self.link.lock();
         PeerStatus {
             node: self.node,
-            endpoint: self.endpoint,
             addresses: link.address.direct.clone(),
             connected_since: link.connected_since,
-            incarnation: link.process.map(|process| process.incarnation),
             rtt: link.outgoing.as_ref().and_then(rtt),
             connects: self.metrics.connects.get(),
             dropped: self.metrics.channel(Channel::Control).dropped.get()

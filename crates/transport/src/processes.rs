@@ -66,19 +66,13 @@ impl Known {
         if let Some(latest) = self.latest
             && process.incarnation < latest.incarnation
         {
-            return Err(refusal(
-                latest,
-                "a later process of this node was connected: the data here may be an older \
-                 copy",
-            ));
+            let why = "a later process of this node was connected: the data here may be an older copy";
+            return Err(refusal(latest, why));
         }
         let same = self.latest.filter(|latest| latest.incarnation == process.incarnation);
         if let Some(latest) = same.filter(|latest| latest.works_elsewhere(process)) {
-            return Err(refusal(
-                latest,
-                "a process of this node with another data directory was connected: one of \
-                 the two is a copy",
-            ));
+            let why = "a process of this node with another data directory was connected: one of the two is a copy";
+            return Err(refusal(latest, why));
         }
         if let Some(present) = present.into_iter().flatten().find(|present| present.works_elsewhere(process)) {
             return Err(refusal(present, "another process of this node, with another data directory, is connected"));

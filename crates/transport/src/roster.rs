@@ -51,12 +51,12 @@ impl Local {
 /// What is known of members and of this node.
 #[derive(Debug, Default)]
 pub struct Roster {
-    local: Option<Local>,
+    pub local: Option<Local>,
     members: Arc<Members>,
     /// Former members; only the reason in a refusal depends on it.
     departed: Arc<Departed>,
     /// The active cluster version, as this node has applied it: who cannot work at it is not heard.
-    cluster_version: ClusterVersion,
+    pub cluster_version: ClusterVersion,
 }
 
 /// What becomes of a hello.
@@ -71,28 +71,12 @@ pub enum Verdict {
 }
 
 impl Roster {
-    pub fn local(&self) -> Option<Local> {
-        self.local
-    }
-
-    pub fn set_local(&mut self, local: Local) {
-        self.local = Some(local);
-    }
-
     pub fn is_member(&self, endpoint: &EndpointId) -> bool {
         self.members.contains_key(endpoint)
     }
 
     pub fn set_members(&mut self, members: Arc<Members>, departed: Arc<Departed>) {
         (self.members, self.departed) = (members, departed);
-    }
-
-    pub fn cluster_version(&self) -> ClusterVersion {
-        self.cluster_version
-    }
-
-    pub fn set_cluster_version(&mut self, active: ClusterVersion) {
-        self.cluster_version = active;
     }
 
     /// Judges a hello that came from `endpoint`, whose key the connection has proven.
@@ -110,31 +94,24 @@ impl Roster {
                 "this node is starting, or is not a member of a cluster yet; try again, or use another node".to_owned();
             return refused(ErrorCode::FailedPrecondition, reason);
         };
-        let misfit = hello.versions.objection(self.cluster_version);
-        match hello.purpose {
+        let verdict = match hello.purpose {
             HelloPurpose::Join(request) if request.cluster != local.cluster => {
                 let reason = format!(
                     "the join token is for cluster {}, but this node belongs to cluster {}; create a token here",
                     request.cluster, local.cluster
                 );
-                refused(ErrorCode::PermissionDenied, reason)
+                return refused(ErrorCode::PermissionDenied, reason);
             }
-            HelloPurpose::Join(request) => match misfit {
-                None => Verdict::Join(request),
-                Some(reason) => self.outdated(reason),
-            },
+            HelloPurpose::Join(request) => Verdict::Join(request),
             HelloPurpose::Member { cluster, cluster_incarnation, node, incarnation, recovery, home } => {
                 let objection = self.objection(local, endpoint, (cluster, cluster_incarnation, recovery), node);
-                match (objection, misfit) {
-                    (Some((code, reason)), _) => refused(code, reason),
-                    (None, Some(reason)) => self.outdated(reason),
-                    (None, None) => Verdict::Member { node, process: Process { incarnation, home } },
+                if let Some((code, reason)) = objection {
+                    return refused(code, reason);
                 }
+                Verdict::Member { node, process: Process { incarnation, home } }
             }
-        }
-    }
-
-    fn outdated(&self, reason: String) -> Verdict {
+        };
+        let Some(reason) = hello.versions.objection(self.cluster_version) else { return verdict };
         let active = Some(self.cluster_version);
         Verdict::Refused(Refusal { active, ..Refusal::new(ErrorCode::UnsupportedVersion, reason) })
     }
@@ -147,9 +124,9 @@ impl Roster {
         (cluster, incarnation, recovery): (ClusterId, Incarnation, Option<RecoveryId>),
         node: NodeId,
     ) -> Option<(ErrorCode, String)> {
+        let denied = |reason| Some((ErrorCode::PermissionDenied, reason));
         if cluster != local.cluster {
-            let reason = format!("it belongs to cluster {cluster}, and this node to cluster {}", local.cluster);
-            return Some((ErrorCode::PermissionDenied, reason));
+            return denied(format!("it belongs to cluster {cluster}, and this node to cluster {}", local.cluster));
         }
         if incarnation < local.cluster_incarnation {
             let reason = format!(
@@ -160,31 +137,26 @@ impl Roster {
             return Some((ErrorCode::StaleEpoch, reason));
         }
         if incarnation > local.cluster_incarnation {
-            let reason = format!(
+            return denied(format!(
                 "it has incarnation {incarnation} of the cluster, which was recovered without this node; this node \
                  still has incarnation {}",
                 local.cluster_incarnation
-            );
-            return Some((ErrorCode::PermissionDenied, reason));
+            ));
         }
         // Whoever does not say joined with a release that did not know of it.
         if let (Some(theirs), Some(mine)) = (recovery, local.recovery)
             && theirs != mine
         {
-            let reason = format!(
+            return denied(format!(
                 "two nodes were recovered separately and became two clusters with the same id, both of incarnation \
                  {incarnation}: the other node belongs to recovery {theirs}, this node to recovery {mine}. Keep \
                  one of the two clusters; delete the data directories of all nodes of the other one, and let them \
                  join with a new token"
-            );
-            return Some((ErrorCode::PermissionDenied, reason));
+            ));
         }
         match self.members.get(&endpoint) {
             Some((known, _)) if *known == node => None,
-            Some((known, _)) => {
-                let reason = format!("it claims to be node {node}, but has the key of node {known}");
-                Some((ErrorCode::PermissionDenied, reason))
-            }
+            Some((known, _)) => denied(format!("it claims to be node {node}, but has the key of node {known}")),
             None if self.departed.contains(&(endpoint, node)) => {
                 let reason =
                     format!("node {node} was removed from the cluster; to return, it must join with a new token");
@@ -194,7 +166,10 @@ impl Roster {
                 ErrorCode::FailedPrecondition,
                 format!("node {node} is not in the list of members yet; the refusing node is starting or catching up"),
             )),
-            None => Some((ErrorCode::PermissionDenied, self.why_unknown(endpoint, node))),
+            None if self.members.values().any(|(known, _)| *known == node) => {
+                denied(format!("node {node} is a member under another key; was its identity file replaced?"))
+            }
+            None => denied(format!("endpoint {endpoint} is not a member of this cluster; join it with a token first")),
         }
     }
 
@@ -202,15 +177,6 @@ impl Roster {
     fn may_have_joined_later(&self, node: NodeId) -> bool {
         let members = self.members.values().map(|(known, _)| *known);
         members.chain(self.departed.iter().map(|(_, known)| *known)).all(|known| known < node)
-    }
-
-    fn why_unknown(&self, endpoint: EndpointId, node: NodeId) -> String {
-        let taken = self.members.values().any(|(known, _)| *known == node);
-        if taken {
-            format!("node {node} is a member under another key; was its identity file replaced?")
-        } else {
-            format!("endpoint {endpoint} is not a member of this cluster; join it with a token first")
-        }
     }
 }
 
@@ -228,8 +194,7 @@ mod tests {
     const RECOVERY: RecoveryId = RecoveryId([3; 16]);
 
     fn roster() -> Roster {
-        let mut roster = Roster::default();
-        roster.set_local(Local {
+        let local = Some(Local {
             cluster: CLUSTER,
             cluster_incarnation: Incarnation(4),
             recovery: Some(RECOVERY),
@@ -239,8 +204,7 @@ mod tests {
             versions: VersionRange::BINARY,
         });
         let members = Arc::new(BTreeMap::from([(FRIEND, (NodeId(2), NodeAddress::default()))]));
-        roster.set_members(members, Arc::default());
-        roster
+        Roster { local, members, ..Roster::default() }
     }
 
     fn member(cluster: ClusterId, cluster_incarnation: u64, node: u64) -> Hello {
@@ -332,8 +296,8 @@ mod tests {
         let mut roster = roster();
         let silent = || of_recovery(CLUSTER, 4, 2, None);
         assert!(matches!(roster.judge(FRIEND, silent()), Verdict::Member { .. }));
-        let local = roster.local().expect("it was set");
-        roster.set_local(Local { recovery: None, ..local });
+        let local = roster.local.expect("it was set");
+        roster.local = Some(Local { recovery: None, ..local });
         assert!(matches!(roster.judge(FRIEND, silent()), Verdict::Member { .. }));
         assert!(matches!(roster.judge(FRIEND, member(CLUSTER, 4, 2)), Verdict::Member { .. }));
     }
@@ -341,7 +305,7 @@ mod tests {
     #[test]
     fn who_cannot_work_at_the_active_version_is_told_what_to_do() {
         let mut roster = roster();
-        roster.set_cluster_version(ClusterVersion(2));
+        roster.cluster_version = ClusterVersion(2);
         for (from, hello) in [(FRIEND, member(CLUSTER, 4, 2)), (STRANGER, join(CLUSTER))] {
             check_refused(&roster, from, hello, ErrorCode::UnsupportedVersion, "can 1: upgrade muster there");
         }

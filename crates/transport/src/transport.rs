@@ -1,32 +1,29 @@
 //! The transport itself: binding, members, sending, status.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use base::{ClusterVersion, EndpointId, ErrorCode, Incarnation, NodeId, Wall};
+use base::{ClusterVersion, EndpointId, Incarnation, NodeId};
 use iroh::endpoint::{
     AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig, Side, VarInt,
     presets,
 };
 use iroh::{Endpoint, RelayMode, RelayUrl};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use runtime::{
-    Clock, IoThreads, LogLimiter, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec,
-};
+use runtime::{IoThreads, LogLimiter, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use url::Url;
-use wire::{Channel, JoinAccepted, JoinRequest, PeerMessage, Refusal, TokenSeed};
+use wire::{Channel, JoinAccepted, JoinRequest, PeerMessage, TokenSeed};
 
 use crate::error::{JoinError, TransportError};
 use crate::inbox::{Delivery, Inbox, Split};
 use crate::limits::{HANDSHAKES_MAX, STRANGERS_MAX};
-use crate::link::PeerLink;
 use crate::metrics::NodeMetrics;
 use crate::peer::{Peer, PeerStatus};
 use crate::roster::{Departed, Local, Members, Roster};
@@ -50,8 +47,6 @@ const INITIAL_RTT: Duration = Duration::from_millis(100);
 const STRANGER_RECEIVE_WINDOW: VarInt = VarInt::from_u32(128 << 10);
 /// How long closing may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Refusals remembered for `refusals()`.
-const REFUSALS_MAX: usize = 32;
 
 /// How to start.
 #[derive(Clone, Debug)]
@@ -76,19 +71,6 @@ pub struct Inboxes {
     pub control: Inbox,
     /// Bulk messages. Left unread, it makes peers wait and in the end drop what they would send.
     pub bulk: Inbox,
-}
-
-/// A hello that was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusalRecord {
-    /// When.
-    pub at: Wall,
-    /// Who called.
-    pub endpoint: EndpointId,
-    /// From where.
-    pub from: String,
-    /// Why not.
-    pub refusal: Refusal,
 }
 
 /// A node's connections to the other members. Clones are handles to the same transport.
@@ -122,13 +104,12 @@ pub struct Shared {
     supervisor: Supervisor,
     registry: Registry,
     peers: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
-    refusals: Mutex<VecDeque<RefusalRecord>>,
 }
 
 /// Who is let in. Apart from the rest because iroh keeps it, and must not keep its own endpoint alive.
 #[derive(Debug)]
 pub struct Gate {
-    roster: RwLock<Roster>,
+    pub roster: RwLock<Roster>,
     pub strangers: Arc<Semaphore>,
     pub handshakes: Arc<Semaphore>,
 }
@@ -145,10 +126,6 @@ impl Gate {
     pub fn roster(&self) -> RwLockReadGuard<'_, Roster> {
         self.roster.read()
     }
-
-    pub fn with_roster(&self, change: impl FnOnce(&mut Roster)) {
-        change(&mut self.roster.write());
-    }
 }
 
 #[derive(Debug)]
@@ -162,8 +139,7 @@ impl EndpointHooks for Doorkeeper {
         if outgoing || member() || self.0.strangers.available_permits() > 0 {
             return AfterHandshakeOutcome::Accept;
         }
-        let reason = b"too many nodes that are no members are connecting; try again".to_vec();
-        AfterHandshakeOutcome::Reject { error_code: close::BUSY, reason }
+        AfterHandshakeOutcome::Reject { error_code: close::BUSY, reason: close::TOO_MANY_STRANGERS.into() }
     }
 }
 
@@ -203,7 +179,6 @@ impl Transport {
             supervisor: supervisor.clone(),
             registry: registry.clone(),
             peers: RwLock::default(),
-            refusals: Mutex::default(),
         });
         let transport = Transport { shared };
         transport.start_tasks(listener)?;
@@ -226,29 +201,21 @@ impl Transport {
     }
 
     fn start_tasks(&self, listener: Option<Listener>) -> Result<(), SupervisorError> {
+        let tree = &self.shared.supervisor;
+        let critical = |name| TaskSpec::new(name).critical().on(self.shared.network.handle().clone());
         let shared = self.shared.clone();
         // Started first, so stopped last, when nobody uses the endpoint any more.
-        self.start("transport/endpoint".to_owned(), move |context| close_at_end(shared.clone(), context))?;
+        tree.start(critical("transport/endpoint"), move |context| close_at_end(shared.clone(), context))?;
         let shared = self.shared.clone();
-        self.start("transport/accept".to_owned(), move |context| accept::accept_calls(shared.clone(), context))?;
+        tree.start(critical("transport/accept"), move |context| accept::accept_calls(shared.clone(), context))?;
         if listener.is_none() {
             return Ok(());
         }
         // The task owns it, so that the port is free when the task has ended.
-        let (shared, listener) = (self.shared.clone(), Mutex::new(listener));
-        self.start("transport/tcp".to_owned(), move |context| {
-            let listener = listener.lock().take();
-            tcp::accept_connections(shared.clone(), listener, context)
-        })
-    }
-
-    fn start<F, R>(&self, name: String, factory: F) -> Result<(), SupervisorError>
-    where
-        F: Fn(TaskContext) -> R + Send + Sync + 'static,
-        R: Future<Output = runtime::TaskResult> + Send + 'static,
-    {
-        let spec = TaskSpec::new(name).critical().on(self.shared.network.handle().clone());
-        self.shared.supervisor.start(spec, factory)
+        let listener = Mutex::new(listener);
+        let shared = self.shared.clone();
+        let accept = move |context| tcp::accept_connections(shared.clone(), listener.lock().take(), context);
+        tree.start(critical("transport/tcp"), accept)
     }
 
     #[cfg(test)]
@@ -270,14 +237,14 @@ impl Transport {
 
     /// Says who this node is, once it has formed or joined a cluster. Peers that were waiting are dialled.
     pub fn set_local(&self, local: Local) {
-        self.shared.gate.with_roster(|roster| roster.set_local(local));
+        self.shared.gate.roster.write().local = Some(local);
         self.shared.peers.read().values().for_each(|peer| peer.wake.notify_one());
     }
 
     /// Says at which version the cluster is: from now on whoever cannot work at it is refused.
     pub fn set_cluster_version(&self, active: ClusterVersion) {
-        if self.shared.gate.roster().cluster_version() != active {
-            self.shared.gate.with_roster(|roster| roster.set_cluster_version(active));
+        if self.shared.gate.roster().cluster_version != active {
+            self.shared.gate.roster.write().cluster_version = active;
         }
     }
 
@@ -297,32 +264,23 @@ impl Transport {
     /// If the supervision tree refuses the task of a new peer; the other peers are served all the same.
     pub fn set_members(&self, members: &Arc<Members>, departed: Arc<Departed>) -> Result<(), TransportError> {
         let shared = &self.shared;
-        shared.gate.with_roster(|roster| roster.set_members(members.clone(), departed));
-        let mut gone = Vec::new();
+        shared.gate.roster.write().set_members(members.clone(), departed);
+        let mut peers = shared.peers.write();
+        let is_member = |peer: &Peer| members.get(&peer.endpoint).is_some_and(|(node, _)| *node == peer.node);
+        let gone: Vec<_> = peers.extract_if(.., |_, peer| !is_member(peer)).map(|(_, peer)| peer).collect();
         let mut fresh = Vec::new();
-        {
-            let mut peers = shared.peers.write();
-            peers.retain(|node, peer| {
-                let stays = members.get(&peer.endpoint).is_some_and(|(id, _)| id == node);
-                if !stays {
-                    gone.push(peer.clone());
-                }
-                stays
-            });
-            for (endpoint, (node, address)) in members.iter().filter(|(endpoint, _)| **endpoint != shared.me) {
-                match peers.get(node) {
-                    Some(peer) => peer.set_address(address),
-                    None => {
-                        let peer = Arc::new(Peer::new(*node, *endpoint, address.clone(), &shared.registry));
-                        peers.insert(*node, peer.clone());
-                        fresh.push(peer);
-                    }
-                }
+        for (endpoint, (node, address)) in members.iter().filter(|(endpoint, _)| **endpoint != shared.me) {
+            if let Some(peer) = peers.get(node) {
+                peer.set_address(address);
+            } else {
+                let peer = Arc::new(Peer::new(*node, *endpoint, address.clone(), &shared.registry));
+                peers.insert(*node, peer.clone());
+                fresh.push(peer);
             }
         }
+        drop(peers);
         for peer in gone {
-            // It may be gone already if the tree is being shut down.
-            let _ = shared.supervisor.stop(&task_name(peer.node));
+            shared.supervisor.stop(&task_name(peer.node));
             peer.remove("the node is no longer a member");
             if shared.peer(peer.node).is_none() {
                 shared.registry.forget("peer", &peer.node.to_string());
@@ -347,10 +305,7 @@ impl Transport {
     pub async fn join(&self, seeds: &[TokenSeed], request: JoinRequest) -> Result<JoinAccepted, JoinError> {
         let join = join::join(self.shared.clone(), seeds.to_vec(), request);
         // On the network thread, because that is where iroh then spawns the connection.
-        match self.shared.network.handle().spawn(join).await {
-            Ok(result) => result,
-            Err(_) => Err(JoinError::Unreachable(Vec::new())),
-        }
+        self.shared.network.handle().spawn(join).await.unwrap_or(Err(JoinError::Unreachable(Vec::new())))
     }
 
     /// How every other member fares, by node id.
@@ -363,12 +318,6 @@ impl Transport {
     /// nothing more.
     pub fn count_waiting(&self) {
         self.shared.peers.read().values().for_each(|peer| peer.count_waiting());
-    }
-
-    /// The last hellos that were refused, oldest first.
-    #[must_use]
-    pub fn refusals(&self) -> Vec<RefusalRecord> {
-        self.shared.refusals.lock().iter().cloned().collect()
     }
 
     /// Drops every connection at once without a word to anybody, as if the process had been killed. Stopping properly
@@ -390,10 +339,10 @@ impl Transport {
     pub fn accept_streams(&self, accept: impl Fn(NodeId, PeerStream) + Send + Sync + 'static) {
         self.shared.acceptor.get_or_init(|| Box::new(accept));
     }
-}
 
-impl PeerLink for Transport {
-    fn send(&self, to: NodeId, channel: Channel, messages: Vec<PeerMessage>) {
+    /// Queues `messages` for `to` and returns at once. They arrive in order per channel and Raft group, or not at all:
+    /// what does not fit, or what is for a node that is unknown or was out of reach for long, is dropped and counted.
+    pub fn send(&self, to: NodeId, channel: Channel, messages: Vec<PeerMessage>) {
         match self.shared.peers.read().get(&to) {
             Some(peer) => peer.send(channel, messages),
             None => self.shared.metrics.unknown.add(messages.len() as u64),
@@ -404,34 +353,6 @@ impl PeerLink for Transport {
 impl Shared {
     pub fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.peers.read().get(&node).cloned()
-    }
-
-    /// Logs (not too often) a call that did not get as far as a key. Who calls is not proven: the lines of all such
-    /// callers count as one, so that made-up addresses do not crowd out other complaints.
-    pub fn handshake_failed(&self, from: &str, reason: &str) {
-        if let Some(held_back) = self.log.allow("handshake".to_owned()) {
-            tracing::warn!(from, reason, held_back, "an incoming connection failed in its handshake");
-        }
-    }
-
-    /// Counts, remembers and (not too often) logs a refusal.
-    pub fn refused(&self, endpoint: EndpointId, from: &str, refusal: &Refusal) {
-        self.metrics.refused.inc();
-        if let Some(held_back) = self.log.allow(format!("refused {endpoint} {}", refusal.code)) {
-            let (code, reason) = (refusal.code, &refusal.reason);
-            // That this node has no cluster yet is part of every start.
-            if code == ErrorCode::FailedPrecondition {
-                tracing::info!(%endpoint, from, %code, reason, held_back, "refused a peer");
-            } else {
-                tracing::warn!(%endpoint, from, %code, reason, held_back, "refused a peer");
-            }
-        }
-        let mut refusals = self.refusals.lock();
-        if refusals.len() == REFUSALS_MAX {
-            refusals.pop_front();
-        }
-        let at = Clock.now().wall;
-        refusals.push_back(RefusalRecord { at, endpoint, from: from.to_owned(), refusal: refusal.clone() });
     }
 }
 
@@ -482,11 +403,8 @@ async fn bind_endpoint(
         .bind_addr(address)
         .map_err(|error| failed(error.to_string()))?;
     // iroh spawns its drivers where it is polled: they belong on the network thread.
-    match network.spawn(builder.bind()).await {
-        Ok(Ok(endpoint)) => Ok(endpoint),
-        Ok(Err(error)) => Err(failed(format!("{error:#}"))),
-        Err(error) => Err(failed(error.to_string())),
-    }
+    let bound = network.spawn(builder.bind()).await.map_err(|error| failed(error.to_string()))?;
+    bound.map_err(|error| failed(format!("{error:#}")))
 }
 
 /// Whether `url` names a relay: scheme, host and maybe port, since it is asked for paths of its own. Every member learns it,

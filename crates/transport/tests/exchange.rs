@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::{EndpointId, NodeId};
+use base::NodeId;
 use transport::limits::{PEER_BULK_QUEUE_BYTES_MAX, PEER_CONTROL_QUEUE_BYTES_MAX};
-use transport::{Inboxes, Incoming, Members, PeerLink};
+use transport::{Inboxes, Incoming, Members};
 use wire::{Channel, PeerMessage};
 
 use crate::common::*;
@@ -330,8 +330,7 @@ async fn a_member_that_is_removed_is_hung_up_on_and_told_so() {
     assert!(error.contains("node 2 was removed from the cluster"), "{error}");
     assert!(first.transport.peers().is_empty());
     assert!(!first.registry.render().contains("peer=\"2\""), "its metrics are gone");
-    let endpoint: EndpointId = moved.identity.endpoint();
-    assert!(first.transport.refusals().iter().any(|record| record.endpoint == endpoint));
+    assert!(first.refused() > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

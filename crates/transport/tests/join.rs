@@ -89,7 +89,7 @@ async fn a_refused_joiner_hears_the_reason_and_asks_nobody_else() {
         }
         other => panic!("{other}"),
     }
-    assert_eq!(first.transport.refusals().pop().unwrap().refusal, refusal, "told on the other side, too");
+    assert_eq!(first.refused(), 1, "counted on the other side, too");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,7 +8,7 @@ use iroh::endpoint::{Connection, ConnectionError};
 use runtime::{Registry, Supervisor};
 use tokio::runtime::Handle;
 use transport::limits::{HELLO_FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, STRANGERS_MAX};
-use transport::{Incoming, Local, Members, PeerLink, Transport, TransportConfig};
+use transport::{Incoming, Local, Members, Transport, TransportConfig};
 use wire::{Channel, Hello, HelloAck, PROTOCOL_VERSION};
 
 use crate::common::*;
@@ -25,9 +25,8 @@ async fn check_refused_on_both_sides(claim: Local, known: bool, code: ErrorCode,
     let told = |error: &str| error.contains("refused this node") && error.contains(words);
     let status = second.until_status(1, |status| status.last_error.as_deref().is_some_and(told)).await;
     assert_eq!(status.connected_since, None);
-    let record = until(|| format!("{:?}", first.transport.refusals()), || first.transport.refusals().pop()).await;
-    assert_eq!((record.endpoint, record.refusal.code), (second.identity.endpoint(), code));
-    assert!(record.refusal.reason.contains(words), "{record:?}");
+    assert!(status.last_error.as_ref().unwrap().contains(&format!("({code})")), "{status:?}");
+    assert!(first.refused() > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,7 +69,7 @@ async fn another_protocol_version_is_refused_with_both_versions_named() {
     assert!(refusal.reason.contains("peer protocol 2") && refusal.reason.contains("supports 1"), "{}", refusal.reason);
     let closed = conn.closed().await;
     assert!(matches!(&closed, ConnectionError::ApplicationClosed(close) if close.reason == refusal.reason), "{closed}");
-    assert_eq!(first.transport.refusals().pop().unwrap().refusal, refusal);
+    assert_eq!(first.refused(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -241,8 +240,8 @@ async fn a_process_before_the_last_that_the_cluster_heard_of_is_hung_up_on_and_r
     nodes[0].transport.set_latest([(NodeId(1), Incarnation(9)), (NodeId(2), Incarnation(2))]);
     nodes[1].until_down(1).await;
     assert_eq!(on_duplicate_reported(&mut nodes[1]).await, (NodeId(1), Incarnation(2)));
-    let refused = nodes[0].transport.refusals().pop().unwrap().refusal;
-    assert!(refused.code == ErrorCode::AlreadyExists && refused.reason.contains("an older copy"), "{refused:?}");
+    let refused = |error: &str| error.contains("(already_exists)") && error.contains("an older copy");
+    nodes[1].until_status(1, |status| status.last_error.as_deref().is_some_and(refused)).await;
 }
 
 async fn on_duplicate_reported(node: &mut Node) -> (NodeId, Incarnation) {

@@ -18,11 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use task::{Factory, Order, Task};
-use types::NodeName;
+use task::{Factory, Task};
 pub use types::{
-    Cause, HistoryEntry, Intensity, NodeEnd, RestartPolicy, ShutdownReport, SupervisorError, TaskContext, TaskFailure,
-    TaskResult, TaskSnapshot, TaskSpec, TaskState,
+    Cause, HistoryEntry, NodeEnd, RestartPolicy, ShutdownReport, SupervisorError, TaskContext, TaskFailure, TaskResult,
+    TaskSnapshot, TaskSpec, TaskState,
 };
 
 /// Tasks in one tree, at most.
@@ -48,9 +47,15 @@ struct Tree {
     /// By order of start.
     tasks: BTreeMap<u64, Arc<Task>>,
     next: u64,
-    node: NodeName,
+    node: Option<(NodeId, Incarnation)>,
     stopping: bool,
     expects_failures: bool,
+}
+
+impl Tree {
+    fn cancel(&self, name: &str) {
+        self.tasks.values().filter(|task| task.spec.name == name).for_each(|task| task.cancel.cancel());
+    }
 }
 
 impl Supervisor {
@@ -64,7 +69,7 @@ impl Supervisor {
 
     /// Names the node, from now on, in every task's address.
     pub fn set_node(&self, node: NodeId, incarnation: Incarnation) {
-        self.inner.tree.lock().node = NodeName(Some((node, incarnation)));
+        self.inner.tree.lock().node = Some((node, incarnation));
     }
 
     /// Starts a task. `factory` makes each run; it is called again for each restart.
@@ -82,10 +87,9 @@ impl Supervisor {
     /// This part is not generic, so that it is compiled once and not for each task.
     fn start_boxed(&self, spec: TaskSpec, factory: Arc<Factory>) -> Result<(), SupervisorError> {
         let (id, task) = self.admit(spec)?;
-        let (own, tree) = (self.inner.runtime.clone(), self.clone());
+        let tree = self.clone();
         self.inner.runtime.spawn(async move {
-            let failed = tree.clone();
-            task.supervise(own, factory, move |spec, reason| failed.given_up(spec, reason)).await;
+            task.supervise(factory, |spec, reason| tree.given_up(spec, reason)).await;
             tree.inner.tree.lock().tasks.remove(&id);
         });
         Ok(())
@@ -103,7 +107,7 @@ impl Supervisor {
             return Err(SupervisorError::TooMany(tree.tasks.len()));
         }
         // One that was given up makes room for its successor.
-        tree.tasks.values().filter(|task| task.spec.name == spec.name).for_each(|task| task.cancel.cancel());
+        tree.cancel(&spec.name);
         let id = tree.next;
         tree.next += 1;
         let task = Arc::new(Task::new(spec, self.inner.root.child_token()));
@@ -131,38 +135,13 @@ impl Supervisor {
     #[must_use]
     pub fn list(&self) -> Vec<TaskSnapshot> {
         let tree = self.inner.tree.lock();
-        tree.tasks.values().map(|task| task.snapshot(tree.node)).collect()
-    }
-
-    /// Asks a task to end and starts it again, whatever its policy; this does not count against its intensity. One that
-    /// was given up gets a new chance.
-    ///
-    /// # Errors
-    /// If there is no such task.
-    pub fn restart(&self, name: &str) -> Result<(), SupervisorError> {
-        self.find(name).map(|task| task.order(Order::Restart))
-    }
-
-    /// Drops a task's run at once. What follows is up to its policy and intensity.
-    ///
-    /// # Errors
-    /// If there is no such task.
-    pub fn kill(&self, name: &str) -> Result<(), SupervisorError> {
-        self.find(name).map(|task| task.order(Order::Kill))
+        let node = tree.node.map_or("-/-".to_owned(), |(node, incarnation)| format!("{node}/{incarnation}"));
+        tree.tasks.values().map(|task| task.snapshot(&node)).collect()
     }
 
     /// Asks a task to end for good, and forgets it once it has. Returns at once; the name is free again.
-    ///
-    /// # Errors
-    /// If there is no such task.
-    pub fn stop(&self, name: &str) -> Result<(), SupervisorError> {
-        self.find(name).map(|task| task.cancel.cancel())
-    }
-
-    fn find(&self, name: &str) -> Result<Arc<Task>, SupervisorError> {
-        let tree = self.inner.tree.lock();
-        let found = tree.tasks.values().rev().find(|task| task.spec.name == name && !task.cancel.is_cancelled());
-        found.cloned().ok_or_else(|| SupervisorError::NotFound(name.to_owned()))
+    pub fn stop(&self, name: &str) {
+        self.inner.tree.lock().cancel(name);
     }
 
     /// Cancelled when everything is to end at once, or has ended: the root of the cancellation tree.
@@ -200,7 +179,7 @@ impl Supervisor {
                 report.stopped.push(task.spec.name.clone());
                 continue;
             }
-            task.abort();
+            task.aborted.cancel();
             // A task that never reaches an await cannot be dropped; there is nothing more to be done about it.
             let _ = timeout(ABORT_GRACE, task.ended.cancelled()).await;
             tracing::warn!(task = task.spec.name, "task did not stop in time and was dropped");

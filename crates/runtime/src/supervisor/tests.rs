@@ -35,7 +35,7 @@ async fn a_task_that_fails_is_restarted_and_its_history_says_why() {
             1 => Err(TaskFailure::new("no luck")),
             2 => panic!("oh {}", "dear"),
             3 => Ok(()),
-            4 => Err(TaskFailure::from(SupervisorError::NotFound("x".into()))),
+            4 => Err(TaskFailure::from(SupervisorError::ShuttingDown)),
             _ => until_cancelled(context).await,
         }
     };
@@ -44,8 +44,8 @@ async fn a_task_that_fails_is_restarted_and_its_history_says_why() {
     let task = until(&tree, "a/b", |task| task.run == 5).await;
     assert_eq!(task.address, "3/7/a/b");
     let causes: Vec<_> = task.history.iter().map(|entry| entry.cause.clone()).collect();
-    let no_task = Cause::Failed("no task \"x\" on this node".into());
-    let expected = [Cause::Failed("no luck".into()), Cause::Panicked("oh dear".into()), Cause::Finished, no_task];
+    let stopping = Cause::Failed("the node is stopping".into());
+    let expected = [Cause::Failed("no luck".into()), Cause::Panicked("oh dear".into()), Cause::Finished, stopping];
     assert_eq!(causes, expected);
     let other = until(&tree, "other", |_| true).await;
     assert_eq!((other.run, other.history.len()), (1, 0), "one for one: the other task did not notice");
@@ -64,7 +64,7 @@ async fn a_critical_task_beyond_its_intensity_ends_the_node_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_task_that_is_not_critical_is_given_up_alone_and_can_be_restarted() {
+async fn a_task_that_is_not_critical_is_given_up_alone_and_can_be_replaced() {
     let tree = supervisor();
     let spec = TaskSpec::new("weak").intensity(0, Duration::from_secs(60));
     let body = |context: TaskContext| async move {
@@ -73,8 +73,8 @@ async fn a_task_that_is_not_critical_is_given_up_alone_and_can_be_restarted() {
     tree.start(spec, body).expect("starts");
     until(&tree, "weak", |task| task.state == TaskState::Failed).await;
     assert!(timeout(Duration::from_millis(1), tree.ended()).await.is_err(), "the node goes on");
-    tree.restart("weak").expect("known");
-    until(&tree, "weak", |task| task.state == TaskState::Running && task.run == 2).await;
+    tree.start(TaskSpec::new("weak"), until_cancelled).expect("the name is free");
+    until(&tree, "weak", |task| task.state == TaskState::Running).await;
 }
 
 #[tokio::test]
@@ -88,7 +88,6 @@ async fn policies_say_when_to_restart() {
         async move { if context.run == 1 { Err(TaskFailure::new("first")) } else { Ok(()) } }
     };
     tree.start(spec, body).expect("starts");
-    tree.start(TaskSpec::new("once").policy(RestartPolicy::Never), |_| async { panic!("gone") }).expect("starts");
     let deadline = Instant::now() + PATIENCE;
     while !tree.list().is_empty() {
         assert!(Instant::now() < deadline, "{:?}", tree.list());
@@ -98,29 +97,14 @@ async fn policies_say_when_to_restart() {
 }
 
 #[tokio::test]
-async fn restart_kill_and_stop_do_what_they_say() {
+async fn a_name_is_taken_until_its_task_is_stopped() {
     let tree = supervisor();
-    // Kill must work on a task that ignores its token.
-    let stubborn = |_| std::future::pending::<TaskResult>();
-    tree.start(TaskSpec::new("polite"), until_cancelled).expect("starts");
-    tree.start(TaskSpec::new("stubborn"), stubborn).expect("starts");
-    assert_eq!(tree.start(TaskSpec::new("polite"), stubborn), Err(SupervisorError::NameTaken("polite".into())));
-    until(&tree, "stubborn", |task| task.run == 1).await;
+    let start = || tree.start(TaskSpec::new("polite"), until_cancelled);
+    start().expect("starts");
+    assert_eq!(start(), Err(SupervisorError::NameTaken("polite".into())));
     until(&tree, "polite", |task| task.run == 1).await;
-    tree.restart("polite").expect("known");
-    tree.kill("stubborn").expect("known");
-    let polite = until(&tree, "polite", |task| task.run == 2).await;
-    let stubborn = until(&tree, "stubborn", |task| task.run == 2).await;
-    assert_eq!(polite.history[0].cause, Cause::Restarted);
-    assert_eq!(stubborn.history[0].cause, Cause::Killed);
-    // The orders are used up: neither task is disturbed again.
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-    assert!(tree.list().iter().all(|task| task.run == 2 && task.state == TaskState::Running), "{:?}", tree.list());
-    tree.stop("polite").expect("known");
-    assert_eq!(tree.restart("polite"), Err(SupervisorError::NotFound("polite".into())));
-    tree.start(TaskSpec::new("polite"), until_cancelled).expect("the name is free again");
+    tree.stop("polite");
+    start().expect("the name is free again");
 }
 
 #[tokio::test]

@@ -1,9 +1,8 @@
 //! What the supervision tree says and is told.
 
-use std::fmt;
 use std::time::Duration;
 
-use base::{Incarnation, NodeId, Now};
+use base::Now;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -15,16 +14,12 @@ pub type TaskResult = Result<(), TaskFailure>;
 
 /// Why a task gave up, with its whole chain of sources. Made from any error by `?`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TaskFailure(String);
+pub struct TaskFailure(pub(super) String);
 
 impl TaskFailure {
     /// A failure described by `text`.
     pub fn new(text: impl Into<String>) -> Self {
         TaskFailure(bounded(text.into()))
-    }
-
-    pub(super) fn into_text(self) -> String {
-        self.0
     }
 }
 
@@ -33,8 +28,7 @@ impl<E: std::error::Error> From<E> for TaskFailure {
         let mut text = error.to_string();
         let mut source = error.source();
         while let Some(cause) = source {
-            text.push_str(": ");
-            text.push_str(&cause.to_string());
+            text = format!("{text}: {cause}");
             source = cause.source();
         }
         TaskFailure::new(text)
@@ -43,8 +37,7 @@ impl<E: std::error::Error> From<E> for TaskFailure {
 
 pub(super) fn bounded(mut text: String) -> String {
     if text.len() > CAUSE_BYTES_MAX {
-        let cut = (0..=CAUSE_BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-        text.truncate(cut);
+        text.truncate(text.floor_char_boundary(CAUSE_BYTES_MAX));
         text.push_str("...");
     }
     text
@@ -57,24 +50,6 @@ pub enum RestartPolicy {
     Always,
     /// When it failed or panicked; returning `Ok` is its proper end.
     OnFailure,
-    /// Never.
-    Never,
-}
-
-/// How many restarts are bearable.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Intensity {
-    /// Restarts within `window`; one more and the task is given up.
-    pub restarts_max: u32,
-    /// The window, sliding.
-    pub window: Duration,
-}
-
-impl Default for Intensity {
-    /// Five restarts in ten seconds.
-    fn default() -> Self {
-        Intensity { restarts_max: 5, window: Duration::from_secs(10) }
-    }
 }
 
 /// How a task is to be supervised.
@@ -82,7 +57,9 @@ impl Default for Intensity {
 pub struct TaskSpec {
     pub(super) name: String,
     pub(super) policy: RestartPolicy,
-    pub(super) intensity: Intensity,
+    /// Restarts within the sliding `window`; one more and the task is given up.
+    pub(super) restarts_max: u32,
+    pub(super) window: Duration,
     pub(super) critical: bool,
     pub(super) runtime: Option<Handle>,
 }
@@ -94,7 +71,8 @@ impl TaskSpec {
         TaskSpec {
             name: name.into(),
             policy: RestartPolicy::Always,
-            intensity: Intensity::default(),
+            restarts_max: 5,
+            window: Duration::from_secs(10),
             critical: false,
             runtime: None,
         }
@@ -117,7 +95,8 @@ impl TaskSpec {
     /// Sets how many restarts are bearable.
     #[must_use]
     pub fn intensity(mut self, restarts_max: u32, window: Duration) -> Self {
-        self.intensity = Intensity { restarts_max, window };
+        self.restarts_max = restarts_max;
+        self.window = window;
         self
     }
 
@@ -139,30 +118,20 @@ pub struct TaskContext {
 }
 
 /// Why a run ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, derive_more::Display)]
 pub enum Cause {
     /// It returned `Ok` though nobody asked it to.
+    #[display("ended by itself")]
     Finished,
     /// It returned an error.
+    #[display("failed: {_0}")]
     Failed(String),
     /// It panicked.
+    #[display("panicked: {_0}")]
     Panicked(String),
-    /// Somebody asked for a restart.
-    Restarted,
-    /// Somebody killed it.
+    /// It was dropped, as when its runtime stopped.
+    #[display("killed by request")]
     Killed,
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Cause::Finished => f.write_str("ended by itself"),
-            Cause::Failed(text) => write!(f, "failed: {text}"),
-            Cause::Panicked(text) => write!(f, "panicked: {text}"),
-            Cause::Restarted => f.write_str("restarted by request"),
-            Cause::Killed => f.write_str("killed by request"),
-        }
-    }
 }
 
 /// One end of a run, as remembered.
@@ -185,7 +154,7 @@ pub enum TaskState {
     Restarting,
     /// It is asked to stop.
     Stopping,
-    /// It was restarted too often and is given up; `restart` starts it again.
+    /// It was restarted too often and is given up.
     Failed,
 }
 
@@ -234,26 +203,10 @@ pub enum SupervisorError {
     /// A live task has this name.
     #[error("task \"{0}\" is running already")]
     NameTaken(String),
-    /// No task has this name.
-    #[error("no task \"{0}\" on this node")]
-    NotFound(String),
     /// The tree is full.
     #[error("{0} tasks are running, which is the limit")]
     TooMany(usize),
     /// The node is stopping.
     #[error("the node is stopping")]
     ShuttingDown,
-}
-
-/// The first two parts of every task's address.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct NodeName(pub Option<(NodeId, Incarnation)>);
-
-impl NodeName {
-    pub fn address(self, task: &str) -> String {
-        match self.0 {
-            Some((node, incarnation)) => format!("{node}/{incarnation}/{task}"),
-            None => format!("-/-/{task}"),
-        }
-    }
 }

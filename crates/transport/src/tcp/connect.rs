@@ -49,7 +49,7 @@ fn direct_address(conn: &Connection) -> Option<SocketAddr> {
 }
 
 async fn call(shared: &Shared, peer: &Peer, address: SocketAddr, attach: Attach) -> io::Result<Connected> {
-    let local = shared.gate.roster().local();
+    let local = shared.gate.roster().local;
     let (tls, local) = shared.tls.as_ref().zip(local).ok_or_else(|| io::Error::other("this node is not ready"))?;
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_nodelay(true)?;

@@ -127,7 +127,7 @@ fn judge(shared: &Shared, key: EndpointId, hello: Hello, ticket: u64) -> Result<
     let refusal = |reason| Refusal::new(ErrorCode::FailedPrecondition, reason);
     let (verdict, local) = {
         let roster = shared.gate.roster();
-        (roster.judge(key, hello), roster.local())
+        (roster.judge(key, hello), roster.local)
     };
     let (node, process) = match verdict {
         Verdict::Member { node, process } => (node, process),

@@ -67,7 +67,7 @@ impl Route {
             let Err(error) = self.write_tcp(tcp, &window).await;
             self.peer.metrics.tcp_fallbacks.inc();
             self.without_tcp(NoTcp::Lost { cause: error.to_string() });
-            let Unconfirmed { first, frames, confirmed_bytes, .. } = window.into_inner();
+            let Unconfirmed { first, frames, confirmed_bytes, .. } = window.unconfirmed.into_inner();
             pause =
                 if began.elapsed() < RETRY_MAX && confirmed_bytes < WINDOW_BYTES { longer(paused) } else { RETRY_MIN };
             number = first;
@@ -170,10 +170,6 @@ impl Window {
         let unconfirmed =
             Unconfirmed { first, frames: VecDeque::new(), bytes: 0, confirmed_bytes: 0, since: Instant::now() };
         Window { unconfirmed: Mutex::new(unconfirmed), opened: Notify::new(), confirmed: Notify::new() }
-    }
-
-    fn into_inner(self) -> Unconfirmed {
-        self.unconfirmed.into_inner()
     }
 
     async fn has_room(&self) {

@@ -19,7 +19,7 @@ use wire::{Channel, ForwardReply, Hello, HelloAck, PeerMessage};
 use super::connect::Connected;
 use super::{Attach, NoTcp, Offer, SILENCE_MAX, Tls};
 use crate::limits::{HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
-use crate::{self as transport, Incoming, Members, PeerLink, frame};
+use crate::{self as transport, Incoming, Members, frame};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Fault {

@@ -187,7 +187,7 @@ mod tests {
     async fn admitted(client: Tls, server: Tls) -> Option<EndpointId> {
         let gate = Arc::new(Gate::new());
         let members = [(identity(2).endpoint(), (NodeId(2), NodeAddress::default()))];
-        gate.with_roster(|roster| roster.set_members(Arc::new(members.into()), Arc::default()));
+        gate.roster.write().set_members(Arc::new(members.into()), Arc::default());
         let (near, far) = tokio::io::duplex(1 << 16);
         let name = ServerName::from(std::net::Ipv4Addr::LOCALHOST);
         let calling = client.connector(identity(1).endpoint()).connect(name, near);

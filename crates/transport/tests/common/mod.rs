@@ -55,6 +55,11 @@ impl Drop for StopAtEnd {
 }
 
 impl Node {
+    /// How many hellos this node has refused.
+    pub fn refused(&self) -> u64 {
+        self.registry.totals("muster_peer_hellos_refused_total", "").values().sum()
+    }
+
     /// A node that is no member of anything yet.
     pub async fn homeless(n: u64, listen: SocketAddr) -> Node {
         Self::with_relay(n, listen, None).await
