@@ -5,22 +5,22 @@ use std::path::Path;
 use toml::Value;
 use toml::de::DeTable;
 
-use super::{Config, Setting, text};
+use super::{Config, Setting, SettingError, text};
 
 impl Setting {
     /// The text of a configuration file in which this setting has the values of its flag.
     ///
     /// # Errors
     /// If a value is wrong, or the text is not TOML.
-    pub fn edit(&self, file: &str, values: &[String]) -> Result<String, String> {
+    pub fn edit(&self, file: &str, values: &[String]) -> Result<String, SettingError> {
         let mut parsed = Config::embedded(Path::new(""));
         values.iter().try_for_each(|value| self.set(&mut parsed, value))?;
         // Single values stay as they were typed: parsing would replace a host's name with its address.
-        let value = if self.is_list() { self.get(&parsed) } else { values.last().cloned().map(Value::String) };
+        let value = if self.is_list() { (self.get)(&parsed) } else { values.last().cloned().map(Value::String) };
         let Some(value) = value else { return Ok(file.to_owned()) };
 
         let file = text::straighten(file);
-        let table = DeTable::parse(&file).map_err(|error| error.message().to_owned())?;
+        let table = DeTable::parse(&file).map_err(|error| SettingError::Syntax(Box::new(error)))?;
         let line_of = |at: usize| file[..at].matches('\n').count();
         let mut old = Vec::new();
         if let Some((key, value)) = table.get_ref().get_key_value(self.key) {
@@ -55,6 +55,8 @@ mod tests {
         ] {
             assert_eq!(crate::setting(key).unwrap().edit(before, &[value.to_owned()]).unwrap(), after);
         }
-        assert!(crate::setting("name").unwrap().edit("", &["a\nb".to_owned()]).unwrap_err().contains("--name"));
+        assert!(
+            crate::setting("name").unwrap().edit("", &["a\nb".to_owned()]).unwrap_err().to_string().contains("--name")
+        );
     }
 }

@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
-use toml::de::{DeArray, DeTable, DeValue};
+use toml::de::{DeTable, DeValue};
 
 use super::settings::{Kind, example};
-use super::{Config, SETTINGS, Setting, setting, text, values};
+use super::values::{Input, SettingError, parse_path, unusable};
+use super::{Config, SETTINGS, Setting, setting, text};
 
 /// Longer than any configuration.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -26,6 +27,10 @@ pub enum ConfigError {
 
 /// What is wrong, and where in the text.
 type Wrong = (Range<usize>, String);
+
+fn wrong<T>(at: &Spanned<T>, problem: impl ToString) -> Wrong {
+    (at.span(), problem.to_string())
+}
 
 impl Config {
     /// Reads a configuration file. Keys that it does not set keep the defaults of [`Config::embedded`]; relative paths
@@ -70,7 +75,7 @@ fn read(text: &str, dir: &Path) -> Result<Config, Wrong> {
     let mut config = Config { in_file: true, ..Config::embedded(dir.join("muster-data")) };
     for (key, value) in table.get_ref() {
         let Some(setting) = setting(key.get_ref()) else {
-            return Err((key.span(), unknown(key.get_ref(), value.get_ref())));
+            return Err(wrong(key, unknown(key.get_ref(), value.get_ref())));
         };
         take(&mut config, setting, value, text, dir)?;
     }
@@ -85,35 +90,35 @@ fn take(
     dir: &Path,
 ) -> Result<(), Wrong> {
     let key = setting.key;
-    let wrong = |problem: String| (value.span(), problem);
-    let as_written = &text[value.span()];
-    match (setting.kind(), value.get_ref()) {
+    let misshapen = |at| wrong(at, format!("{key} must be written like this: {key} = {}", example(key)));
+    let input = |text| readable(key, text).map(|text| Input { told: key, text: text.trim() });
+    let taken = match (setting.kind, value.get_ref()) {
         (Kind::Path(set), DeValue::String(path)) => {
-            let path = readable(key, path).and_then(|path| values::parse_path(Path::new(path), dir)).map_err(wrong)?;
-            set(config, path);
-            Ok(())
+            readable(key, path).and_then(|path| parse_path(Path::new(path), dir)).map(|path| set(config, path))
         }
         (Kind::Text(set) | Kind::Number(set) | Kind::List(set), DeValue::String(text)) => {
-            readable(key, text).and_then(|text| set(config, key, text.trim())).map_err(wrong)
+            input(text).and_then(|input| set(config, input))
         }
-        (Kind::Number(set), DeValue::Integer(_) | DeValue::Boolean(_)) => set(config, key, as_written).map_err(wrong),
-        (Kind::List(set), DeValue::Array(items)) => items_of(items, key, |text| set(config, key, text)),
-        (Kind::Labels(_), DeValue::Table(labels)) => read_labels(config, labels, text),
+        (Kind::Number(set), DeValue::Integer(_) | DeValue::Boolean(_)) => {
+            set(config, Input { told: key, text: &text[value.span()] })
+        }
+        (Kind::List(set), DeValue::Array(items)) => {
+            for item in items.iter() {
+                let DeValue::String(text) = item.get_ref() else { return Err(misshapen(item)) };
+                input(text).and_then(|input| set(config, input)).map_err(|error| wrong(item, error))?;
+            }
+            Ok(())
+        }
+        (Kind::Labels(_), DeValue::Table(labels)) => return read_labels(config, labels, text),
         (Kind::Path(_) | Kind::Text(_), DeValue::Integer(_) | DeValue::Float(_) | DeValue::Boolean(_)) => {
-            Err(wrong(format!("the value of {key} must be in quotes, such as {key} = {}", example(key))))
+            return Err(wrong(
+                value,
+                format!("the value of {key} must be in quotes, such as {key} = {}", example(key)),
+            ));
         }
-        _ => Err(wrong(format!("{key} must be written like this: {key} = {}", example(key)))),
-    }
-}
-
-fn items_of(items: &DeArray<'_>, key: &str, mut set: impl FnMut(&str) -> Result<(), String>) -> Result<(), Wrong> {
-    items.iter().try_for_each(|item| {
-        let taken = match item.get_ref() {
-            DeValue::String(text) => readable(key, text).and_then(|text| set(text.trim())),
-            _ => Err(format!("{key} must be written like this: {key} = {}", example(key))),
-        };
-        taken.map_err(|problem| (item.span(), problem))
-    })
+        _ => return Err(misshapen(value)),
+    };
+    taken.map_err(|error| wrong(value, error))
 }
 
 /// Labels may have any name but that of a setting: whatever is added at the end of a file whose last part is `[labels]` is a
@@ -124,25 +129,25 @@ fn read_labels(config: &mut Config, labels: &DeTable<'_>, text: &str) -> Result<
         if setting(name).is_some() {
             let problem =
                 format!("{name} is a setting, but stands in [labels]: move this line up, above the line [labels]");
-            return Err((key.span(), problem));
+            return Err(wrong(key, problem));
         }
         let label = match value.get_ref() {
-            DeValue::String(label) => readable(name, label).map_err(|problem| (value.span(), problem))?,
+            DeValue::String(label) => readable(name, label).map_err(|problem| wrong(value, problem))?,
             DeValue::Array(_) | DeValue::Table(_) => {
-                return Err((value.span(), format!("the label {name} must be a text, such as {name} = \"a\"")));
+                return Err(wrong(value, format!("the label {name} must be a text, such as {name} = \"a\"")));
             }
             _ => &text[value.span()],
         };
-        let name = readable("the label", name).map_err(|problem| (key.span(), problem))?;
+        let name = readable("the label", name).map_err(|problem| wrong(key, problem))?;
         config.labels.insert(name.to_owned(), label.to_owned());
     }
     Ok(())
 }
 
 /// Refuses a text of which some letters are unknown.
-fn readable<'a>(told: &str, text: &'a str) -> Result<&'a str, String> {
+fn readable<'a>(told: &str, text: &'a str) -> Result<&'a str, SettingError> {
     if text.contains(char::REPLACEMENT_CHARACTER) {
-        return Err(format!("{told}: {text:?} has letters that are not UTF-8: save the file as UTF-8"));
+        return Err(unusable(told, format!("{text:?} has letters that are not UTF-8: save the file as UTF-8")));
     }
     Ok(text)
 }

@@ -17,7 +17,7 @@ use crate::limits::HEARTBEATS_PER_ELECTION_MIN;
 
 pub use file::ConfigError;
 pub use settings::{Group, SETTINGS, Setting, setting};
-pub use values::{Peer, parse_duration, parse_listen, parse_path};
+pub use values::{Peer, SettingError, parse_duration, parse_listen, parse_path};
 
 /// Default port of the Kafka listener.
 pub const KAFKA_PORT: u16 = 9092;
@@ -225,7 +225,7 @@ impl Config {
     /// Every setting that has a value, by its key, as a configuration file would have it. A join token is not shown.
     #[must_use]
     pub fn shown(&self) -> Vec<(&'static str, toml::Value)> {
-        SETTINGS.iter().filter_map(|setting| Some((setting.key, setting.get(self)?))).collect()
+        SETTINGS.iter().filter_map(|setting| Some((setting.key, (setting.get)(self)?))).collect()
     }
 
     /// Whether the data directory holds a member of a cluster already.

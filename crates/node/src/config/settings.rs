@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use toml::Value;
 
-use super::{Config, values};
+use super::Config;
+use super::values::{self, Input, SettingError, parse_listen};
 
 /// Something that a node can be told, with a flag or with a key of its configuration file.
 pub struct Setting {
@@ -25,9 +26,9 @@ pub struct Setting {
     pub example: &'static str,
     /// The default in words, where it is no fixed value.
     default: &'static str,
-    kind: Kind,
+    pub(super) kind: Kind,
     /// What a configuration has; `None` if nothing.
-    get: fn(&Config) -> Option<Value>,
+    pub(super) get: fn(&Config) -> Option<Value>,
 }
 
 /// Settings that belong together.
@@ -64,8 +65,8 @@ impl Group {
     }
 }
 
-/// Takes a value that was given as `told`.
-type Set = fn(&mut Config, told: &str, text: &str) -> Result<(), String>;
+/// Parses a value, and stores it in the configuration.
+type Set = fn(&mut Config, Input<'_>) -> Result<(), SettingError>;
 
 /// How a value is written.
 #[derive(Clone, Copy)]
@@ -110,11 +111,11 @@ impl Setting {
     ///
     /// # Errors
     /// With a sentence that names the flag and says what is wrong.
-    pub fn set(&self, config: &mut Config, text: &str) -> Result<(), String> {
-        let told = named(self.key, false);
+    pub fn set(&self, config: &mut Config, text: &str) -> Result<(), SettingError> {
+        let input = Input { told: &named(self.key, false), text };
         match self.kind {
             Kind::Path(set) => set(config, values::parse_path(Path::new(text), Path::new(""))?),
-            Kind::Text(set) | Kind::Number(set) | Kind::List(set) | Kind::Labels(set) => set(config, &told, text)?,
+            Kind::Text(set) | Kind::Number(set) | Kind::List(set) | Kind::Labels(set) => set(config, input)?,
         }
         Ok(())
     }
@@ -124,14 +125,6 @@ impl Setting {
         if let Kind::Path(set) = self.kind {
             set(config, path);
         }
-    }
-
-    pub(super) fn kind(&self) -> Kind {
-        self.kind
-    }
-
-    pub(super) fn get(&self, config: &Config) -> Option<Value> {
-        (self.get)(config)
     }
 }
 
@@ -157,8 +150,9 @@ pub(super) fn example(told: &str) -> &'static str {
     if flag.is_some() { example.trim_matches(['"', '[', ']']) } else { example }
 }
 
-fn keep<T>(field: &mut T, value: Result<T, String>) -> Result<(), String> {
-    *field = value?;
+/// Stores a value in its field, which may be an `Option` of it.
+fn keep<T>(field: &mut impl From<T>, value: Result<T, SettingError>) -> Result<(), SettingError> {
+    *field = value?.into();
     Ok(())
 }
 
@@ -200,9 +194,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "1 to 63 lower-case letters, digits and `-`, not only digits".to_owned(),
         example: "\"node1\"",
         default: "this host's name",
-        kind: Kind::Text(|config, told, text| {
-            keep(&mut config.name, values::valid_name(told, text).map(str::to_owned))
-        }),
+        kind: Kind::Text(|config, input| keep(&mut config.name, input.node_name())),
         get: |config| text(&config.name),
     },
     Setting {
@@ -214,17 +206,8 @@ pub static SETTINGS: &[Setting] = &[
         range: || "any names and texts; in a file no name of a setting".to_owned(),
         example: "{ zone = \"a\" }",
         default: "",
-        kind: Kind::Labels(|config, told, text| match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => {
-                config.labels.insert(key.to_owned(), value.to_owned());
-                Ok(())
-            }
-            _ => Err(format!("{told} must be KEY=VALUE, such as zone=a; it is {text:?}")),
-        }),
-        get: |config| {
-            let labels = config.labels.iter().map(|(key, value)| (key.clone(), Value::String(value.clone())));
-            (!config.labels.is_empty()).then(|| Value::Table(labels.collect()))
-        },
+        kind: Kind::Labels(|config, input| input.label().map(|label| config.labels.extend([label]))),
+        get: |config| (!config.labels.is_empty()).then(|| config.labels.clone().into()),
     },
     Setting {
         key: "secrets_key_file",
@@ -247,7 +230,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || format!("1 to {}; about one for every 4 cores", engine::Engines::MAX),
         example: "2",
         default: "",
-        kind: Kind::Number(|config, told, text| keep(&mut config.engines, values::parse_engines(told, text).map(Some))),
+        kind: Kind::Number(|config, input| keep(&mut config.engines, input.engines())),
         get: |config| i64::try_from(config.engines.map_or(1, engine::Engines::count)).ok().map(Value::Integer),
     },
     Setting {
@@ -271,9 +254,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "`true` or `false`".to_owned(),
         example: "false",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.kafka_auto_create_topics, values::parse_boolean(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.kafka_auto_create_topics, input.boolean())),
         get: |config| Some(Value::Boolean(config.kafka_auto_create_topics)),
     },
     Setting {
@@ -285,9 +266,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "`true` or `false`".to_owned(),
         example: "true",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.kafka_follower_fetching, values::parse_boolean(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.kafka_follower_fetching, input.boolean())),
         get: |config| Some(Value::Boolean(config.kafka_follower_fetching)),
     },
     Setting {
@@ -299,9 +278,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || format!("1 to {}", base::limits::TOPIC_PARTITIONS_MAX),
         example: "6",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.kafka_default_partitions, values::parse_partitions(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.kafka_default_partitions, input.partitions())),
         get: |config| Some(Value::Integer(config.kafka_default_partitions.into())),
     },
     Setting {
@@ -313,9 +290,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "a duration such as `10m` or `2h`".to_owned(),
         example: "\"1h\"",
         default: "only tokens expire",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.kafka_reauthenticate_after, values::parse_duration(told, text).map(Some))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.kafka_reauthenticate_after, input.duration())),
         get: |config| duration(config.kafka_reauthenticate_after?.0),
     },
     Setting {
@@ -327,9 +302,9 @@ pub static SETTINGS: &[Setting] = &[
         range: || "an address or name of this host, and a port; port 0 is any free one".to_owned(),
         example: "\"10.0.0.1:9092\"",
         default: "",
-        kind: Kind::Text(|config, told, text| {
-            config.listen_names.extend(values::name(text));
-            keep(&mut config.kafka_listen, values::parse_listen(told, text))
+        kind: Kind::Text(|config, input| {
+            config.listen_names.extend(input.host_name());
+            keep(&mut config.kafka_listen, parse_listen(input.told, input.text))
         }),
         get: |config| text(config.kafka_listen),
     },
@@ -342,9 +317,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "a name or address that clients can reach, and a port".to_owned(),
         example: "\"kafka.example.org:9092\"",
         default: "the address it listens on",
-        kind: Kind::Text(|config, told, text| {
-            keep(&mut config.kafka_advertise, values::valid_advertise(told, text).map(|text| Some(text.to_owned())))
-        }),
+        kind: Kind::Text(|config, input| keep(&mut config.kafka_advertise, input.advertised())),
         get: |config| config.kafka_advertise.as_ref().and_then(text),
     },
     Setting {
@@ -356,9 +329,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "`true` or `false`".to_owned(),
         example: "true",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.kafka_allow_limited_address_space, values::parse_boolean(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.kafka_allow_limited_address_space, input.boolean())),
         get: |config| Some(Value::Boolean(config.kafka_allow_limited_address_space)),
     },
     Setting {
@@ -370,9 +341,9 @@ pub static SETTINGS: &[Setting] = &[
         range: || "an address or name of this host, and a port".to_owned(),
         example: "\"10.0.0.1:8081\"",
         default: "",
-        kind: Kind::Text(|config, told, text| {
-            config.listen_names.extend(values::name(text));
-            keep(&mut config.schema_registry_listen, values::parse_listen(told, text).map(Some))
+        kind: Kind::Text(|config, input| {
+            config.listen_names.extend(input.host_name());
+            keep(&mut config.schema_registry_listen, parse_listen(input.told, input.text))
         }),
         get: |config| config.schema_registry_listen.and_then(text),
     },
@@ -385,10 +356,9 @@ pub static SETTINGS: &[Setting] = &[
         range: || "an address or name of this host, and a port; port 0 is any free one".to_owned(),
         example: "\"127.0.0.1:7400\"",
         default: "",
-        kind: Kind::Text(|config, told, text| {
-            config.api_listen = values::parse_listen(told, text)?;
-            config.api_host = values::name(text);
-            Ok(())
+        kind: Kind::Text(|config, input| {
+            config.api_host = input.host_name();
+            keep(&mut config.api_listen, parse_listen(input.told, input.text))
         }),
         get: |config| text(config.api_listen),
     },
@@ -401,9 +371,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "a name or address, and a port".to_owned(),
         example: "\"node1.example.org:7400\"",
         default: "the address it listens on",
-        kind: Kind::Text(|config, told, text| {
-            keep(&mut config.api_advertise, values::valid_advertise(told, text).map(|text| Some(text.to_owned())))
-        }),
+        kind: Kind::Text(|config, input| keep(&mut config.api_advertise, input.advertised())),
         get: |config| config.api_advertise.as_ref().and_then(text),
     },
     Setting {
@@ -415,7 +383,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "the address or name at which other nodes reach this host, and a port".to_owned(),
         example: "\"10.0.0.1:7401\"",
         default: "",
-        kind: Kind::Text(|config, told, text| keep(&mut config.peer_listen, values::parse_listen(told, text))),
+        kind: Kind::Text(|config, input| keep(&mut config.peer_listen, parse_listen(input.told, input.text))),
         get: |config| text(config.peer_listen),
     },
     Setting {
@@ -427,7 +395,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "`true` or `false`".to_owned(),
         example: "false",
         default: "",
-        kind: Kind::Number(|config, told, text| keep(&mut config.peer_tcp, values::parse_boolean(told, text))),
+        kind: Kind::Number(|config, input| keep(&mut config.peer_tcp, input.boolean())),
         get: |config| Some(Value::Boolean(config.peer_tcp)),
     },
     Setting {
@@ -439,9 +407,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "`http` or `https`, a host, and perhaps a port".to_owned(),
         example: "\"https://relay.example.org\"",
         default: "",
-        kind: Kind::Text(|config, told, text| {
-            keep(&mut config.relay, values::valid_relay(told, text).map(|text| Some(text.to_owned())))
-        }),
+        kind: Kind::Text(|config, input| keep(&mut config.relay, input.relay())),
         get: |config| config.relay.as_ref().and_then(text),
     },
     Setting {
@@ -501,7 +467,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "host names or addresses".to_owned(),
         example: "[\"kafka.example.org\"]",
         default: "",
-        kind: Kind::List(|config, told, text| values::parse_host(told, text).map(|host| config.tls_names.push(host))),
+        kind: Kind::List(|config, input| input.host().map(|host| config.tls_names.push(host))),
         get: |config| (!config.tls_names.is_empty()).then(|| config.tls_names.clone().into()),
     },
     Setting {
@@ -513,9 +479,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || values::lifetimes(),
         example: "\"7d\"",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.tls_certificate_lifetime, values::parse_lifetime(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.tls_certificate_lifetime, input.lifetime())),
         get: |config| duration(config.tls_certificate_lifetime.0),
     },
     Setting {
@@ -527,9 +491,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "what `muster token create` prints".to_owned(),
         example: "\"muster1_...\"",
         default: "",
-        kind: Kind::Text(|config, told, text| {
-            keep(&mut config.join, text.parse().map(Some).map_err(|error| format!("{told}: {error}")))
-        }),
+        kind: Kind::Text(|config, input| keep(&mut config.join, input.join_token())),
         // It is a secret.
         get: |config| config.join.as_ref().and_then(|_| text("muster1_...")),
     },
@@ -542,7 +504,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "addresses or names, each with a port".to_owned(),
         example: "[\"10.0.0.2:7401\"]",
         default: "",
-        kind: Kind::List(|config, told, text| values::parse_peer(told, text).map(|peer| config.peers.push(peer))),
+        kind: Kind::List(|config, input| input.peer().map(|peer| config.peers.push(peer))),
         get: |config| {
             let peers = config.peers.iter().map(|peer| Value::String(peer.told.clone()));
             (!config.peers.is_empty()).then(|| Value::Array(peers.collect()))
@@ -557,9 +519,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || "a duration such as `30s`, `10m` or `2h`".to_owned(),
         example: "\"30m\"",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.node_lost_after, values::parse_duration(told, text).map(Some))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.node_lost_after, input.duration())),
         get: |config| duration(config.node_lost_after.unwrap_or(base::limits::NODE_LOST_AFTER).0),
     },
     Setting {
@@ -571,9 +531,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || values::HEARTBEATS.range(),
         example: "150",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.heartbeat_interval, values::HEARTBEATS.parse(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.heartbeat_interval, input.ticks(values::HEARTBEATS))),
         get: |config| i64::try_from(config.heartbeat_interval.0).ok().map(Value::Integer),
     },
     Setting {
@@ -587,9 +545,7 @@ pub static SETTINGS: &[Setting] = &[
         },
         example: "1000",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.election_timeout, values::ELECTIONS.parse(told, text))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.election_timeout, input.ticks(values::ELECTIONS))),
         get: |config| i64::try_from(config.election_timeout.0).ok().map(Value::Integer),
     },
     Setting {
@@ -601,9 +557,7 @@ pub static SETTINGS: &[Setting] = &[
         range: || format!("{}", base::VersionRange::BINARY),
         example: "1",
         default: "",
-        kind: Kind::Number(|config, told, text| {
-            keep(&mut config.cluster_version_max, values::parse_cluster_version(told, text).map(Some))
-        }),
+        kind: Kind::Number(|config, input| keep(&mut config.cluster_version_max, input.cluster_version())),
         get: |config| config.cluster_version_max.map(|version| Value::Integer(i64::from(version.0))),
     },
 ];

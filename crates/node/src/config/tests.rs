@@ -13,7 +13,7 @@ fn refused(text: &str) -> String {
 /// What a flag makes of a value.
 fn flag(key: &str, value: &str) -> Result<Config, String> {
     let mut config = Config::embedded("muster-data");
-    setting(key).expect(key).set(&mut config, value).map(|()| config)
+    setting(key).expect(key).set(&mut config, value).map(|()| config).map_err(|error| error.to_string())
 }
 
 const FILE: &str = "# Knoten\nname = \"node2\"\ndata_dir = \"data\"\nkernel = \"/boot/vmlinuz\"\nkafka_listen = \"10.0.0.2:9092\"\n\
