@@ -37,7 +37,7 @@ use crate::log_ends::LogEndRecorder;
 const RECORD_RETRY: Duration = Duration::from_secs(1);
 
 /// What a node remembers of its cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct ClusterRecord {
     #[n(0)]
     pub cluster: ClusterId,
@@ -123,14 +123,13 @@ pub(crate) struct ClusterRecordWriter {
 
 impl ClusterRecordWriter {
     pub fn new(data: Arc<DataDir>, record: ClusterRecord) -> ClusterRecordWriter {
-        let (formed, version) = (record.formed, record.cluster_version);
         ClusterRecordWriter {
             data,
+            formed: record.formed,
+            version: record.cluster_version,
             enforced_at: record.enforced_at,
             mode: AccessMode::Off,
             record: Arc::new(Mutex::new(record)),
-            formed,
-            version,
         }
     }
 
@@ -139,11 +138,11 @@ impl ClusterRecordWriter {
     }
 
     /// Carries out [`engine::Effect::Formed`]; durable on return.
-    pub fn formed(&mut self) -> Result<(), String> {
+    pub fn formed(&mut self) -> Result<(), NodeError> {
         if std::mem::replace(&mut self.formed, true) {
             return Ok(());
         }
-        save(&self.data, &self.record, |record| record.formed = true).map_err(|error| error.to_string())
+        save(&self.data, &self.record, |record| record.formed = true)
     }
 
     /// Carries out [`engine::Effect::Outdone`]. The node ends in any case.
@@ -182,12 +181,7 @@ impl ClusterRecordWriter {
         let (data, record) = (Arc::downgrade(&self.data), self.record.clone());
         let task = move |context: TaskContext| {
             let written = write_version(data.clone(), record.clone(), active);
-            async move {
-                tokio::select! {
-                    () = context.cancel.cancelled() => Ok(()),
-                    written = written => written,
-                }
-            }
+            async move { context.cancel.run_until_cancelled(written).await.unwrap_or(Ok(())) }
         };
         let spec = TaskSpec::new(format!("record/version/{active}")).policy(RestartPolicy::OnFailure);
         if let Err(error) = tree.start(spec, task) {
@@ -354,27 +348,15 @@ impl DataDir {
     /// The same of another directory of a journal.
     pub fn store_in(&self, dir: &Path) -> Result<u64, NodeError> {
         let path = dir.join("STORE");
-        match frontends::files::read_small(&path) {
-            Ok(bytes) => {
-                let damaged = || NodeError::State { path, dir: self.path.clone(), reason: "not a number".into() };
-                return u64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).map_err(|_| damaged());
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => return Err(NodeError::file("read", &path)(error)),
+        if let Some(bytes) = read_if_exists(&path)? {
+            let damaged = || NodeError::State { path, dir: self.path.clone(), reason: "not a number".into() };
+            return u64::from_str_radix(String::from_utf8_lossy(&bytes).trim(), 16).map_err(|_| damaged());
         }
-        let mut bytes = [0; 8];
-        getrandom::fill(&mut bytes)
-            .map_err(|error| NodeError::Start { what: "without random bytes", reason: error.to_string() })?;
         // 0 stands for none.
-        let store = u64::from_le_bytes(bytes).max(1);
-        let temporary = dir.join("STORE.tmp");
+        let store = u64::from_le_bytes(crate::random::bytes()?).max(1);
         let write = || {
             std::fs::create_dir_all(dir)?;
-            let mut file = File::create(&temporary)?;
-            writeln!(file, "{store:016x}")?;
-            file.sync_all()?;
-            std::fs::rename(&temporary, &path)?;
-            File::open(dir)?.sync_all()?;
+            replace_file(dir, "STORE", format!("{store:016x}\n").as_bytes())?;
             File::open(&self.path)?.sync_all()
         };
         write().map_err(NodeError::file("write", &path))?;
@@ -397,11 +379,7 @@ impl DataDir {
     /// The record, if the node has one.
     pub fn load(&self) -> Result<Option<ClusterRecord>, NodeError> {
         let path = self.record_path();
-        let bytes = match frontends::files::read_small(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(NodeError::file("read", &path)(error)),
-        };
+        let Some(bytes) = read_if_exists(&path)? else { return Ok(None) };
         let damaged = |reason: String| NodeError::State { path: path.clone(), dir: self.path.clone(), reason };
         let (body, crc) = bytes.split_last_chunk::<4>().ok_or_else(|| damaged("too short".into()))?;
         if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
@@ -448,13 +426,26 @@ impl DataDir {
     fn write_record(&self, record: &ClusterRecord) -> std::io::Result<()> {
         let mut bytes = wire::encode(record).to_vec();
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
-        let temporary = self.path.join("cluster.tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, self.record_path())?;
-        File::open(&self.path)?.sync_all()
+        replace_file(&self.path, "cluster", &bytes)
     }
+}
+
+/// Reads a small file.
+pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, NodeError> {
+    match frontends::files::read_small(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(NodeError::file("read", path)),
+    }
+}
+
+/// Replaces a file atomically; durable on return.
+fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+    let temporary = dir.join(format!("{name}.tmp"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    std::fs::rename(&temporary, dir.join(name))?;
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

@@ -35,12 +35,9 @@ const ZEROS_PER_SYNC: u64 = 1 << 20;
 
 /// The hands of journal and archive.
 pub(crate) struct Disk {
-    log: Lane,
-    archive: Lane,
+    log: Arc<Lane>,
+    archive: Arc<Lane>,
 }
-
-/// Operations for some threads.
-struct Lane(Arc<Shared>);
 
 #[derive(Default)]
 struct Queue {
@@ -56,7 +53,8 @@ pub(crate) struct Files {
     open: Mutex<HashMap<FileId, Arc<File>>>,
 }
 
-struct Shared {
+/// A queue of operations, and what its threads share.
+struct Lane {
     files: Files,
     queue: Mutex<Queue>,
     /// Wakes one thread for each operation.
@@ -119,52 +117,44 @@ impl Disk {
     /// Starts the threads; completions go to `done`.
     pub fn start(dir: &Path, done: mpsc::Sender<Event>, registry: &Registry) -> Result<Disk, NodeError> {
         std::fs::create_dir_all(dir).map_err(NodeError::file("make the directory", dir))?;
-        Ok(Disk {
-            log: Lane::start(dir, ("disk", LOG_THREADS, -5), done.clone(), registry)?,
-            archive: Lane::start(dir, ("archive", ARCHIVE_THREADS, 0), done, registry)?,
-        })
+        let disk = Disk { log: Lane::new(dir, done.clone(), registry), archive: Lane::new(dir, done, registry) };
+        disk.log.start_threads("disk", LOG_THREADS, -5)?;
+        disk.archive.start_threads("archive", ARCHIVE_THREADS, 0)?;
+        Ok(disk)
     }
 
     /// Takes an operation; never waits.
     pub fn submit(&mut self, op: DiskOp) {
-        let lane = if op.id.0 >= FIRST_OP { &mut self.archive } else { &mut self.log };
-        lane.submit(op);
+        let lane = if op.id.0 >= FIRST_OP { &self.archive } else { &self.log };
+        lane.queue.lock().waiting.push_back(op);
+        lane.submitted.notify_one();
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        for lane in [&self.log, &self.archive] {
+            lane.queue.lock().closed = true;
+            lane.submitted.notify_all();
+        }
     }
 }
 
 impl Lane {
-    fn start(
-        dir: &Path,
-        (name, threads, priority): (&str, usize, i32),
-        done: mpsc::Sender<Event>,
-        registry: &Registry,
-    ) -> Result<Lane, NodeError> {
-        let (queue, submitted) = Default::default();
+    fn new(dir: &Path, done: mpsc::Sender<Event>, registry: &Registry) -> Arc<Lane> {
         let metrics = DiskMetrics::new(registry);
-        let shared = Arc::new(Shared { files: Files::of(dir), queue, submitted, done, metrics });
-        let lane = Lane(shared.clone());
-        for number in 0..threads {
-            let shared = shared.clone();
-            runtime::spawn_priority_thread(&format!("{name}-{number}"), priority, move || shared.work())
-                .map_err(|error| NodeError::Start { what: "a disk thread", reason: error.to_string() })?;
+        Arc::new(Lane { files: Files::of(dir), queue: Mutex::default(), submitted: Condvar::new(), done, metrics })
+    }
+
+    fn start_threads(self: &Arc<Self>, name: &str, count: usize, nice: i32) -> Result<(), NodeError> {
+        for number in 0..count {
+            let lane = self.clone();
+            runtime::spawn_priority_thread(&format!("{name}-{number}"), nice, move || lane.work())
+                .map_err(NodeError::start("a disk thread"))?;
         }
-        Ok(lane)
+        Ok(())
     }
 
-    fn submit(&mut self, op: DiskOp) {
-        self.0.queue.lock().waiting.push_back(op);
-        self.0.submitted.notify_one();
-    }
-}
-
-impl Drop for Lane {
-    fn drop(&mut self) {
-        self.0.queue.lock().closed = true;
-        self.0.submitted.notify_all();
-    }
-}
-
-impl Shared {
     /// Waits for an operation; `None` after the last one.
     fn next(&self) -> Option<DiskOp> {
         let mut queue = self.queue.lock();
@@ -315,12 +305,8 @@ impl Files {
             new.sync_all()?;
             self.sync_dir()
         };
-        let result = fill();
-        if result.is_err() {
-            // What is half made only takes space.
-            let _ = std::fs::remove_file(&path);
-        }
-        result
+        // A half-made file only takes space.
+        fill().inspect_err(|_| drop(std::fs::remove_file(&path)))
     }
 
     fn read(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
@@ -360,20 +346,18 @@ impl Files {
 }
 
 fn describe(dir: &Path, kind: &DiskOpKind, error: &io::Error) -> DiskError {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => DiskError::Full,
-        _ => {
-            let what = match kind {
-                DiskOpKind::List => "list".to_owned(),
-                DiskOpKind::Create { file, .. } => format!("create {}", file.name()),
-                DiskOpKind::Read { file, .. } => format!("read {}", file.name()),
-                DiskOpKind::Write { file, .. } => format!("write {}", file.name()),
-                DiskOpKind::Rename { from, .. } => format!("rename {}", from.name()),
-                DiskOpKind::Remove { file } => format!("remove {}", file.name()),
-            };
-            let denied = error.kind() == io::ErrorKind::PermissionDenied;
-            let remedy = if denied { "; give the data directory to the node's user with `chown -R`" } else { "" };
-            DiskError::Io(format!("{what} in {}: {error}{remedy}", dir.display()))
-        }
+    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        return DiskError::Full;
     }
+    let what = match kind {
+        DiskOpKind::List => "list".to_owned(),
+        DiskOpKind::Create { file, .. } => format!("create {}", file.name()),
+        DiskOpKind::Read { file, .. } => format!("read {}", file.name()),
+        DiskOpKind::Write { file, .. } => format!("write {}", file.name()),
+        DiskOpKind::Rename { from, .. } => format!("rename {}", from.name()),
+        DiskOpKind::Remove { file } => format!("remove {}", file.name()),
+    };
+    let denied = error.kind() == io::ErrorKind::PermissionDenied;
+    let remedy = if denied { "; give the data directory to the node's user with `chown -R`" } else { "" };
+    DiskError::Io(format!("{what} in {}: {error}{remedy}", dir.display()))
 }

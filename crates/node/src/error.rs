@@ -56,6 +56,10 @@ pub enum NodeError {
 }
 
 impl NodeError {
+    pub(crate) fn start<E: ToString>(what: &'static str) -> impl FnOnce(E) -> NodeError {
+        move |error| NodeError::Start { what, reason: error.to_string() }
+    }
+
     pub(crate) fn file(action: &'static str, path: &std::path::Path) -> impl FnOnce(std::io::Error) -> NodeError {
         let path = path.to_path_buf();
         move |source| NodeError::File { action, path, source }

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use base::{ClusterId, ClusterVersion, Incarnation, NodeId};
+use base::{ClusterId, Incarnation, NodeId};
 use engine::Formation;
 use transport::Transport;
 use wire::{JoinRequest, JoinToken, Member};
@@ -37,20 +37,9 @@ pub(crate) fn found_cluster(data: &DataDir, config: &Config) -> Result<(), NodeE
             give_up(&config.name)
         )));
     }
-    data.save(&ClusterRecord {
-        cluster: ClusterId(crate::random::bytes()?),
-        node: NodeId(1),
-        // It has not started yet.
-        incarnation: Incarnation(0),
-        formed: false,
-        joined: None,
-        seed: seed()?,
-        cluster_version: ClusterVersion::default(),
-        recovery: None,
-        outdone: None,
-        enforced_at: None,
-        log_ends: None,
-    })
+    let cluster = ClusterId(crate::random::bytes()?);
+    // The incarnation is 0, because the node has not started yet.
+    data.save(&ClusterRecord { cluster, node: NodeId(1), seed: seed()?, ..ClusterRecord::default() })
 }
 
 /// How to remove a node that has forgotten what its cluster calls it: the name in its configuration may be another member's.
@@ -144,14 +133,9 @@ async fn join(token: &JoinToken, transport: &Transport, me: &Member) -> Result<C
         cluster: accepted.cluster,
         node: accepted.node,
         incarnation: Incarnation(1),
-        formed: false,
         joined: Some(accepted),
         seed: seed()?,
-        cluster_version: ClusterVersion::default(),
-        recovery: None,
-        outdone: None,
-        enforced_at: None,
-        log_ends: None,
+        ..ClusterRecord::default()
     })
 }
 
@@ -190,7 +174,7 @@ mod tests {
             formed: true,
             joined: None,
             seed: 1,
-            cluster_version: ClusterVersion::default(),
+            cluster_version: base::ClusterVersion::default(),
             recovery: (here.0 > 0).then_some(recovery),
             outdone: None,
             enforced_at: None,

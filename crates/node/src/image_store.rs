@@ -16,8 +16,7 @@ pub(crate) struct ImageStore(pub images::Store);
 
 impl ImageStore {
     pub fn open(data_dir: &Path) -> std::result::Result<ImageStore, NodeError> {
-        let root = std::path::absolute(data_dir.join(DIRECTORY))
-            .map_err(|error| NodeError::Start { what: "the store of images", reason: error.to_string() })?;
+        let root = std::path::absolute(data_dir.join(DIRECTORY)).map_err(NodeError::start("the store of images"))?;
         Ok(ImageStore(images::Store::open(root)))
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::{EndpointId, ErrorCode, GroupId, Millis, NodeId, ReplicaId};
+use base::{EndpointId, ErrorCode, GroupId, Millis};
 use engine::{Reply, Request, Target};
 use metadata::{Command, CommandResult};
 use tokio::sync::{mpsc, oneshot};
@@ -53,29 +53,14 @@ async fn admit(handle: &NodeHandle, request: JoinRequest, endpoint: EndpointId) 
     member.address.endpoint = endpoint; // Proven by the connection, never claimed.
     let command = Command::AdmitNode { token_id: request.token_id, secret: request.secret, member };
     let reply = handle.request_within(DECIDE_WITHIN, Target::Leader(GroupId::META), Request::Command(command)).await;
-    match reply {
-        Ok(Reply::Command { index, result: CommandResult::NodeAdmitted { node, meta_replica } }) => {
-            accepted(handle, index, node, meta_replica).await
-        }
-        Ok(other) => Err(Refusal::new(ErrorCode::Internal, format!("unexpected answer {other:?}"))),
-        Err(error) => Err(Refusal::new(error.code, error.message)),
-    }
-}
-
-async fn accepted(
-    handle: &NodeHandle,
-    index: u64,
-    node: NodeId,
-    meta_replica: ReplicaId,
-) -> Result<JoinAccepted, Refusal> {
+    let reply = reply.map_err(|error| Refusal::new(error.code, error.message))?;
+    let Reply::Command { index, result: CommandResult::NodeAdmitted { node, meta_replica } } = reply else {
+        return Err(Refusal::new(ErrorCode::Internal, format!("unexpected answer {reply:?}")));
+    };
     // The reply comes when this node has applied the command.
     let shown = handle.metadata_after(index.saturating_sub(1));
-    let metadata = match tokio::time::timeout(Duration::from_secs(2), shown).await {
-        Ok(Some(metadata)) => metadata,
-        _ => {
-            let reason = "this node is stopping: ask another member".to_owned();
-            return Err(Refusal::new(ErrorCode::ShuttingDown, reason));
-        }
+    let Ok(Some(metadata)) = tokio::time::timeout(Duration::from_secs(2), shown).await else {
+        return Err(Refusal::new(ErrorCode::ShuttingDown, "this node is stopping: ask another member"));
     };
     Ok(JoinAccepted {
         cluster: metadata.cluster,

@@ -89,16 +89,8 @@ impl Listeners {
             schemas = Some(listener);
         }
         let sockets = bind_sockets(config, api_address)?;
-        Ok(Listeners {
-            kafka,
-            api,
-            schemas,
-            sockets,
-            certificates,
-            console: config.console,
-            kafka_address,
-            api_address,
-        })
+        let console = config.console;
+        Ok(Listeners { kafka, api, schemas, sockets, certificates, console, kafka_address, api_address })
     }
 
     pub fn ports(&self) -> BTreeSet<u16> {
@@ -122,8 +114,7 @@ impl Listeners {
     ) -> Result<CancellationToken, NodeError> {
         let handle = scraper.handle.clone();
         let services = scraper.services.clone();
-        let start = |reason: String| NodeError::Start { what: "the API", reason };
-        let operations = operations::registry().map_err(|error| start(error.to_string()))?;
+        let operations = operations::registry().map_err(NodeError::start("the API"))?;
         tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
         tasks::start(tree, "listeners/removal", stop_once_removed(handle.clone(), stop.clone()))?;
         let shared = Arc::new(handle.clone());
@@ -149,7 +140,7 @@ impl Listeners {
         let schemas = schema_registry::service(handle.clone());
         let frontend = RestFrontend {
             pipeline: Arc::new(pipeline),
-            probes: Arc::new(NodeProbes { handle: handle.clone(), scraper }),
+            probes: Arc::new(scraper),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             host_names,
             console: self.console,
@@ -238,12 +229,7 @@ async fn unless_stopped(stop: &CancellationToken) -> Result<(), String> {
     Err("it ended unexpectedly".into())
 }
 
-struct NodeProbes {
-    handle: NodeHandle,
-    scraper: Scraper,
-}
-
-impl Probes for NodeProbes {
+impl Probes for Scraper {
     fn ready(&self) -> BoxFuture<'static, Result<(), String>> {
         let status = self.handle.request_within(PROBE_WITHIN, Target::Here, Request::Status);
         Box::pin(async move {
@@ -257,10 +243,10 @@ impl Probes for NodeProbes {
     }
 
     fn metrics(&self) -> BoxFuture<'static, String> {
-        Box::pin(self.scraper.clone().scrape(crate::limits::METRICS_GROUPS_MAX))
+        Box::pin(self.clone().scrape(crate::limits::METRICS_GROUPS_MAX))
     }
 
     fn cluster_metrics(&self) -> BoxFuture<'static, String> {
-        Box::pin(self.scraper.clone().scrape_cluster())
+        Box::pin(self.clone().scrape_cluster())
     }
 }

@@ -1,7 +1,7 @@
 //! The cluster record repeats what the witnesses of the journals say. A journal that was replaced by an older copy, witness and
 //! all, is then refused like one that lacks its newest file.
 
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use journal::{FileId, LogEnd};
 use parking_lot::Mutex;
 
-use crate::data_dir::{ClusterRecord, DataDir};
+use crate::data_dir::{ClusterRecord, DataDir, read_if_exists};
 use crate::error::NodeError;
 use crate::journals::Journals;
 use crate::limits::LOG_END_INTERVAL;
@@ -72,10 +72,7 @@ fn advance(journals: &Journals, record: &mut ClusterRecord) -> Result<(), NodeEr
 }
 
 fn read(path: &Path) -> Result<LogEnd, NodeError> {
-    match frontends::files::read_small(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(LogEnd::default()),
-        read => Ok(LogEnd::from_witness(&read.map_err(NodeError::file("read", path))?)),
-    }
+    Ok(read_if_exists(path)?.map(|bytes| LogEnd::from_witness(&bytes)).unwrap_or_default())
 }
 
 /// It writes in place, which a full disk allows.

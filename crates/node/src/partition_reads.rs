@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::limits::{LOG_READ_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
-use base::{ErrorCode, GroupId, Millis};
+use base::{ErrorCode, GroupId};
 use engine::{PartitionBatches, ReadLog, ReadPartition, Reply, Request, RequestError, Target};
 use kafka::{OffsetLookupError, PartitionReader, find_offset};
 use stream::{FetchPlan, Isolation, ListQuery};
@@ -46,16 +46,12 @@ pub(crate) async fn read(handle: &NodeHandle, read: ReadPartition) -> Result<Par
         FetchPlan::Wait | FetchPlan::OutOfRange => {}
         FetchPlan::ReadLog { low, high, bytes_max, seek, .. } => {
             let request = Request::ReadLog(ReadLog { group: read.group, low, high, bytes_max, seek });
-            let within: Millis = REQUEST_DEADLINE_DEFAULT;
-            match handle.request_within(within, Target::Here, request).await? {
+            match handle.request_within(REQUEST_DEADLINE_DEFAULT, Target::Here, request).await? {
                 Reply::Batches { batches, .. } => out.batches = batches,
                 other => return Err(failed(ErrorCode::Internal, format!("unexpected answer {other:?}"))),
             }
         }
-        _ => {
-            let message = format!("this node no longer leads group {}", read.group);
-            return Err(failed(ErrorCode::NotLeader, message));
-        }
+        _ => return Err(failed(ErrorCode::NotLeader, format!("this node no longer leads group {}", read.group))),
     }
     if isolation == Isolation::ReadCommitted {
         let (batches, aborted) = reader.read().decided(offset, out.batches);

@@ -4,7 +4,6 @@ use crate::error::NodeError;
 
 pub(crate) fn bytes<const N: usize>() -> Result<[u8; N], NodeError> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| NodeError::Start { what: "without random bytes", reason: error.to_string() })?;
+    getrandom::fill(&mut bytes).map_err(NodeError::start("without random bytes"))?;
     Ok(bytes)
 }

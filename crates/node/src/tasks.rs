@@ -1,7 +1,6 @@
 //! The node's own tasks in the supervision tree. Each owns the end of a queue or a socket, so it runs once: when it
 //! ends unasked, the node ends with the reason.
 
-use std::future::Future;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,10 +19,7 @@ where
         let body = body.lock().take();
         async move {
             let Some(body) = body else { return Err(TaskFailure::new("it cannot be started a second time")) };
-            tokio::select! {
-                () = context.cancel.cancelled() => Ok(()),
-                ended = body => ended.map_err(TaskFailure::new),
-            }
+            context.cancel.run_until_cancelled(body).await.unwrap_or(Ok(())).map_err(TaskFailure::new)
         }
     };
     supervisor
@@ -36,5 +32,5 @@ pub(crate) fn async_runtime() -> Result<tokio::runtime::Runtime, NodeError> {
         .enable_all()
         .thread_name("muster")
         .build()
-        .map_err(|error| NodeError::Start { what: "the async runtime", reason: error.to_string() })
+        .map_err(NodeError::start("the async runtime"))
 }

@@ -35,7 +35,7 @@ impl Authenticator for NodeHandle {
                 Proof::Token(token) => self.check_token(token).await?,
                 Proof::Certificate(certificate) => self.check_certificate(certificate).await?,
             };
-            self.principal(&identity).ok_or_else(ended)
+            self.principal(&identity).ok_or_else(|| refused("this call no longer has a valid login"))
         })
     }
 
@@ -108,10 +108,6 @@ impl NodeHandle {
         let name = credentials.user_agent.as_deref().unwrap_or_default();
         self.shared.logins.anonymous.enter(interface, address, name, Clock.now().mono)
     }
-}
-
-fn ended() -> OpError {
-    refused("this call no longer has a valid login")
 }
 
 fn refused(message: &str) -> OpError {

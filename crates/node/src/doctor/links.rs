@@ -31,17 +31,17 @@ pub(super) async fn check(handle: &NodeHandle, transport: &Transport) -> Vec<Lin
                 Some(_) => Ok(peer.rtt.unwrap_or_default().as_micros() as u64),
                 None => Err(peer.last_error.unwrap_or_else(|| "there is no connection yet".to_owned())),
             };
-            let kafka_error = if let Some(kafka) = kafka { connect(&kafka).await.err() } else { None };
+            let kafka_error = if let Some(kafka) = kafka { connect_error(&kafka).await } else { None };
             Link { to: peer.node, round_trip_us, kafka_error, tcp_error }
         }
     };
     join_all(transport.peers().into_iter().map(one)).await
 }
 
-/// Opens a TCP connection, and closes it without sending anything.
-pub(super) async fn connect(address: &str) -> Result<(), String> {
+/// Opens a TCP connection, and closes it without sending anything. Returns why that failed, for [`Link`].
+async fn connect_error(address: &str) -> Option<String> {
     match tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(address)).await {
-        Ok(connected) => connected.map(drop).map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no answer within {CONNECT_WITHIN:?}")),
+        Ok(connected) => connected.err().map(|error| error.to_string()),
+        Err(_) => Some(format!("no answer within {CONNECT_WITHIN:?}")),
     }
 }

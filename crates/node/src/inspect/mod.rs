@@ -121,16 +121,12 @@ impl LogInspection {
         of: Option<GroupId>,
         mut take: impl FnMut(RecordReport),
     ) -> Result<(), NodeError> {
-        let archive = archived_entries(
-            WAL_SEGMENT_BYTES,
-            self.journals.readers(&self.log_ends),
-            of,
-            |(group, replica), segment, entry| {
-                let dir = self.journals.dir(self.journals.engines.of_group(group));
-                let file = self.name(&dir, segment.file(group, replica));
-                take(report::archived(file, group, &entry, names));
-            },
-        );
+        let readers = self.journals.readers(&self.log_ends);
+        let archive = archived_entries(WAL_SEGMENT_BYTES, readers, of, |(group, replica), segment, entry| {
+            let dir = self.journals.dir(self.journals.engines.of_group(group));
+            let file = self.name(&dir, segment.file(group, replica));
+            take(report::archived(file, group, &entry, names));
+        });
         for listed in &self.found {
             let file = self.name(&listed.dir, listed.file);
             listed.read(|found| match found {

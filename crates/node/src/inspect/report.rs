@@ -164,6 +164,7 @@ pub(super) fn replicas(contents: &Contents) -> Vec<ReplicaReport> {
 }
 
 pub(super) fn record(file: String, record: LogRecord, names: &BTreeMap<GroupId, String>) -> RecordReport {
+    let LogRecord { offset, lsn, group, .. } = record;
     let content = match record.content {
         RecordContent::Entry { index, term, kind, data } => entry((index, term), kind, &data),
         RecordContent::HardState(state) => {
@@ -180,15 +181,8 @@ pub(super) fn record(file: String, record: LogRecord, names: &BTreeMap<GroupId, 
         RecordContent::Removed => RecordKind::Removed,
         RecordContent::Unknown => RecordKind::Unknown,
     };
-    let name = names.get(&record.group).cloned();
-    RecordReport {
-        file,
-        offset: Some(record.offset),
-        lsn: Some(record.lsn),
-        group: Some(record.group.0),
-        name,
-        content,
-    }
+    let name = names.get(&group).cloned();
+    RecordReport { file, offset: Some(offset), lsn: Some(lsn), group: Some(group.0), name, content }
 }
 
 /// An entry in the archive.

@@ -9,19 +9,9 @@ use runtime::{Exposition, Kind};
 use workers::LatestSample;
 
 /// Name, help and value.
-type Series<T> = (&'static str, &'static str, fn(&T) -> f64);
+type Series = (&'static str, &'static str, fn(&NodeSample) -> f64);
 
-const OF_CLUSTERS: &[Series<(Wall, Status)>] = &[
-    ("muster_beam_sample_timestamp_seconds", "When an Erlang cluster was last sampled.", |(time, _)| {
-        time.0 as f64 / 1e3
-    }),
-    ("muster_beam_problems", "Problems that `muster beam status` lists.", |(_, it)| it.problems.len() as f64),
-    ("muster_beam_groups", "Groups of connected Erlang nodes; more than 1 is a split brain.", |(_, it)| {
-        it.groups.len() as f64
-    }),
-];
-
-const OF_NODES: &[Series<NodeSample>] = &[
+const OF_NODES: &[Series] = &[
     ("muster_beam_uptime_seconds", "Time since an Erlang node started.", |it| it.uptime_ms as f64 / 1e3),
     ("muster_beam_peers", "Visible nodes that an Erlang node is connected to.", |it| it.sees.len() as f64),
     ("muster_beam_run_queue", "Erlang processes and ports that wait for a scheduler.", |it| it.run_queue as f64),
@@ -48,13 +38,13 @@ pub(super) fn write(out: &mut Exposition, clusters: &[LatestSample]) {
     if clusters.is_empty() {
         return;
     }
-    let statuses: Vec<_> = clusters.iter().map(|it| (&it.cluster, (it.time, Status::of(&it.sample)))).collect();
-    for (name, help, value) in OF_CLUSTERS {
-        let mut family = out.family(name, Kind::Gauge, help);
-        for (cluster, status) in &statuses {
-            family.sample(&[("cluster", cluster)], value(status));
-        }
-    }
+    let statuses: Vec<_> = clusters.iter().map(|it| (&it.cluster, Status::of(&it.sample))).collect();
+    out.family("muster_beam_sample_timestamp_seconds", Kind::Gauge, "When an Erlang cluster was last sampled.")
+        .samples_by("cluster", clusters.iter().map(|it| (&it.cluster, it.time.0 as f64 / 1e3)));
+    out.family("muster_beam_problems", Kind::Gauge, "Problems that `muster beam status` lists.")
+        .samples_by("cluster", statuses.iter().map(|(cluster, status)| (cluster, status.problems.len() as f64)));
+    out.family("muster_beam_groups", Kind::Gauge, "Groups of connected Erlang nodes; more than 1 is a split brain.")
+        .samples_by("cluster", statuses.iter().map(|(cluster, status)| (cluster, status.groups.len() as f64)));
     let mut family = out.family("muster_beam_node_up", Kind::Gauge, "1 if an Erlang node answered the last sample.");
     for LatestSample { cluster, sample, .. } in clusters {
         for (node, answers) in operations::known_nodes(sample) {

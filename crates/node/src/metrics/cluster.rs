@@ -81,10 +81,8 @@ pub(super) fn merge(nodes: &[NodeMetrics]) -> String {
     }
     let mut out = Exposition::new();
     let help = "Only at /metrics/cluster: 1 if a node answered this scrape. If not, its other series are missing.";
-    let mut up = out.family("muster_node_up", Kind::Gauge, help);
-    for node in nodes {
-        up.sample(&[("instance", &node.name)], f64::from(u8::from(node.up)));
-    }
+    out.family("muster_node_up", Kind::Gauge, help)
+        .samples_by("instance", nodes.iter().map(|node| (&node.name, f64::from(node.up))));
     std::iter::once(out.finish()).chain(families.into_values()).collect()
 }
 

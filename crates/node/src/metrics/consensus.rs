@@ -27,102 +27,52 @@ pub(super) fn write(out: &mut Exposition, stats: &ConsensusStats, metadata: &Met
 }
 
 fn node(out: &mut Exposition, stats: &ConsensusStats) {
-    let flag = |it: bool| f64::from(u8::from(it));
-    out.gauge("muster_ready", "1 while the node is a member of the cluster and takes requests.", flag(stats.ready));
+    out.gauge("muster_ready", "1 while the node is a member of the cluster and takes requests.", stats.ready.into());
     out.gauge("muster_uptime_seconds", "Time since the node started.", stats.counted_ms as f64 / 1e3);
-    out.gauge(
-        "muster_disk_full",
-        "1 while the disk is full: the node refuses writes except deletions.",
-        flag(stats.disk_full),
-    );
-    out.gauge(
-        "muster_journal_log_bytes",
-        "Size of the write-ahead log's files, spare ones included.",
-        stats.log_bytes as f64,
-    );
-    out.gauge(
-        "muster_archive_bytes",
-        "Size of the archive: older records that have left the write-ahead log.",
-        stats.archive_bytes.unwrap_or(0) as f64,
-    );
+    let help = "1 while the disk is full: the node refuses writes except deletions.";
+    out.gauge("muster_disk_full", help, stats.disk_full.into());
+    let help = "Size of the write-ahead log's files, spare ones included.";
+    out.gauge("muster_journal_log_bytes", help, stats.log_bytes as f64);
+    let help = "Size of the archive: older records that have left the write-ahead log.";
+    out.gauge("muster_archive_bytes", help, stats.archive_bytes.unwrap_or(0) as f64);
     out.gauge("muster_vms_running", "Virtual machines running on this node.", f64::from(stats.vms_running));
-    let mut silence =
-        out.family("muster_peer_silence_seconds", Kind::Gauge, "Time since another node was last heard from.");
-    for (peer, ms) in &stats.peers {
-        silence.sample(&[("peer", &peer.to_string())], *ms as f64 / 1e3);
-    }
+    out.family("muster_peer_silence_seconds", Kind::Gauge, "Time since another node was last heard from.")
+        .samples_by("peer", stats.peers.iter().map(|(peer, ms)| (peer.to_string(), *ms as f64 / 1e3)));
 }
 
 fn elections(out: &mut Exposition, stats: &ConsensusStats) {
     let elections = stats.elections;
-    let counters = [
-        ("muster_raft_pre_votes_total", "Pre-votes started by replicas on this node.", elections.pre_votes),
-        ("muster_raft_elections_total", "Elections started by replicas on this node.", elections.started),
-        ("muster_raft_elections_won_total", "Elections won by replicas on this node.", elections.won),
-        (
-            "muster_raft_term_changes_total",
-            "Times that a replica on this node moved to a higher term.",
-            elections.term_changes,
-        ),
-        (
-            "muster_raft_leader_changes_total",
-            "Times that a replica on this node learned of a new leader.",
-            elections.leader_changes,
-        ),
-        (
-            "muster_raft_step_downs_total",
-            "Leaderships of this node that ended, including those handed over.",
-            elections.step_downs,
-        ),
-        ("muster_raft_ticks_total", "Ticks of the Raft clock, one each 50 ms.", stats.ticks.passed),
-        (
-            "muster_raft_ticks_skipped_total",
-            "Ticks that were skipped because the core did not get CPU time.",
-            stats.ticks.skipped,
-        ),
-        (
-            "muster_raft_pauses_total",
-            "Times that the core stood still for longer than an election timeout.",
-            stats.ticks.pauses,
-        ),
-    ];
-    for (name, help, value) in counters {
-        out.counter(name, help, value as f64);
-    }
+    let help = "Pre-votes started by replicas on this node.";
+    out.counter("muster_raft_pre_votes_total", help, elections.pre_votes as f64);
+    let help = "Elections started by replicas on this node.";
+    out.counter("muster_raft_elections_total", help, elections.started as f64);
+    let help = "Elections won by replicas on this node.";
+    out.counter("muster_raft_elections_won_total", help, elections.won as f64);
+    let help = "Times that a replica on this node moved to a higher term.";
+    out.counter("muster_raft_term_changes_total", help, elections.term_changes as f64);
+    let help = "Times that a replica on this node learned of a new leader.";
+    out.counter("muster_raft_leader_changes_total", help, elections.leader_changes as f64);
+    let help = "Leaderships of this node that ended, including those handed over.";
+    out.counter("muster_raft_step_downs_total", help, elections.step_downs as f64);
+    let help = "Ticks of the Raft clock, one each 50 ms.";
+    out.counter("muster_raft_ticks_total", help, stats.ticks.passed as f64);
+    let help = "Ticks that were skipped because the core did not get CPU time.";
+    out.counter("muster_raft_ticks_skipped_total", help, stats.ticks.skipped as f64);
+    let help = "Times that the core stood still for longer than an election timeout.";
+    out.counter("muster_raft_pauses_total", help, stats.ticks.pauses as f64);
 }
 
 fn times(out: &mut Exposition, stats: &ConsensusStats) {
     let interval = stats.heartbeat_interval_ms as f64 / 1e3;
     out.gauge("muster_raft_heartbeat_interval_seconds", "Configured time between heartbeats.", interval);
-    let histograms = [
-        (
-            "muster_raft_heartbeat_send_gap_seconds",
-            "Time between two heartbeats of a group that this node leads, when sent.",
-            &stats.heartbeats_sent,
-            GAP_BUCKETS_US,
-        ),
-        (
-            "muster_raft_heartbeat_receive_gap_seconds",
-            "Time between two heartbeats from the leader of a group, when received.",
-            &stats.heartbeats_received,
-            GAP_BUCKETS_US,
-        ),
-        (
-            "muster_raft_commit_seconds",
-            "Time from proposing an entry, as leader, until it is committed.",
-            &stats.committed,
-            LATENCY_BUCKETS_US,
-        ),
-        (
-            "muster_journal_sync_seconds",
-            "Time from handing entries to the write-ahead log until they are on disk.",
-            &stats.synced,
-            LATENCY_BUCKETS_US,
-        ),
-    ];
-    for (name, help, values, bounds) in histograms {
-        histogram(out, name, help, values, bounds);
-    }
+    let help = "Time between two heartbeats of a group that this node leads, when sent.";
+    histogram(out, "muster_raft_heartbeat_send_gap_seconds", help, &stats.heartbeats_sent, GAP_BUCKETS_US);
+    let help = "Time between two heartbeats from the leader of a group, when received.";
+    histogram(out, "muster_raft_heartbeat_receive_gap_seconds", help, &stats.heartbeats_received, GAP_BUCKETS_US);
+    let help = "Time from proposing an entry, as leader, until it is committed.";
+    histogram(out, "muster_raft_commit_seconds", help, &stats.committed, LATENCY_BUCKETS_US);
+    let help = "Time from handing entries to the write-ahead log until they are on disk.";
+    histogram(out, "muster_journal_sync_seconds", help, &stats.synced, LATENCY_BUCKETS_US);
 }
 
 fn histogram(out: &mut Exposition, name: &'static str, help: &str, values: &Distribution, bounds_us: &[u64]) {
@@ -169,41 +119,29 @@ fn groups(out: &mut Exposition, stats: &ConsensusStats, metadata: &Metadata) {
     out.gauge("muster_groups_left_out", help, left_out);
 
     // In the order of their numbers, so that equal states give equal texts.
-    let mut listed: Vec<(&GroupConsensus, Names)> =
-        stats.listed.iter().map(|one| (one, Names::of(one.group, metadata))).collect();
+    let mut listed: Vec<_> = stats.listed.iter().map(|one| (one, partition_of(one.group, metadata))).collect();
     listed.sort_unstable_by_key(|(one, _)| one.group);
     let mut each = |name, kind, help: &str, value: fn(&GroupConsensus) -> u64| {
         let mut family = out.family(name, kind, help);
-        for (one, names) in &listed {
-            let labels = [("group", &*names.group), ("topic", &*names.topic), ("partition", &*names.partition)];
+        for (one, (topic, partition)) in &listed {
+            let labels = [("group", &*one.group.to_string()), ("topic", topic), ("partition", partition)];
             family.sample(&labels, value(one) as f64);
         }
     };
-    each("muster_group_term", Kind::Gauge, "Current term of a group, as its replica on this node sees it.", |one| {
-        one.term
-    });
+    let help = "Current term of a group, as its replica on this node sees it.";
+    each("muster_group_term", Kind::Gauge, help, |one| one.term);
     let help = "Elections started by a group's replica on this node.";
     each("muster_group_elections_total", Kind::Counter, help, |one| one.elections.started);
     let help = "Times that a group's replica on this node learned of a new leader.";
     each("muster_group_leader_changes_total", Kind::Counter, help, |one| one.elections.leader_changes);
 }
 
-/// A group's labels.
-struct Names {
-    group: String,
-    topic: String,
-    partition: String,
-}
-
-impl Names {
-    /// Of a partition that was deleted, or is not known yet, only the group's number.
-    fn of(group: GroupId, metadata: &Metadata) -> Names {
-        let (topic, partition) = match metadata.partitions.get(&group) {
-            _ if group == GroupId::META => ("__meta".to_owned(), "0".to_owned()),
-            Some(record) => (record.topic.clone(), record.partition.to_string()),
-            None => Default::default(),
-        };
-        Names { group: group.to_string(), topic, partition }
+/// A group's topic and partition. They are empty for a partition that was deleted, or is not known yet.
+fn partition_of(group: GroupId, metadata: &Metadata) -> (&str, String) {
+    match metadata.partitions.get(&group) {
+        _ if group == GroupId::META => ("__meta", "0".to_owned()),
+        Some(record) => (&record.topic, record.partition.to_string()),
+        None => Default::default(),
     }
 }
 

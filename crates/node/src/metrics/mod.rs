@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use base::Millis;
 use engine::{Reply, Request, Target};
+use itertools::Itertools;
 use metadata::Metadata;
 use operations::{GetCertificate, Hosts};
 use runtime::{Clock, Exposition, Kind, Registry, Supervisor, TaskSnapshot};
@@ -116,9 +117,8 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
 }
 
 fn core(out: &mut Exposition, stats: Option<&engine::ConsensusStats>, waiting: usize, metadata: &Metadata) {
-    let answered = f64::from(u8::from(stats.is_some()));
     let help = "1 if the node's core answered this scrape within a second. If not, the core's series are missing.";
-    out.gauge("muster_core_answered", help, answered);
+    out.gauge("muster_core_answered", help, f64::from(stats.is_some()));
     out.gauge("muster_core_requests_queued", "Requests that wait to be taken by the core.", waiting as f64);
     if let Some(stats) = stats {
         consensus::write(out, stats, metadata);
@@ -139,51 +139,31 @@ fn build_info(out: &mut Exposition) {
 
 /// The cluster, as this node's copy of the tables has it: the same on every node, sooner or later.
 fn tables(out: &mut Exposition, metadata: &Metadata) {
-    let applied = metadata.applied as f64;
-    out.gauge(
-        "muster_meta_applied_index",
-        "Position in the log of __meta up to which this node has applied it.",
-        applied,
-    );
+    let help = "Position in the log of __meta up to which this node has applied it.";
+    out.gauge("muster_meta_applied_index", help, metadata.applied as f64);
     out.gauge("muster_cluster_topics", "Topics in the cluster.", metadata.topics.len() as f64);
     out.gauge("muster_cluster_partitions", "Partitions of all topics.", metadata.partitions.len() as f64);
-    let lifecycles = metadata.nodes.values().map(|node| node.lifecycle.as_str().to_owned());
-    let nodes = "Members of the cluster, by state: active, draining, lost, leaving or removing.";
-    by(out, "muster_cluster_nodes", nodes, "lifecycle", lifecycles);
+    let help = "Members of the cluster, by state: active, draining, lost, leaving or removing.";
+    let lifecycles = metadata.nodes.values().map(|node| node.lifecycle.as_str());
+    out.family("muster_cluster_nodes", Kind::Gauge, help).samples_by("lifecycle", counts(lifecycles));
+    let help = "Virtual machines in the cluster, by the phase that their nodes reported last.";
     let phases = metadata.vms.values().map(|vm| format!("{:?}", vm.phase).to_lowercase());
-    by(
-        out,
-        "muster_cluster_vms",
-        "Virtual machines in the cluster, by the phase that their nodes reported last.",
-        "phase",
-        phases,
-    );
+    out.family("muster_cluster_vms", Kind::Gauge, help).samples_by("phase", counts(phases));
     let dropped = metadata.outbox_dropped as f64;
     let help = "Events that were dropped because too many were waiting to be published.";
     out.counter("muster_cluster_events_dropped_total", help, dropped);
 }
 
-/// How many there are of each value.
-fn by(out: &mut Exposition, name: &'static str, help: &str, label: &str, values: impl Iterator<Item = String>) {
-    let mut counts: std::collections::BTreeMap<String, u64> = std::collections::BTreeMap::new();
-    for value in values {
-        *counts.entry(value).or_default() += 1;
-    }
-    let mut family = out.family(name, Kind::Gauge, help);
-    for (value, count) in counts {
-        family.sample(&[(label, &value)], count as f64);
-    }
+/// How many there are of each value, in the order of the values.
+fn counts<T: Ord>(values: impl Iterator<Item = T>) -> impl Iterator<Item = (T, f64)> {
+    values.sorted().dedup_with_count().map(|(count, value)| (value, count as f64))
 }
 
 fn tasks(out: &mut Exposition, tasks: &[TaskSnapshot]) {
     let help = "Restarts of a task inside the node.";
-    let mut family = out.family("muster_task_restarts_total", Kind::Counter, help);
-    for task in tasks {
-        family.sample(&[("task", &task.name)], task.run.saturating_sub(1) as f64);
-    }
+    out.family("muster_task_restarts_total", Kind::Counter, help)
+        .samples_by("task", tasks.iter().map(|task| (&task.name, task.run.saturating_sub(1) as f64)));
     let running = |task: &TaskSnapshot| f64::from(u8::from(task.state == runtime::TaskState::Running));
-    let mut family = out.family("muster_task_running", Kind::Gauge, "1 while a task inside the node runs.");
-    for task in tasks {
-        family.sample(&[("task", &task.name)], running(task));
-    }
+    out.family("muster_task_running", Kind::Gauge, "1 while a task inside the node runs.")
+        .samples_by("task", tasks.iter().map(|task| (&task.name, running(task))));
 }

@@ -17,13 +17,12 @@ pub(super) fn write(out: &mut Exposition, data_dir: &Path, threads: &Threads) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let cpu = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
     out.counter("process_cpu_seconds_total", "CPU time of the process, without hypervisors.", cpu);
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     for (field, name, help) in [
         ("VmRSS", "process_resident_memory_bytes", "Resident memory of the process."),
         ("VmSize", "process_virtual_memory_bytes", "Virtual memory of the process."),
     ] {
-        if let Some(kib) = kib(&status, field) {
-            out.gauge(name, help, kib * 1024.0);
+        if let Some(bytes) = crate::host::proc_bytes("self/status", field) {
+            out.gauge(name, help, bytes as f64);
         }
     }
     if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
@@ -47,11 +46,6 @@ pub(super) fn write(out: &mut Exposition, data_dir: &Path, threads: &Threads) {
         let help = "Size of the file system of the data directory.";
         out.gauge("muster_data_dir_size_bytes", help, bytes(space.f_blocks));
     }
-}
-
-fn kib(status: &str, field: &str) -> Option<f64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
-    line.trim().strip_suffix("kB")?.trim().parse().ok()
 }
 
 /// From the time since boot at which it did, in hundredths of a second (the kernel's USER_HZ, which is the same everywhere).
@@ -84,15 +78,11 @@ pub(super) fn threads() -> Threads {
 
 fn write_threads(out: &mut Exposition, by_name: &Threads) {
     let help = "CPU time of a thread that consensus depends on.";
-    let mut family = out.family("muster_thread_cpu_seconds_total", Kind::Counter, help);
-    for (thread, (ran, _)) in by_name {
-        family.sample(&[("thread", thread)], *ran);
-    }
+    out.family("muster_thread_cpu_seconds_total", Kind::Counter, help)
+        .samples_by("thread", by_name.iter().map(|(thread, (ran, _))| (thread, *ran)));
     let help = "Time that a thread that consensus depends on was ready to run and waited for a CPU.";
-    let mut family = out.family("muster_thread_wait_seconds_total", Kind::Counter, help);
-    for (thread, (_, waited)) in by_name {
-        family.sample(&[("thread", thread)], *waited);
-    }
+    out.family("muster_thread_wait_seconds_total", Kind::Counter, help)
+        .samples_by("thread", by_name.iter().map(|(thread, (_, waited))| (thread, *waited)));
 }
 
 #[cfg(test)]

@@ -31,12 +31,7 @@ pub fn run(config: Config, ready: impl FnOnce(&Node)) -> Result<(), NodeError> {
             node = Node::start(config) => node?,
             why = signals.recv() => return Ok(why == Why::Interrupt),
         };
-        let ready = |node: &Node| {
-            node.warn_of_its_name();
-            ready(node);
-        };
-        let ended = until_ended(&mut node, &mut signals, ready).await;
-        match ended {
+        match until_ended(&mut node, &mut signals, ready).await {
             Ok(why) => {
                 tracing::info!("stopping");
                 // A second signal does not wait for peers, and only for guests that have disks to write out.
@@ -46,13 +41,11 @@ pub fn run(config: Config, ready: impl FnOnce(&Node)) -> Result<(), NodeError> {
                 }
                 Ok(why != Why::Terminate)
             }
-            Err(error @ NodeError::Expelled(_)) => {
-                // Its VMs are the cluster's, which runs them elsewhere by now.
-                node.vmm.shutdown(Duration::ZERO).await;
-                node.abandon().await;
-                Err(error)
-            }
             Err(error) => {
+                if matches!(error, NodeError::Expelled(_)) {
+                    // Its VMs are the cluster's, which runs them elsewhere by now.
+                    node.vmm.shutdown(Duration::ZERO).await;
+                }
                 node.abandon().await;
                 Err(error)
             }
@@ -82,19 +75,14 @@ enum Why {
 /// Waits for a reason to stop, or for a failure.
 async fn until_ended(node: &mut Node, signals: &mut Signals, ready: impl FnOnce(&Node)) -> Result<Why, NodeError> {
     let supervisor = node.supervisor.clone();
-    let handle = node.handle.clone();
     let mut ready = Some(ready);
-    let becomes_ready = handle.becomes_ready();
-    tokio::pin!(becomes_ready);
+    let mut becomes_ready = std::pin::pin!(node.handle.clone().becomes_ready());
     loop {
         tokio::select! {
             // The core first: when it ends, tasks end too, but they are not the reason.
             biased;
-            end = &mut node.core_ended => {
-                return Err(ended_by_core(end));
-            }
-            Ok(departed) = &mut node.departed, if !node.departed.is_terminated() => {
-                let Departed { asked, reason } = departed;
+            end = &mut node.core_ended => return Err(ended_by_core(end)),
+            Ok(Departed { asked, reason }) = &mut node.departed, if !node.departed.is_terminated() => {
                 if asked {
                     tracing::info!(reason, "this node has left the cluster: its data directory is no longer needed");
                     return Ok(Why::Left);
@@ -107,6 +95,7 @@ async fn until_ended(node: &mut Node, signals: &mut Signals, ready: impl FnOnce(
             why = signals.recv() => return Ok(why),
             () = &mut becomes_ready, if ready.is_some() => {
                 if let Some(ready) = ready.take() {
+                    node.warn_of_its_name();
                     ready(node);
                 }
             }

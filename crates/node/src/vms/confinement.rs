@@ -3,16 +3,14 @@
 use operations::{Confinement, GetConfinement, HostLimit};
 use vmm::Restriction;
 
-use crate::error::NodeError;
 use crate::vms::host::VmHost;
 
-pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
+pub(super) fn serve(host: &VmHost<'_>) {
     let vmm = host.vmm.clone();
     host.services.answer(move |GetConfinement { vm }| {
         let vmm = vmm.clone();
         async move { Ok(tokio::task::spawn_blocking(move || vmm.confinement(vm)).await.ok().flatten().map(describe)) }
     });
-    Ok(())
 }
 
 fn describe(confinement: vmm::Confinement) -> Confinement {

@@ -5,10 +5,9 @@ use futures::TryFutureExt;
 use guest_protocol::Refusal;
 use operations::{GuestCommand, ReadConsole, WriteConsole};
 
-use crate::error::NodeError;
 use crate::vms::host::VmHost;
 
-pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
+pub(super) fn serve(host: &VmHost<'_>) {
     let vmm = host.vmm.clone();
     host.services.answer(move |GuestCommand { vm, id, action }| {
         let guest = vmm.guest(vm);
@@ -24,7 +23,6 @@ pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
         let guest = vmm.guest(vm);
         async move { guest?.console.write(&keys).await }.map_err(refused)
     });
-    Ok(())
 }
 
 fn refused(Refusal { code, message }: Refusal) -> RequestError {

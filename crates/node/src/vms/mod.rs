@@ -30,8 +30,8 @@ const BUSY_RETRIES: usize = 100;
 
 /// Starts the services for VMs. The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
 pub(crate) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
-    confinement::serve(host)?;
-    guests::serve(host)?;
+    confinement::serve(host);
+    guests::serve(host);
     network::serve(host)?;
     standby::serve(host)?;
     usage::serve(host)
@@ -54,15 +54,12 @@ pub(crate) fn secret_source(vault: crate::vault::Vault) -> vmm::SecretSource {
 /// Refuses a `--kernel` with which every VM would fail.
 pub(crate) fn check_kernel(config: &Config) -> Result<(), NodeError> {
     let Some(kernel) = &config.kernel else { return Ok(()) };
-    vmm::check_kernel(kernel).map_err(|error| match std::error::Error::source(&error) {
-        Some(cause) => {
-            let kernel = kernel.display();
-            NodeError::Config(format!(
-                "cannot read the kernel {kernel}: {cause}; choose another one with --kernel PATH"
-            ))
-        }
-        None => NodeError::Config(error.to_string()),
-    })
+    let Err(error) = vmm::check_kernel(kernel) else { return Ok(()) };
+    let kernel = kernel.display();
+    Err(NodeError::Config(match std::error::Error::source(&error) {
+        Some(cause) => format!("cannot read the kernel {kernel}: {cause}; choose another one with --kernel PATH"),
+        None => error.to_string(),
+    }))
 }
 
 /// Ends the VMs that a killed node left running in its data directory; returns how many. If a node is running there, its
@@ -121,7 +118,7 @@ pub(crate) async fn run_actions(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAct
 /// host and so does not run here. A node that is stopping reports nothing: after its restart it gets the same actions.
 async fn run_in_order(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, reports: mpsc::Sender<Event>) {
     while let Some(action) = actions.recv().await {
-        let (vm, refused) = match action {
+        let (report, error) = match action {
             VmAction::Start(start) => {
                 let (vm, epoch, incarnation) = (start.vm, start.epoch, start.incarnation);
                 let spec = StartVm {
@@ -135,45 +132,35 @@ async fn run_in_order(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, repo
                     options: start.spec.options,
                     lease: start.lease,
                 };
-                let outcome = unless_busy(|| vmm.start(spec.clone())).await;
-                let failed = |reason| VmReport { vm, epoch, incarnation, event: VmReportEvent::Failed { reason } };
-                let says = |error: &VmmError| match error {
-                    VmmError::ShuttingDown(_) => None,
-                    error => Some(failed(error.to_string())),
-                };
-                (vm, outcome.map_err(|error| (says(&error), error)))
+                let Err(error) = unless_busy(|| vmm.start(spec.clone())).await else { continue };
+                let event = VmReportEvent::Failed { reason: error.to_string() };
+                (VmReport { vm, epoch, incarnation, event }, error)
             }
             VmAction::Stop { vm, epoch, incarnation, grace_ms } => {
-                let outcome = unless_busy(|| vmm.stop(vm, epoch, Duration::from_millis(grace_ms))).await;
-                let stopped = VmReport { vm, epoch, incarnation, event: VmReportEvent::Stopped };
-                (vm, outcome.map_err(|error| (unknown(&error).then_some(stopped), error)))
+                let Err(error) = unless_busy(|| vmm.stop(vm, epoch, Duration::from_millis(grace_ms))).await else {
+                    continue;
+                };
+                (VmReport { vm, epoch, incarnation, event: VmReportEvent::Stopped }, error)
             }
             VmAction::Renew { .. } | VmAction::Fence { .. } => continue,
             VmAction::Remove { vm, epoch } => {
-                let outcome = unless_busy(|| vmm.remove(vm, epoch)).await;
+                let Err(error) = unless_busy(|| vmm.remove(vm, epoch)).await else { continue };
                 let incarnation = base::VmIncarnation(0);
-                let removed = VmReport { vm, epoch, incarnation, event: VmReportEvent::Removed };
-                (vm, outcome.map_err(|error| (unknown(&error).then_some(removed), error)))
+                (VmReport { vm, epoch, incarnation, event: VmReportEvent::Removed }, error)
             }
         };
-        let Err((report, error)) = refused else { continue };
-        tracing::warn!(%vm, %error, "cannot do what the cluster asks for with this VM");
-        if let Some(report) = report
-            && reports.send(Event::Vm(report)).await.is_err()
-        {
+        tracing::warn!(vm = %report.vm, %error, "cannot do what the cluster asks for with this VM");
+        let is_true = match report.event {
+            VmReportEvent::Failed { .. } => !matches!(error, VmmError::ShuttingDown(_)),
+            _ => matches!(error, VmmError::NotFound(_)),
+        };
+        if is_true && reports.send(Event::Vm(report)).await.is_err() {
             return;
         }
     }
 }
 
-fn unknown(error: &VmmError) -> bool {
-    matches!(error, VmmError::NotFound(_))
-}
-
-async fn unless_busy<R>(mut ask: impl FnMut() -> R) -> Result<(), VmmError>
-where
-    R: Future<Output = Result<(), VmmError>>,
-{
+async fn unless_busy<R: Future<Output = Result<(), VmmError>>>(mut ask: impl FnMut() -> R) -> Result<(), VmmError> {
     for _ in 0..BUSY_RETRIES {
         match ask().await {
             Err(VmmError::Busy(_)) => tokio::time::sleep(BUSY_RETRY).await,
