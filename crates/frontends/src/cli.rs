@@ -244,7 +244,8 @@ pub fn wanted<'r, C: Send + Sync + 'static>(
     let Some(base) = registry.specs().find(|spec| spec.command_words() == words) else { return Ok(None) };
     let flagged = |spec: &&Spec| spec.flag_of().is_some_and(|(of, flag)| of == words && at.get_flag(flag));
     let spec = registry.specs().find(flagged).unwrap_or(base);
-    let input = input(spec, at).map_err(|error| as_typed(spec, error))?;
+    let mut input = Value::Object(fields(spec, at)?);
+    rpc::validate(spec.input(), &mut input).map_err(|error| as_typed(spec, error))?;
     let then = match spec.follow_up.filter(|then| at.get_flag(then.flag)) {
         None => None,
         Some(then) => registry.get(then.operation).map(|next| {
@@ -256,39 +257,36 @@ pub fn wanted<'r, C: Send + Sync + 'static>(
     Ok(Some(Wanted { spec, input, then }))
 }
 
-fn input(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
-    let mut input = fields(spec, matches)?;
-    rpc::validate(spec.input(), &mut input)?;
-    Ok(input)
-}
-
 /// The input that was given with any of an operation's [`arguments`], not yet validated.
 ///
 /// # Errors
-/// A value that is given twice, or a local file that cannot be used.
-pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Value, OpError> {
+/// A value that is given twice, or a local file that cannot be used. The error names the flag, as in [`as_typed`].
+pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Map<String, Value>, OpError> {
+    let mut input = Map::new();
+    for (name, schema) in spec.fields() {
+        if let Some(value) = field(spec, name, schema, matches).map_err(|error| as_typed(spec, error))? {
+            input.insert(name.to_owned(), value);
+        }
+    }
+    Ok(input)
+}
+
+fn field(spec: &Spec, name: &str, schema: &Value, matches: &ArgMatches) -> Result<Option<Value>, OpError> {
     let given = |id: &str| -> Vec<String> {
         matches.try_get_many::<String>(id).ok().flatten().into_iter().flatten().cloned().collect()
     };
-    let mut input = Map::new();
-    for (name, schema) in spec.fields() {
-        let texts = [given(name), given(&alternative(name))].concat();
-        let value = match (local::of(spec, name), kind(schema)) {
-            (Some(how @ Local::Environment), _) => {
-                let of_files = local::read_env_files(&given(local::ENV_FILE));
-                let of_files = of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem.to_string()))?;
-                local::value(how, &[of_files, texts].concat())
-                    .map_err(|problem| OpError::field(name, problem.to_string()))?
-            }
-            (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem.to_string()))?,
-            (None, "boolean") => matches!(matches.try_get_one(name), Ok(Some(true))).then_some(Value::Bool(true)),
-            _ if texts.is_empty() => None,
-            (None, "integer") => Some(coerce(name, schema, &counted(name, texts))?),
-            _ => Some(coerce(name, schema, &texts)?),
-        };
-        input.extend(value.map(|value| (name.to_owned(), value)));
+    let mut texts = [given(name), given(&alternative(name))].concat();
+    if let Some(Local::Environment) = local::of(spec, name) {
+        let of_files = local::read_env_files(&given(local::ENV_FILE));
+        texts = [of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem.to_string()))?, texts].concat();
     }
-    Ok(Value::Object(input))
+    Ok(match (local::of(spec, name), kind(schema)) {
+        (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem.to_string()))?,
+        (None, "boolean") => matches!(matches.try_get_one(name), Ok(Some(true))).then_some(Value::Bool(true)),
+        _ if texts.is_empty() => None,
+        (None, "integer") => Some(coerce(name, schema, &counted(name, texts))?),
+        _ => Some(coerce(name, schema, &texts)?),
+    })
 }
 
 /// Values with a unit as the number that the field wants: `512M` as 512 where it counts MiB.

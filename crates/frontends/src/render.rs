@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::csv_table;
 
 /// What an output is wanted for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Format {
     Human,
     Json,

@@ -7,11 +7,11 @@ use base::Millis;
 use clap::ArgMatches;
 use frontends::render::Format;
 use mcp::{Backend, Items, Selection, Tools};
-use operations::Ports;
-use rpc::{Column, OpError, Registry, Spec};
+use rpc::{Column, OpError, Spec};
 use serde_json::{Value, json};
 
-use crate::client::{Answer, Client};
+use crate::client::Client;
+use crate::requests::REGISTRY;
 use crate::{remote, terminal};
 
 /// The subjects and tools that are listed by default.
@@ -31,10 +31,10 @@ const EVERYDAY: &[&str] = &[
     "backup_status",
 ];
 
-pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let given = |flag| args.get_many::<String>(flag).into_iter().flatten().map(String::as_str).collect::<Vec<_>>();
     let tools =
-        Tools::new(registry.specs(), &Selection { allow: &given("allow"), only: &given("only"), everyday: EVERYDAY })?;
+        Tools::new(REGISTRY.specs(), &Selection { allow: &given("allow"), only: &given("only"), everyday: EVERYDAY })?;
     if args.get_flag("list") {
         return list(&tools, remote::format(args));
     }
@@ -93,10 +93,7 @@ impl Backend for Node {
     }
 
     fn stream(&self, spec: &Spec, input: &Value, limit: Duration) -> Result<Items, OpError> {
-        Ok(match self.client().with_stream_limit(limit).call(spec, input)? {
-            Answer::Items(items) => Box::new(items),
-            Answer::Value(value) => Box::new(std::iter::once(Ok(value))),
-        })
+        Ok(Box::new(self.client().with_stream_limit(limit).stream(spec, input)?))
     }
 }
 

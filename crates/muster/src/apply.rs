@@ -3,17 +3,17 @@
 use std::io::{IsTerminal, Write, stderr, stdin};
 use std::time::{Duration, Instant};
 
+use anyhow::bail;
 use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::{self, Format};
-use operations::Ports;
 use operations::outputs::{Plan, PlannedChange, PlannedStep};
-use rpc::{OpError, Registry, Spec, human};
+use rpc::{OpError, Spec, human};
 use serde_json::Value;
 
 use crate::activity::during;
 use crate::client::Client;
-use crate::requests::decode;
+use crate::requests::{REGISTRY, decode};
 use crate::{output, remote, terminal};
 
 const PLAN: &str = "manifest.plan";
@@ -21,18 +21,16 @@ const PLAN: &str = "manifest.plan";
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 const BUSY_MAX: Duration = Duration::from_secs(30);
 
-struct Applier<'a> {
-    registry: &'a Registry<Ports>,
+struct Applier {
     client: Client,
     format: Format,
 }
 
-pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
-    let client = Client::new(&remote::api(args)).with_deadline(args.get_one("deadline").copied());
+pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let format = remote::format(args);
-    let applier = Applier { registry, client, format };
+    let applier = Applier { client: remote::client(args), format };
     let spec = applier.spec(PLAN)?;
-    let mut input = frontends::cli::fields(spec, args).map_err(|error| frontends::cli::as_typed(spec, error))?;
+    let mut input = Value::Object(frontends::cli::fields(spec, args)?);
     input["steps"] = true.into();
     let answer = applier.call(PLAN, &input)?;
     let mut plan: Plan = decode(spec, &answer)?;
@@ -53,9 +51,7 @@ pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
         let answer = applier.call(PLAN, &input)?;
         plan = decode(spec, &answer)?;
         if without_steps(answer) != shown {
-            return Err(
-                refused("the cluster has changed since the difference was shown", "run the command again").into()
-            );
+            bail!(refused("the cluster has changed since the difference was shown", "run the command again"));
         }
     }
     Ok(applier.carry_out(&plan.changes)?)
@@ -104,10 +100,10 @@ fn confirm() -> anyhow::Result<()> {
     }
 }
 
-impl Applier<'_> {
+impl Applier {
     fn spec(&self, operation: &str) -> Result<&Spec, OpError> {
         let unknown = || refused(&format!("this muster has no operation {operation:?}"), "use the nodes' version");
-        Ok(self.registry.get(operation).ok_or_else(unknown)?.spec())
+        Ok(REGISTRY.get(operation).ok_or_else(unknown)?.spec())
     }
 
     fn call(&self, operation: &str, input: &Value) -> Result<Value, OpError> {
@@ -126,9 +122,7 @@ impl Applier<'_> {
         let PlannedStep { operation, input } = step;
         match (operation.as_str(), input["reference"].as_str()) {
             // A pull needs the logins that are saved on this machine.
-            ("image.pull", Some(reference)) => {
-                crate::image::ensure(&self.client, self.registry, reference, self.format).map(drop)
-            }
+            ("image.pull", Some(reference)) => crate::image::ensure(&self.client, reference, self.format).map(drop),
             _ => self.call(operation, input).map(drop),
         }
     }

@@ -3,7 +3,7 @@
 mod connection;
 pub(crate) mod route;
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use base::{ErrorCode, Millis};
@@ -39,15 +39,9 @@ pub(crate) struct Client {
     stream_limit: Option<Duration>,
 }
 
-/// What a call gave.
-pub(crate) enum Answer {
-    Value(Value),
-    Items(Items),
-}
-
 /// Items of a stream, as they come.
 pub(crate) struct Items {
-    lines: Box<BufReader<Response>>,
+    lines: BufReader<Response>,
     over: bool,
 }
 
@@ -74,11 +68,24 @@ impl Client {
         Client { stream_limit: Some(limit), ..self }
     }
 
-    /// Carries out an operation there. The input must be valid. What must not be done twice goes under a key of its own.
-    pub(crate) fn call(&self, spec: &Spec, input: &Value) -> Result<Answer, OpError> {
+    /// Carries out an operation and returns its output, or all items of its stream as an array. The input must be valid.
+    pub(crate) fn value(&self, spec: &Spec, input: &Value) -> Result<Value, OpError> {
+        if spec.streams {
+            return self.stream(spec, input)?.collect();
+        }
+        self.read_json(self.call(spec, input)?)
+    }
+
+    /// Starts an operation that answers with a stream.
+    pub(crate) fn stream(&self, spec: &Spec, input: &Value) -> Result<Items, OpError> {
+        Ok(Items { lines: BufReader::new(self.call(spec, input)?), over: false })
+    }
+
+    /// Returns the response to a call that has succeeded. What must not be done twice goes under a key of its own.
+    fn call(&self, spec: &Spec, input: &Value) -> Result<Response, OpError> {
         self.unusable.clone().map_or(Ok(()), Err)?;
         let call = request_for(spec, input);
-        let key = key_for(spec)?;
+        let key = (spec.idempotency == Idempotency::Keyed && !spec.streams).then(random_key).transpose()?;
         match self.ask(spec, &call, key.as_deref()) {
             // A cluster that is still at cluster version 1 keeps no keys: it refused, and nothing was done.
             Err(error) if key.is_some() && error.code == ErrorCode::UnsupportedVersion => self.ask(spec, &call, None),
@@ -95,7 +102,7 @@ impl Client {
     }
 
     /// Asks once more if the connection breaks before the answer and the key makes that harmless.
-    fn ask(&self, spec: &Spec, call: &HttpCall, key: Option<&str>) -> Result<Answer, OpError> {
+    fn ask(&self, spec: &Spec, call: &HttpCall, key: Option<&str>) -> Result<Response, OpError> {
         let allowed = self.deadline.unwrap_or(spec.limits.deadline).min(spec.limits.deadline_max);
         if self.deadline.is_some_and(|asked| asked > allowed) {
             // A node refuses a longer deadline, but scripts for release 0.2.0 rely on it being shortened.
@@ -104,33 +111,30 @@ impl Client {
             let warning = format!("warning: --deadline is shortened to {limit}, the limit for {}", spec.name);
             WARNING.call_once(|| crate::terminal::complain(&warning));
         }
-        let mut response = match self.send(call, key, allowed) {
+        let response = match self.send(call, key, allowed) {
             Err(error) if key.is_some() && broke_off(&error) => {
                 self.send(call, key, allowed).map_err(|_| self.no_answer(&error).hint(MAYBE_DONE))?
             }
             sent => sent.map_err(|error| self.no_answer(&error))?,
         };
         let status = response.status;
-        if status.is_success() && spec.streams {
-            return Ok(Answer::Items(Items { lines: Box::new(BufReader::new(response)), over: false }));
+        if status.is_success() {
+            return Ok(response);
         }
-        let body = response.read_all(ANSWER_BYTES_MAX).map_err(|error| self.no_answer(&error))?;
-        self.keep(response.into_connection());
-        let value: Option<Value> = serde_json::from_slice(&body).ok();
-        match value {
-            Some(value) if status.is_success() => Ok(Answer::Value(value)),
-            Some(problem) if problem.get("code").is_some() => Err(failure(&problem, "detail")),
-            _ => Err(OpError::new(ErrorCode::Internal, format!("{} answered HTTP {status}", self.route.address))
-                .hint("is this the API of a muster node? --api names another address")),
-        }
+        let problem = self.read_json(response)?;
+        Err(if problem.get("code").is_some() { failure(&problem, "detail") } else { self.not_a_node(status) })
     }
 
-    /// Carries out an operation that answers with one value.
-    pub(crate) fn value(&self, spec: &Spec, input: &Value) -> Result<Value, OpError> {
-        match self.call(spec, input)? {
-            Answer::Value(value) => Ok(value),
-            Answer::Items(items) => items.collect::<Result<Vec<_>, _>>().map(Value::Array),
-        }
+    fn read_json(&self, mut response: Response) -> Result<Value, OpError> {
+        let status = response.status;
+        let body = response.read_all(ANSWER_BYTES_MAX).map_err(|error| self.no_answer(&error))?;
+        self.keep(response.into_connection());
+        serde_json::from_slice(&body).map_err(|_| self.not_a_node(status))
+    }
+
+    fn not_a_node(&self, status: hyper::StatusCode) -> OpError {
+        OpError::new(ErrorCode::Internal, format!("{} answered HTTP {status}", self.route.address))
+            .hint("is this the API of a muster node? --api names another address")
     }
 
     /// Sends a request, and waits for the head of the answer.
@@ -230,39 +234,28 @@ impl Iterator for Items {
         if self.over {
             return None;
         }
-        let mut line = Vec::new();
-        let read = (&mut self.lines).take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line);
-        let broken = |why: String| {
-            let failed = OpError::new(ErrorCode::Unreachable, format!("the connection broke off: {why}"));
-            Some(Err(failed.hint("run it again when the node is back, or name another node with --api")))
-        };
-        match read {
-            Ok(0) => {
-                self.over = true;
-                None
-            }
-            Err(error) => {
-                self.over = true;
-                broken(error.to_string())
-            }
-            Ok(bytes) if bytes as u64 == ANSWER_BYTES_MAX => {
-                self.over = true;
-                Some(Err(answer_too_large()))
-            }
-            Ok(_) => match serde_json::from_slice::<Value>(&line) {
-                Ok(value) => match value.get("error") {
-                    Some(error) => {
-                        self.over = true;
-                        Some(Err(failure(error, "message")))
-                    }
-                    None => Some(Ok(value)),
-                },
-                Err(error) => {
-                    self.over = true;
-                    broken(error.to_string())
-                }
-            },
-        }
+        let item = read_item(&mut self.lines).transpose();
+        self.over = !matches!(item, Some(Ok(_)));
+        item
+    }
+}
+
+/// The next line of a stream, or `None` at its end.
+fn read_item(lines: impl BufRead) -> Result<Option<Value>, OpError> {
+    let broken = |why: String| {
+        OpError::new(ErrorCode::Unreachable, format!("the connection broke off: {why}"))
+            .hint("run it again when the node is back, or name another node with --api")
+    };
+    let mut line = Vec::new();
+    lines.take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line).map_err(|error| broken(error.to_string()))?;
+    let item: Value = match line.len() as u64 {
+        0 => return Ok(None),
+        ANSWER_BYTES_MAX => return Err(answer_too_large()),
+        _ => serde_json::from_slice(&line).map_err(|error| broken(error.to_string()))?,
+    };
+    match item.get("error") {
+        Some(error) => Err(failure(error, "message")),
+        None => Ok(Some(item)),
     }
 }
 
@@ -272,16 +265,13 @@ fn answer_too_large() -> OpError {
         .hint("ask for less at once")
 }
 
-/// A new key for a call that would be done again, or fail, if it were sent twice; `None` for any other.
-fn key_for(spec: &Spec) -> Result<Option<String>, OpError> {
-    if spec.idempotency != Idempotency::Keyed || spec.streams {
-        return Ok(None);
-    }
+/// 128 random bits in hexadecimal, which identify a call or an upload.
+pub(crate) fn random_key() -> Result<String, OpError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
         OpError::new(ErrorCode::Internal, format!("the operating system gives no random bytes: {error}"))
     })?;
-    Ok(Some(HEXLOWER.encode(&bytes)))
+    Ok(HEXLOWER.encode(&bytes))
 }
 
 /// Whether the connection was there and ended before the answer: the call may have been carried out.

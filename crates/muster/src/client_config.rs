@@ -11,15 +11,10 @@ use rpc::{OpError, Spec};
 use serde_json::Value;
 
 use crate::client::Client;
-use crate::terminal;
+use crate::{remote, terminal};
 
-/// `None` if the call is another one.
-pub(crate) fn run(client: &Client, spec: &Spec, input: &Value, format: Format) -> Option<Result<(), OpError>> {
-    let needs_files = spec.name == "user.client-config" && input["for"] == "librdkafka" && format == Format::Human;
-    needs_files.then(|| show(client, spec, input))
-}
-
-fn show(client: &Client, spec: &Spec, input: &Value) -> Result<(), OpError> {
+/// Saves the PEM files, and prints settings that refer to them.
+pub(crate) fn run(client: &Client, spec: &Spec, input: &Value) -> Result<(), OpError> {
     let cannot_save = |error: io::Error| {
         OpError::new(ErrorCode::FailedPrecondition, format!("cannot save files in the current directory: {error}"))
             .hint("change to another directory, or use `--output json`")
@@ -37,8 +32,7 @@ fn show(client: &Client, spec: &Spec, input: &Value) -> Result<(), OpError> {
             settings.insert(format!("ssl.{part}.location"), path.display().to_string().into());
         }
     }
-    let printed = terminal::print(render::output(spec, &output, Format::Human));
-    printed.map_err(|error| OpError::new(ErrorCode::Internal, format!("cannot print: {error}")))
+    terminal::print(render::output(spec, &output, Format::Human)).map_err(remote::cannot_print)
 }
 
 /// Never overwrites a file: earlier settings may refer to it.

@@ -46,34 +46,25 @@ fn print_report(log: &LogInspection, format: Format) -> anyhow::Result<()> {
         _ => render::document(&serde_json::to_value(&report)?, format),
     })?;
     let Some(problem) = report.problem else { return Ok(()) };
-    Err(OpError {
-        hint: Some(
-            "If other nodes have the data, remove this one and let it join again with an empty data directory; keep \
-             its `volumes/`. \
-             `--records GROUP` prints what can still be read of a group"
-                .into(),
-        ),
-        ..OpError::new(ErrorCode::Corrupt, format!("the log is damaged: {problem}"))
-    }
-    .into())
+    let hint = "If other nodes have the data, remove this one and let it join again with an empty data directory; keep \
+                its `volumes/`. `--records GROUP` prints what can still be read of a group";
+    Err(OpError::new(ErrorCode::Corrupt, format!("the log is damaged: {problem}")).hint(hint).into())
 }
 
 fn describe(report: &LogReport) -> String {
-    let files: Vec<Vec<String>> = report
-        .files
-        .iter()
-        .map(|file| {
-            let (mut used, mut records) = (String::new(), String::new());
-            if let Some(segment) = &file.segment {
-                used = size(segment.used_bytes);
-                records = span(segment.first_lsn, segment.last_lsn);
-                for at in &segment.unreadable_at {
-                    records.push_str(&format!(", unreadable at byte {at}"));
-                }
+    let mut files = Vec::new();
+    for file in &report.files {
+        let mut used = String::new();
+        let mut records = String::new();
+        if let Some(segment) = &file.segment {
+            used = size(segment.used_bytes);
+            records = span(segment.first_lsn, segment.last_lsn);
+            for at in &segment.unreadable_at {
+                records.push_str(&format!(", unreadable at byte {at}"));
             }
-            vec![file.file.clone(), size(file.bytes), used, records]
-        })
-        .collect();
+        }
+        files.push(vec![file.file.clone(), size(file.bytes), used, records]);
+    }
     let mut text = format!("{}\n\n{}", report.journal, table(&["FILE", "SIZE", "USED", "RECORDS"], &files));
     if !report.replicas.is_empty() {
         let header = ["NAME", "GROUP", "REPLICA", "ENTRIES", "COMMITTED", "SIZE", "CHECKPOINT", "OFFSETS"];

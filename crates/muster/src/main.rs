@@ -37,7 +37,7 @@ mod vm_state;
 
 use std::process::ExitCode;
 
-use frontends::render::Format;
+use crate::requests::REGISTRY;
 
 /// Reserves memory lazily: the Kafka decoder believes element counts before it has seen the elements
 /// (docs/contribute/design/kafka.md).
@@ -49,48 +49,41 @@ fn main() -> ExitCode {
     if cfg!(target_feature = "crt-static") {
         sys::use_built_in_name_services();
     }
-    if std::env::args_os().nth(1).is_some_and(|first| first == schemas::worker::ARGUMENT) {
-        return schemas::worker::main();
+    match std::env::args_os().nth(1).unwrap_or_default().to_str() {
+        Some(schemas::worker::ARGUMENT) => return schemas::worker::main(),
+        Some(node::shim::ARGUMENT) => return node::shim::main(),
+        Some(guest::private_node::ARGUMENT) => return guest::private_node::main(),
+        _ => {}
     }
-    if std::env::args_os().nth(1).is_some_and(|first| first == node::shim::ARGUMENT) {
-        return node::shim::main();
-    }
-    if std::env::args_os().nth(1).is_some_and(|first| first == guest::private_node::ARGUMENT) {
-        return guest::private_node::main();
-    }
-    let registry = match operations::registry() {
-        Ok(registry) => registry,
-        Err(error) => return terminal::fail(&anyhow::Error::new(error), Format::Human),
-    };
     let words: Vec<_> = std::env::args_os().collect();
-    let matches = match command::parse(&registry, &words) {
+    let matches = match command::parse(&REGISTRY, &words) {
         Ok(matches) => matches,
         Err(error) => return terminal::misused(&error, &words),
     };
-    if let Some(status) = guest::dispatch(&registry, &matches).or_else(|| lab::dispatch(&matches)) {
+    if let Some(status) = guest::dispatch(&matches).or_else(|| lab::dispatch(&matches)) {
         return status;
     }
-    if let Some(status) = diagnose::dispatch(&registry, &matches) {
+    if let Some(status) = diagnose::dispatch(&matches) {
         return status;
     }
     let outcome = match matches.subcommand() {
         Some(("up", args)) => start::up(args),
-        Some(("join", args)) if service::takes_join(args) => service::join(&registry, args),
+        Some(("join", args)) if service::takes_join(args) => service::join(args),
         Some(("join", args)) => start::join(args),
-        Some(("service", args)) => service::run(&registry, args),
-        Some(("completion", args)) => manual::completion(command::tree(&registry), args),
-        Some(("man", args)) => manual::man(command::tree(&registry), args),
-        Some(("login", args)) => login::login(&registry, args),
-        Some(("logout", args)) => login::logout(&registry, args),
+        Some(("service", args)) => service::run(args),
+        Some(("completion", args)) => manual::completion(command::tree(&REGISTRY), args),
+        Some(("man", args)) => manual::man(command::tree(&REGISTRY), args),
+        Some(("login", args)) => login::login(args),
+        Some(("logout", args)) => login::logout(args),
         Some(("node", args)) if args.subcommand().is_none() => start::node(args),
         Some(("dev", args)) => dev::run(args),
-        Some(("demo", args)) => demo::run(&registry, args),
-        Some(("apply", args)) => apply::run(&registry, args),
-        Some(("mcp", args)) => agents::run(&registry, args),
+        Some(("demo", args)) => demo::run(args),
+        Some(("apply", args)) => apply::run(args),
+        Some(("mcp", args)) => agents::run(args),
         Some(("recover", args)) => recover::run(args),
         Some(("log", args)) => log::run(args),
         Some(("version", args)) => remote::version(args),
-        _ => return remote::run(&registry, &matches),
+        _ => remote::run(&matches),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

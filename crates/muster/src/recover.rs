@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::ArgMatches;
 use frontends::render::Format;
+use itertools::Itertools;
 use node::recover::{Comparison, MemberReport, PartitionReport, Recovered, Report, compare, inspect};
 use serde_json::json;
 
 use crate::activity::during;
-use crate::{remote, terminal};
+use crate::{output, remote, terminal};
 
 /// `muster recover --data-dir DIR [--yes]`.
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
@@ -25,16 +26,11 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     }
     if !args.get_flag("yes") {
         let objections = json!({ "refused_because": compared.refusals, "others_have_more": compared.warnings });
-        return match format {
-            Format::Json | Format::Yaml | Format::Csv => {
-                let mut told = serde_json::to_value(&report)?;
-                if let (Some(told), serde_json::Value::Object(more)) = (told.as_object_mut(), objections) {
-                    told.extend(more.into_iter().filter(|_| !others.is_empty()));
-                }
-                crate::output::print_value(format, &told)
-            }
-            Format::Human => terminal::print(describe(&report, &compared)),
-        };
+        let mut value = serde_json::to_value(&report)?;
+        if !others.is_empty() {
+            value = terminal::merged(value, objections);
+        }
+        return output::print_result(format, &value, describe(&report, &compared));
     }
     if !compared.refusals.is_empty() {
         bail!("nothing was changed: {}", compared.refusals.join("; "));
@@ -104,9 +100,8 @@ fn earlier(report: &Report) -> String {
 
 /// Another survivor's report, as `--output json` prints it.
 pub(crate) fn read(path: &PathBuf) -> anyhow::Result<Report> {
-    let bytes = std::fs::File::open(path)
-        .and_then(|file| frontends::files::read_at_most(file, frontends::limits::RECOVERY_REPORT_BYTES_MAX));
-    let text = bytes
+    let text = std::fs::File::open(path)
+        .and_then(|file| frontends::files::read_at_most(file, frontends::limits::RECOVERY_REPORT_BYTES_MAX))
         .and_then(|bytes| frontends::files::text(&bytes))
         .with_context(|| format!("cannot read {}", path.display()))?;
     let what = "is not a report: make one on the other survivor with `muster recover --data-dir DIR --output json`";
@@ -149,15 +144,11 @@ fn describe(report: &Report, compared: &Comparison) -> String {
 
 /// What is on this node.
 fn here(report: &Report) -> String {
-    let members: Vec<String> = report
-        .members
-        .iter()
-        .map(|member| {
-            let role = if member.voter { "voter" } else { "learner" };
-            let here = if member.node == report.node { ", this node" } else { "" };
-            format!("  {}: {role}{here}", called(member))
-        })
-        .collect();
+    let line = |member: &MemberReport| {
+        let role = if member.voter { "voter" } else { "learner" };
+        let here = if member.node == report.node { ", this node" } else { "" };
+        format!("  {}: {role}{here}", called(member))
+    };
     let meta = &report.meta;
     let recovery = report.recovery.as_ref().map(|recovery| format!(" of recovery {recovery}")).unwrap_or_default();
     let mut text = format!(
@@ -171,7 +162,7 @@ fn here(report: &Report) -> String {
         meta.last_term,
         meta.last_index,
         meta.commit,
-        members.join("\n")
+        report.members.iter().map(line).join("\n")
     );
     for partition in &report.partitions {
         if let Some(here) = &partition.here {

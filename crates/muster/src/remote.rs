@@ -1,46 +1,47 @@
 //! Verbs that are operations: asked of a node's API, shown as the operation says.
 
 use std::net::{SocketAddr, TcpStream};
-use std::process::ExitCode;
 
 use base::ErrorCode;
-use clap::ArgMatches;
+use clap::{ArgMatches, ValueEnum};
+use frontends::cli::{Wanted, as_typed};
 use frontends::render::Format;
-use operations::Ports;
-use rpc::{OpError, Registry, Spec};
+use rpc::{OpError, Spec};
 use serde_json::Value;
 
-use crate::client::{Answer, Client};
+use crate::client::Client;
 use crate::command::{API_DEFAULT, API_ENV};
-use crate::terminal::{self, failed};
-use crate::{image, output};
+use crate::requests::REGISTRY;
+use crate::{client_config, image, output, terminal, vm_state};
 
 /// Carries out what the command line asks for.
-pub(crate) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> ExitCode {
+pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
     let format = format(matches);
-    let wanted = match frontends::cli::wanted(registry, matches) {
-        Ok(Some(wanted)) => wanted,
-        Ok(None) => {
-            return failed(&OpError::new(ErrorCode::Internal, "this command has no operation"), format);
-        }
-        Err(error) => return failed(&error, format),
-    };
-    let client = Client::new(&api(matches)).with_deadline(matches.get_one::<base::Millis>("deadline").copied());
-    let input = crate::stdin::fill(wanted.spec, wanted.input.clone(), std::io::stdin().lock());
-    let input = match input.and_then(|input| image::with_image(&client, registry, wanted.spec, input, format)) {
-        Ok(input) => input,
-        Err(error) => return failed(&error, format),
-    };
-    let asked = std::iter::once((wanted.spec, &input)).chain(wanted.then.as_ref().map(|(spec, input)| (*spec, input)));
-    for (spec, input) in asked {
-        let with_files = image::run(&client, registry, spec, input, format)
-            .or_else(|| crate::client_config::run(&client, spec, input, format))
-            .or_else(|| crate::vm_state::wait_after_update(&client, wanted.spec, spec, input, format));
-        if let Err(error) = with_files.unwrap_or_else(|| show(&client, spec, input, format)) {
-            return failed(&frontends::cli::as_typed(spec, error), format);
-        }
+    let Wanted { spec, input, then } = frontends::cli::wanted(&REGISTRY, matches)?
+        .ok_or_else(|| OpError::new(ErrorCode::Internal, "this command has no operation"))?;
+    let client = client(matches);
+    let mut input = crate::stdin::fill(spec, input, std::io::stdin().lock())?;
+    if let ("vm.create" | "vm.update", Some(Value::String(image))) = (spec.name, input.get_mut("image")) {
+        *image = image::ensure(&client, image, format)?;
     }
-    ExitCode::SUCCESS
+    let is_update = matches!(spec.name, "vm.update" | "vm.rollback");
+    for (spec, input) in std::iter::once((spec, input)).chain(then) {
+        let outcome = match spec.name {
+            "image.pull" | "image.import" => image::run(&client, spec, input, format),
+            "user.client-config" if input["for"] == "librdkafka" && format == Format::Human => {
+                client_config::run(&client, spec, &input)
+            }
+            "vm.wait" if is_update => vm_state::wait_after_update(&client, spec, &input, format),
+            _ => show(&client, spec, &input, format),
+        };
+        outcome.map_err(|error| as_typed(spec, error))?;
+    }
+    Ok(())
+}
+
+/// A client of the node that the command line names, with its `--deadline`.
+pub(crate) fn client(matches: &ArgMatches) -> Client {
+    Client::new(&api(matches)).with_deadline(matches.get_one("deadline").copied())
 }
 
 /// `muster version`.
@@ -83,38 +84,34 @@ fn own_node() -> Option<String> {
 
 /// How to answer: `--output`.
 pub(crate) fn format(matches: &ArgMatches) -> Format {
-    match matches.get_one::<String>("output").map(String::as_str) {
-        Some("json") => Format::Json,
-        Some("yaml") => Format::Yaml,
-        Some("csv") => Format::Csv,
-        _ => Format::Human,
-    }
+    let name = matches.get_one::<String>("output");
+    name.and_then(|name| Format::from_str(name, false).ok()).unwrap_or(Format::Human)
 }
 
 /// Carries out one operation and prints what it gives, as it comes.
 pub(crate) fn show(client: &Client, spec: &Spec, input: &Value, format: Format) -> Result<(), OpError> {
-    let cannot_print = |error: anyhow::Error| OpError::new(ErrorCode::Internal, format!("cannot print: {error}"));
     let print = |value: &Value| {
         let text = output::text(spec, value, format);
         let printed = if text.is_empty() { Ok(()) } else { terminal::print(text) };
         printed.map_err(cannot_print)
     };
-    match client.call(spec, input)? {
-        Answer::Value(first) => {
-            let value = frontends::pages::whole(spec, input, first, |input| client.value(spec, input))?;
-            let wants_bytes = format == Format::Human && !terminal::is_read_by_a_person();
-            match spec.bytes(&value).filter(|_| wants_bytes) {
-                Some(bytes) => terminal::write(&bytes).map_err(cannot_print)?,
-                None => print(&value)?,
-            }
-            if let Some(rest) = frontends::pages::rest(spec, &value).filter(|_| format == Format::Human) {
-                terminal::complain(&rest);
-            }
-            Ok(())
-        }
-        Answer::Items(items) => {
-            terminal::end_with_reader();
-            items.into_iter().try_for_each(|item| print(&item?))
-        }
+    if spec.streams {
+        let mut items = client.stream(spec, input)?;
+        terminal::end_with_reader();
+        return items.try_for_each(|item| print(&item?));
     }
+    let value = frontends::pages::whole(spec, input, client.value(spec, input)?, |input| client.value(spec, input))?;
+    let wants_bytes = format == Format::Human && !terminal::is_read_by_a_person();
+    match spec.bytes(&value).filter(|_| wants_bytes) {
+        Some(bytes) => terminal::write(&bytes).map_err(cannot_print)?,
+        None => print(&value)?,
+    }
+    if let Some(rest) = frontends::pages::rest(spec, &value).filter(|_| format == Format::Human) {
+        terminal::complain(&rest);
+    }
+    Ok(())
+}
+
+pub(crate) fn cannot_print(error: anyhow::Error) -> OpError {
+    OpError::new(ErrorCode::Internal, format!("cannot print: {error}"))
 }

@@ -4,6 +4,8 @@
 //! with its default value. Each request therefore has exactly the fields that are sent, and a test compares them with the
 //! operation's schema. A `flags` field holds what the user typed, for verbs whose flags are generated from that schema.
 
+use std::sync::LazyLock;
+
 use base::ErrorCode;
 use operations::outputs::{
     AcceptedInput, Caller, ClusterStatus, CommandData, ConsoleData, GrantedLease, ImageDetails, ImageStep, IssuedLogin,
@@ -15,16 +17,25 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use crate::client::{Answer, Client};
+use crate::client::Client;
+
+/// The operations of this release. The command line reads only their specifications, which never change.
+pub(crate) static REGISTRY: LazyLock<Registry<Ports>> =
+    LazyLock::new(|| operations::registry().expect("a test checks that the operations do not contradict each other"));
+
+/// The specification of an operation that is named in this crate's code.
+pub(crate) fn spec(operation: &str) -> &'static Spec {
+    REGISTRY.get(operation).expect("tests run every command that names an operation").spec()
+}
 
 /// The input of a call.
 pub(crate) trait Request: Serialize {
     const OPERATION: &'static str;
     /// The output; of a stream, one item. It is `IgnoredAny` if no caller reads it, and `Value` if it is only printed.
-    type Output: DeserializeOwned;
+    type Output: DeserializeOwned + 'static;
 
-    fn spec(registry: &Registry<Ports>) -> &Spec {
-        registry.get(Self::OPERATION).expect("a test finds the operation of every request").spec()
+    fn spec() -> &'static Spec {
+        spec(Self::OPERATION)
     }
 
     fn input(&self) -> Value {
@@ -34,27 +45,15 @@ pub(crate) trait Request: Serialize {
 
 impl Client {
     /// Carries out an operation. A stream is read to its end, so its request must ignore the output.
-    pub(crate) fn request<R: Request>(&self, registry: &Registry<Ports>, request: &R) -> Result<R::Output, OpError> {
-        let spec = R::spec(registry);
+    pub(crate) fn request<R: Request>(&self, request: &R) -> Result<R::Output, OpError> {
+        let spec = R::spec();
         decode(spec, &self.value(spec, &request.input())?)
     }
 
     /// Starts an operation that answers with a stream.
-    pub(crate) fn request_stream<R: Request>(
-        &self,
-        registry: &Registry<Ports>,
-        request: &R,
-    ) -> Result<ItemStream<R::Output>, OpError>
-    where
-        R::Output: 'static,
-    {
-        let spec = R::spec(registry).clone();
-        match self.call(&spec, &request.input())? {
-            Answer::Items(items) => Ok(Box::new(items.map(move |item| decode(&spec, &item?)))),
-            Answer::Value(_) => {
-                Err(OpError::new(ErrorCode::Internal, format!("{} answered with one value", spec.name)))
-            }
-        }
+    pub(crate) fn request_stream<R: Request>(&self, request: &R) -> Result<ItemStream<R::Output>, OpError> {
+        let spec = R::spec();
+        Ok(Box::new(self.stream(spec, &request.input())?.map(move |item| decode(spec, &item?))))
     }
 }
 
@@ -89,8 +88,7 @@ macro_rules! requests {
 
         #[test]
         fn requests_match_their_operations() {
-            let registry = operations::registry().unwrap();
-            $(tests::check(&registry, &$name::default());)*
+            $(tests::check(&$name::default());)*
         }
     };
 }
@@ -324,8 +322,8 @@ mod tests {
     use super::*;
 
     /// Checks that the operation has the request's fields, and returns the request's output.
-    pub(super) fn check<R: Request<Output: 'static>>(registry: &Registry<Ports>, request: &R) {
-        let spec = R::spec(registry);
+    pub(super) fn check<R: Request>(request: &R) {
+        let spec = R::spec();
         for name in request.input().as_object().unwrap().keys() {
             assert!(spec.fields().any(|(field, _)| field == name), "{} has no field {name}", spec.name);
         }

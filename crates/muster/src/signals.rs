@@ -16,26 +16,20 @@ impl Signals {
     pub(crate) fn catch() -> anyhow::Result<Signals> {
         let (sender, received) = sync_channel(4);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("signal handling")?;
-        let (ready, is_ready) = sync_channel(1);
-        std::thread::Builder::new().name("signals".into()).spawn(move || {
-            runtime.block_on(async move {
-                let both = signal(SignalKind::interrupt()).and_then(|a| Ok((a, signal(SignalKind::terminate())?)));
-                let (mut interrupt, mut terminate) = match both {
-                    Ok(both) => both,
-                    Err(error) => return drop(ready.send(Err(error))),
-                };
-                let _ = ready.send(Ok(()));
-                loop {
-                    tokio::select! {
-                        _ = interrupt.recv() => {}
-                        _ = terminate.recv() => {}
-                    }
+        for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+            let _context = runtime.enter();
+            let mut caught = signal(kind).context("cannot catch signals")?;
+            let sender = sender.clone();
+            runtime.spawn(async move {
+                while caught.recv().await.is_some() {
                     // Whoever ignores four of them will not heed a fifth.
                     let _ = sender.try_send(());
                 }
             });
-        })?;
-        is_ready.recv().context("the signal thread ended")?.context("cannot catch signals")?;
+        }
+        std::thread::Builder::new()
+            .name("signals".into())
+            .spawn(move || runtime.block_on(std::future::pending::<()>()))?;
         Ok(Signals { received })
     }
 
@@ -46,9 +40,6 @@ impl Signals {
 
     /// Whether a signal came within `wait`.
     pub(crate) fn came_within(&self, wait: Duration) -> bool {
-        match self.received.recv_timeout(wait) {
-            Ok(()) | Err(RecvTimeoutError::Disconnected) => true,
-            Err(RecvTimeoutError::Timeout) => false,
-        }
+        self.received.recv_timeout(wait) != Err(RecvTimeoutError::Timeout)
     }
 }

@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::ArgMatches;
-use frontends::render::{self, Format};
+use frontends::render::Format;
+use itertools::Itertools;
 use node::{Config, ConfigError, Node, SETTINGS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
@@ -16,7 +17,7 @@ use tracing_subscriber::fmt::writer::MakeWriterExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use crate::terminal::misuse;
-use crate::{remote, terminal};
+use crate::{output, remote, terminal};
 
 /// Of a node in the foreground, without `--data-dir`.
 pub(crate) const DATA_DIR: &str = "muster-data";
@@ -60,10 +61,8 @@ pub(crate) fn node(args: &ArgMatches) -> anyhow::Result<()> {
     }
     drop(log_to_stderr()?);
     let settings = read()?.shown();
-    terminal::print(match remote::format(args) {
-        Format::Human => settings.iter().map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join("\n"),
-        format => render::document(&json!(BTreeMap::from_iter(settings)), format),
-    })
+    let text = settings.iter().map(|(key, value)| format!("{key} = {value}")).join("\n");
+    output::print_result(remote::format(args), &json!(BTreeMap::from_iter(settings)), text)
 }
 
 pub(crate) fn from_file(path: &Path) -> anyhow::Result<Config> {
@@ -145,8 +144,8 @@ type SetLogLevel = Box<dyn Fn(Option<&str>) + Send>;
 fn log_level_setter<S: 'static>(filter: reload::Handle<EnvFilter, S>, told: String) -> SetLogLevel {
     Box::new(move |level| {
         let directives = level.map_or(told.clone(), |level| with_level(&told, level));
-        if let Err(error) = log_filter(&directives).and_then(|new| filter.reload(new).map_err(|it| it.to_string())) {
-            tracing::warn!(error, "cannot change the log level");
+        if let Err(error) = log_filter(&directives).and_then(|new| Ok(filter.reload(new)?)) {
+            tracing::warn!(error = error.to_string(), "cannot change the log level");
         }
     })
 }
@@ -205,7 +204,7 @@ fn log_panics() {
 
 /// A level, or `PART=LEVEL`, or several of these with commas. The library takes any other word for the name of a part, of which
 /// it then logs everything, and nothing else.
-fn log_filter(told: &str) -> Result<EnvFilter, String> {
+fn log_filter(told: &str) -> anyhow::Result<EnvFilter> {
     let directives: Vec<&str> = told.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
     if directives.is_empty() {
         return Ok(EnvFilter::new(LOG_DEFAULT));
@@ -216,13 +215,13 @@ fn log_filter(told: &str) -> Result<EnvFilter, String> {
             let begins = |known: &&str| level.len() > 2 && (level.starts_with(*known) || known.starts_with(level));
             let near = rpc::nearest(level, LEVELS).or(LEVELS.into_iter().find(begins));
             let meant = near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default();
-            return Err(format!(
+            bail!(
                 "{level:?} is not a log level{meant}: write one of {}, or PART=LEVEL for one part, such as info,transport=debug",
                 LEVELS.join(", ")
-            ));
+            );
         }
     }
-    EnvFilter::try_new(with_current_parts(&directives).join(",")).map_err(|error| error.to_string())
+    Ok(EnvFilter::try_new(with_current_parts(&directives).join(","))?)
 }
 
 /// Adds a directive for the current name of each part that a directive calls by its name in release 0.2.0.
@@ -303,9 +302,9 @@ mod tests {
         for (told, near) in
             [("warning", "warn"), ("information", "info"), ("info,transport=debgu", "debug"), ("err", "error")]
         {
-            let refused = log_filter(told).unwrap_err();
+            let refused = log_filter(told).unwrap_err().to_string();
             assert!(refused.contains(&format!("(did you mean {near}?)")), "{told}: {refused}");
         }
-        assert!(log_filter("transport").unwrap_err().contains("PART=LEVEL"));
+        assert!(log_filter("transport").unwrap_err().to_string().contains("PART=LEVEL"));
     }
 }

@@ -9,7 +9,7 @@ use base::ErrorCode;
 use frontends::render::{self, Format};
 use rpc::OpError;
 use rustix::event::{PollFd, PollFlags, poll};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::escape::{Escaping, escaped};
 
@@ -60,14 +60,16 @@ pub(crate) fn program() -> String {
 pub(crate) fn tell(format: Format, event: &str, fields: Value, text: impl AsRef<str>) -> anyhow::Result<()> {
     match format {
         Format::Human => print(text),
-        _ => {
-            let mut told = serde_json::Map::from_iter([("event".to_owned(), event.into())]);
-            if let Value::Object(fields) = fields {
-                told.extend(fields);
-            }
-            crate::output::print_item(format, &Value::Object(told))
-        }
+        _ => crate::output::print_item(format, &merged(json!({ "event": event }), fields)),
     }
+}
+
+/// A JSON object with the members of `more` added, if that is an object too.
+pub(crate) fn merged(mut object: Value, more: Value) -> Value {
+    if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
+        object.extend(more);
+    }
+    object
 }
 
 /// Seconds since `began`, to the millisecond.
@@ -93,15 +95,9 @@ pub(crate) fn misuse(problem: impl std::fmt::Display) -> anyhow::Error {
 
 /// Tells of a failure, with the chain of its causes.
 pub(crate) fn fail(error: &anyhow::Error, format: Format) -> ExitCode {
-    match error.downcast_ref::<OpError>() {
-        Some(told) => failed(told, format),
-        // What could not be started has a reason outside: a port in use, a directory that is another's.
-        None => failed(&OpError::new(ErrorCode::FailedPrecondition, format!("{error:#}")), format),
-    }
-}
-
-/// Tells of a failure.
-pub(crate) fn failed(error: &OpError, format: Format) -> ExitCode {
+    // What could not be started has a reason outside: a port in use, a directory that is another's.
+    let outside = OpError::new(ErrorCode::FailedPrecondition, format!("{error:#}"));
+    let error = error.downcast_ref::<OpError>().unwrap_or(&outside);
     complain(&render::failure(error, format));
     ExitCode::from(exit_status(error.code))
 }

@@ -12,24 +12,15 @@ use crate::requests::{Request, VmWaitUntil};
 /// How long `--wait` gives an update to stop the old guest, and the new one to become healthy.
 const UPDATE_WITHIN_S: u64 = 600;
 
-/// Carries out the `--wait` of an update or a rollback. Returns `None` for any other call.
-pub(crate) fn wait_after_update(
-    client: &Client,
-    first: &Spec,
-    spec: &Spec,
-    input: &Value,
-    format: Format,
-) -> Option<Result<(), OpError>> {
-    if !matches!((first.name, spec.name), ("vm.update" | "vm.rollback", "vm.wait")) {
-        return None;
-    }
+/// Carries out the `--wait` of an update or a rollback.
+pub(crate) fn wait_after_update(client: &Client, spec: &Spec, input: &Value, format: Format) -> Result<(), OpError> {
     let name = input["name"].as_str().unwrap_or_default();
     let wait = |until| show(client, spec, &VmWaitUntil { name, until, timeout_s: UPDATE_WITHIN_S }.input(), format);
-    Some(match wait("stable") {
+    match wait("stable") {
         // An older node does not know that state.
         Err(error) if error.code == ErrorCode::InvalidArgument => wait("running"),
         outcome => outcome,
-    })
+    }
 }
 
 /// Gives the VMs in an older node's answer the `state` that tables show. Returns `None` for answers without VMs.

@@ -41,33 +41,26 @@ const READY_TIMEOUT: Duration = Duration::from_millis(100);
 const FETCH_BYTES_MAX: u64 = 10 << 20;
 
 /// Why a request got no complete answer.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, derive_more::Display, derive_more::From)]
 pub(crate) enum HttpError {
-    #[error("http: {0}")]
+    #[display("http: {_0}")]
+    #[from]
     InvalidRequest(hyper::http::Error),
-    #[error("io: {0}")]
+    #[display("io: {_0}")]
+    #[from]
     Io(io::Error),
-    #[error("protocol: {0}")]
+    #[display("protocol: {_0}")]
     Protocol(hyper::Error),
-    #[error("timeout: receive response")]
+    #[display("timeout: receive response")]
     ResponseTimeout,
-    #[error("timeout: receive body")]
+    #[display("timeout: receive body")]
     BodyTimeout,
-    #[error("the response body is larger than request limit: {bytes_max}")]
+    #[display("the response body is larger than request limit: {bytes_max}")]
     TooLarge { bytes_max: u64 },
 }
 
-impl From<io::Error> for HttpError {
-    fn from(error: io::Error) -> HttpError {
-        HttpError::Io(error)
-    }
-}
-
-impl From<hyper::http::Error> for HttpError {
-    fn from(error: hyper::http::Error) -> HttpError {
-        HttpError::InvalidRequest(error)
-    }
-}
+/// No variant has a `source()`, because its text contains the cause already.
+impl Error for HttpError {}
 
 impl From<hyper::Error> for HttpError {
     fn from(error: hyper::Error) -> HttpError {

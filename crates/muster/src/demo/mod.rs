@@ -7,20 +7,18 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use clap::ArgMatches;
 use frontends::render::Format;
-use operations::Ports;
 use operations::outputs::{ReportedPhase, VmPhase};
-use rpc::{OpError, Registry, human};
+use rpc::{OpError, human};
 use serde_json::{Value, json};
 
-use crate::dev::{Cluster, ClusterDir, Layout, Plan, api_flag, first_node, ready_fields, starting_fields};
+use crate::dev::{Cluster, Plan, api_flag, ready_fields, starting_fields};
 use crate::requests::{GetClusterStatus, Request, VmCreate, VmLogsFollow, VmWait};
-use crate::signals::Signals;
 use crate::{remote, terminal};
 
 /// The VM that the demo makes.
@@ -35,9 +33,10 @@ const NO_HYPERVISOR: &str = "no node can run VMs";
 /// offered when they ran last, and the reason that followed from that.
 const NO_HYPERVISOR_STANDS: Duration = Duration::from_secs(5);
 
-struct Demo<'a> {
-    plan: Plan<'a>,
+struct Demo {
     cluster: Cluster,
+    /// Dropped after the cluster, because it locks the directory.
+    plan: Plan,
     told: Progress,
 }
 
@@ -52,29 +51,20 @@ impl Progress {
     /// A line of progress; programs also get `fields`.
     fn step(self, event: &str, fields: Value, text: &str) -> anyhow::Result<()> {
         let seconds = terminal::seconds_since(self.began);
-        let mut all = json!({ "seconds": seconds, "text": text });
-        if let (Value::Object(all), Value::Object(fields)) = (&mut all, fields) {
-            all.extend(fields);
-        }
+        let all = terminal::merged(json!({ "seconds": seconds, "text": text }), fields);
         terminal::tell(self.format, event, all, format!("[{seconds:5.1} s] {text}"))
     }
 }
 
 /// Runs the demo and stays until Ctrl-C, or leaves at once with `--exit`.
-pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let began = Instant::now();
-    let signals = Signals::catch()?;
-    let first = first_node(args)?;
-    let (dir, temporary) = match args.get_one::<PathBuf>("data-dir") {
-        Some(dir) => (ClusterDir::open(dir)?, None),
-        None => {
-            let made = Temporary::make()?;
-            (ClusterDir::open(&made.0)?, Some(made))
-        }
+    let mut temporary = None;
+    let dir = match args.get_one::<PathBuf>("data-dir") {
+        Some(dir) => dir,
+        None => &temporary.insert(Temporary::make()?).0,
     };
-    let (layout, held) = Layout::open(&dir.path, None, first)?;
-    let kernel = args.get_one::<PathBuf>("kernel").cloned();
-    let plan = Plan { registry, dir: dir.path.clone(), layout, kernel, signals: &signals };
+    let (plan, held) = Plan::open(dir, None, args)?;
     let told = Progress { began, format: remote::format(args) };
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     told.step("starting", starting_fields(&plan), &starting)?;
@@ -85,10 +75,10 @@ pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let mut shown = demo.show();
     if shown.is_ok() && !args.get_flag("exit") {
         terminal::tell(told.format, "running", Value::Null, "\nThe cluster keeps running. Ctrl-C stops it.")?;
-        shown = demo.cluster.watch(&signals);
+        shown = demo.cluster.watch(&demo.plan.signals);
     }
     told.step("stopping", Value::Null, "stopping")?;
-    demo.cluster.stop(&signals);
+    demo.cluster.stop(&demo.plan.signals);
     if shown.is_err()
         && let Some(kept) = temporary
     {
@@ -98,7 +88,7 @@ pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     shown
 }
 
-impl Demo<'_> {
+impl Demo {
     fn show(&mut self) -> anyhow::Result<()> {
         self.create_vm()?;
         self.wait_for_vm(VM)?;
@@ -106,7 +96,7 @@ impl Demo<'_> {
         self.told.step("greeting", json!({ "line": line }), &format!("read from Kafka: {line}"))?;
         let server = self.show_web_server()?;
         // Programs get the status as the node sent it.
-        let spec = GetClusterStatus::spec(self.plan.registry);
+        let spec = GetClusterStatus::spec();
         let value = self.cluster.client.value(spec, &GetClusterStatus {}.input()).map_err(told)?;
         let shown = spec.text(&value);
         let text = format!("\n$ muster status\n{shown}\n\n{}", self.suggestions(server));
@@ -114,7 +104,7 @@ impl Demo<'_> {
     }
 
     fn call<R: Request>(&self, request: &R) -> Result<R::Output, OpError> {
-        self.cluster.client.request(self.plan.registry, request)
+        self.cluster.client.request(request)
     }
 
     fn create_vm(&self) -> anyhow::Result<()> {
@@ -129,16 +119,8 @@ impl Demo<'_> {
 
     /// Shows each change until the VM runs.
     fn wait_for_vm(&self, name: &str) -> anyhow::Result<()> {
-        let items = self.cluster.client.request_stream(self.plan.registry, &VmWait { name }).map_err(told)?;
-        let (sender, changes) = sync_channel(1);
-        // Detached, for a read cannot be given up: the thread ends with the stream or with the process.
-        std::thread::Builder::new().name("vm.wait".into()).spawn(move || {
-            for item in items {
-                if sender.send(item).is_err() {
-                    return;
-                }
-            }
-        })?;
+        let items = self.cluster.client.request_stream(&VmWait { name }).map_err(told)?;
+        let changes = in_background("vm.wait", items)?;
         let mut lacking: Option<(Instant, String)> = None;
         loop {
             let vm = match changes.recv_timeout(LOOK_INTERVAL) {
@@ -165,11 +147,10 @@ impl Demo<'_> {
 
     /// The guest's greeting, read out of the console's topic: by kcat, or, where that is missing, by muster itself.
     fn read_console(&self) -> anyhow::Result<String> {
-        let first = self.plan.layout.nodes.first().context("a cluster has at least one node")?;
         let topic = format!("vm.{VM}.console");
         let fields = json!({ "topic": topic });
         let mut kcat = Command::new("kcat");
-        let broker = first.kafka.to_string();
+        let broker = self.plan.layout.first().kafka.to_string();
         kcat.args(["-b", &broker, "-C", "-t", &topic, "-o", "beginning", "-u", "-q"]);
         let spawned = kcat.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
         match spawned {
@@ -186,7 +167,7 @@ impl Demo<'_> {
                 let text = format!("reading the topic {topic} with `muster vm logs` (kcat is not installed)");
                 self.told.step("reading", fields, &text)?;
                 let logs = VmLogsFollow { name: VM, follow: true };
-                let items = self.cluster.client.request_stream(self.plan.registry, &logs).map_err(told)?;
+                let items = self.cluster.client.request_stream(&logs).map_err(told)?;
                 self.find_greeting(items.map_while(Result::ok).map(|item| item.line))
             }
             Err(error) => Err(error).context("cannot run kcat"),
@@ -196,20 +177,14 @@ impl Demo<'_> {
     /// The line that the guest greets with, within [`CONSOLE_WAIT`].
     fn find_greeting(&self, lines: impl Iterator<Item = String> + Send + 'static) -> anyhow::Result<String> {
         let greeting = format!("hello from {VM} on ");
-        let (sender, found) = sync_channel(1);
-        // Detached, for a read cannot be given up: the thread ends with its source or with the process.
-        std::thread::Builder::new().name("console".into()).spawn({
-            let greeting = greeting.clone();
-            move || {
-                let line = lines.map(|line| human::one_line(&line)).find(|line| line.contains(&greeting));
-                let _ = sender.send(line);
-            }
-        })?;
+        let wanted = greeting.clone();
+        let greetings = lines.map(|line| human::one_line(&line)).filter(move |line| line.contains(&wanted));
+        let found = in_background("console", greetings.take(1))?;
         let deadline = Instant::now() + CONSOLE_WAIT;
         loop {
             match found.recv_timeout(LOOK_INTERVAL) {
-                Ok(Some(line)) => return Ok(line),
-                Ok(None) | Err(RecvTimeoutError::Disconnected) => {
+                Ok(line) => return Ok(line),
+                Err(RecvTimeoutError::Disconnected) => {
                     bail!("the console ended without the guest's greeting, \"{greeting}...\"")
                 }
                 Err(RecvTimeoutError::Timeout) if Instant::now() > deadline => {
@@ -225,7 +200,7 @@ impl Demo<'_> {
     }
 
     fn suggestions(&self, server: SocketAddr) -> String {
-        let Some(first) = self.plan.layout.nodes.first() else { return String::new() };
+        let first = self.plan.layout.first();
         let (api, kafka, muster) = (api_flag(first.api), first.kafka, terminal::program());
         let (web, console) = (web::VM, crate::console::url(first.api));
         format!(
@@ -235,6 +210,16 @@ impl Demo<'_> {
              echo hello | kcat -b {kafka} -P -t greetings && kcat -b {kafka} -C -t greetings -e"
         )
     }
+}
+
+/// Reads `items` on a detached thread, for a read cannot be given up: the thread ends with its source or with the process.
+fn in_background<T: Send + 'static>(
+    name: &str,
+    mut items: impl Iterator<Item = T> + Send + 'static,
+) -> anyhow::Result<Receiver<T>> {
+    let (sender, receiver) = sync_channel(1);
+    std::thread::Builder::new().name(name.into()).spawn(move || items.try_for_each(|item| sender.send(item)))?;
+    Ok(receiver)
 }
 
 fn told(error: OpError) -> anyhow::Error {

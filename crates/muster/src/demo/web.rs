@@ -23,7 +23,7 @@ const PROGRAM: &str = "echo \"hello from a volume, boot $(cut -c1-8 /proc/sys/ke
                        exec httpd -f -h /srv";
 const PAGE_WAIT: Duration = Duration::from_secs(60);
 
-impl Demo<'_> {
+impl Demo {
     /// Returns the address of the server.
     pub(super) fn show_web_server(&mut self) -> anyhow::Result<SocketAddr> {
         let place = self.plan.layout.nodes.last().context("a cluster has at least one node")?.clone();
@@ -81,8 +81,7 @@ impl Demo<'_> {
                 symlink("busybox", link)?;
             }
         }
-        crate::image::ensure(&self.cluster.client, self.plan.registry, &root.to_string_lossy(), self.told.format)
-            .map_err(told)
+        crate::image::ensure(&self.cluster.client, &root.to_string_lossy(), self.told.format).map_err(told)
     }
 
     fn first_page(&self, address: SocketAddr) -> anyhow::Result<String> {

@@ -40,18 +40,11 @@ impl NodeProcess {
         let file = OpenOptions::new().create(true).append(true).open(&log);
         let file = file.with_context(|| format!("cannot write {}", log.display()))?;
         let log_from = file.metadata().map(|metadata| metadata.len()).unwrap_or(0);
-        let mut args: Vec<std::ffi::OsString> = vec![
-            "--data-dir".into(),
-            dir.join(&place.name).into(),
-            "--name".into(),
-            place.name.clone().into(),
-            "--kafka-listen".into(),
-            place.kafka.to_string().into(),
-            "--api-listen".into(),
-            place.api.to_string().into(),
-            "--peer-listen".into(),
-            place.peer.to_string().into(),
-        ];
+        let mut args: Vec<std::ffi::OsString> = vec!["--data-dir".into(), dir.join(&place.name).into()];
+        args.extend(["--name".into(), place.name.clone().into()]);
+        for (listener, address) in [("kafka", place.kafka), ("api", place.api), ("peer", place.peer)] {
+            args.extend([format!("--{listener}-listen").into(), address.to_string().into()]);
+        }
         if let Some(kernel) = kernel {
             args.extend(["--kernel".into(), kernel.into()]);
         }
@@ -82,9 +75,7 @@ impl NodeProcess {
     /// Asks it to stop, with its VMs.
     pub(crate) fn ask_to_stop(&self) {
         // The child is ours and not reaped yet, so that its pid cannot be somebody else's.
-        if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            let _ = kill_process(pid, Signal::INT);
-        }
+        let _ = kill_process(Pid::from_child(&self.child), Signal::INT);
     }
 
     /// Ends it at once.
@@ -100,7 +91,7 @@ impl NodeProcess {
             (None, Some(signal)) => format!("by signal {signal}"),
             (None, None) => "for an unknown reason".into(),
         };
-        let tail: String = self.log_tail().lines().map(|line| format!("\n  | {line}")).collect();
+        let tail: String = self.log_tail().unwrap_or_default().lines().map(|line| format!("\n  | {line}")).collect();
         format!(
             "{} ended {how}; the end of {}:{tail}\n  start it again with: {}",
             self.place.name,
@@ -109,16 +100,13 @@ impl NodeProcess {
         )
     }
 
-    fn log_tail(&self) -> String {
-        let read = || -> std::io::Result<String> {
-            let mut file = File::open(&self.log)?;
-            let end = file.metadata()?.len();
-            file.seek(SeekFrom::Start(end.saturating_sub(LOG_TAIL_BYTES).max(self.log_from)))?;
-            let mut bytes = Vec::new();
-            file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes)?;
-            Ok(String::from_utf8_lossy(&bytes).into_owned())
-        };
-        read().unwrap_or_default()
+    fn log_tail(&self) -> std::io::Result<String> {
+        let mut file = File::open(&self.log)?;
+        let end = file.metadata()?.len();
+        file.seek(SeekFrom::Start(end.saturating_sub(LOG_TAIL_BYTES).max(self.log_from)))?;
+        let mut bytes = Vec::new();
+        file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }
 

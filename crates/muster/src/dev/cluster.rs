@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
-use operations::Ports;
+use clap::ArgMatches;
 use operations::outputs::{ClusterStatus, NodeView};
-use rpc::{Registry, human};
+use rpc::human;
 
 use super::child::NodeProcess;
 use super::layout::{HeldPorts, Layout, NodePlace};
@@ -46,52 +46,63 @@ impl Drop for Vms {
 }
 
 /// What a start needs.
-pub(crate) struct Plan<'a> {
-    pub registry: &'a Registry<Ports>,
+pub(crate) struct Plan {
+    /// Absolute.
     pub dir: PathBuf,
     pub layout: Layout,
     pub kernel: Option<PathBuf>,
-    pub signals: &'a Signals,
+    pub signals: Signals,
+    /// Keeps other processes out of `dir`: their nodes would answer in place of this one's.
+    _lock: File,
+}
+
+impl Plan {
+    /// Creates the directory if need be, locks it, and chooses the nodes' ports.
+    pub(crate) fn open(dir: &Path, nodes: Option<usize>, args: &ArgMatches) -> anyhow::Result<(Plan, HeldPorts)> {
+        let signals = Signals::catch()?;
+        let first = super::first_node(args)?;
+        std::fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
+        let dir = dir.canonicalize().with_context(|| format!("cannot open {}", dir.display()))?;
+        let lock = node::lock_dir(&dir, "dev.lock")?;
+        let (layout, held) = Layout::open(&dir, nodes, first)?;
+        Ok((Plan { dir, layout, kernel: args.get_one("kernel").cloned(), signals, _lock: lock }, held))
+    }
 }
 
 impl Cluster {
     /// Starts all nodes, each on the ports that were held for it, and waits until all are ready members. `None` if somebody
     /// wanted to stop meanwhile.
-    pub(crate) fn start(plan: &Plan<'_>, mut held: HeldPorts) -> anyhow::Result<Option<Cluster>> {
-        let first = plan.layout.nodes.first().context("a cluster has at least one node")?;
+    pub(crate) fn start(plan: &Plan, mut held: HeldPorts) -> anyhow::Result<Option<Cluster>> {
+        let first = plan.layout.first();
         let vms = Vms(plan.layout.nodes.iter().map(|place| plan.dir.join(&place.name)).collect());
         let mut cluster =
             Cluster { nodes: Vec::new(), client: Client::along(Route::anonymous(&first.api.to_string())), _vms: vms };
+        let is_member = |place: &NodePlace| node::Config::is_member(&plan.dir.join(&place.name));
         // Members of before start at once, for one alone has no majority. A first start forms the cluster.
-        let (members, strangers): (Vec<_>, Vec<_>) = plan
-            .layout
-            .nodes
-            .iter()
-            .enumerate()
-            .partition(|(index, place)| *index == 0 || node::Config::is_member(&plan.dir.join(&place.name)));
+        let (members, strangers): (Vec<_>, Vec<_>) =
+            plan.layout.nodes.iter().partition(|place| *place == first || is_member(place));
         let mut start = |place: &NodePlace, token: Option<&str>| {
             held.release(&place.name);
-            let moved = held.peers_moved && node::Config::is_member(&plan.dir.join(&place.name));
+            let moved = held.peers_moved && is_member(place);
             let peers = plan.layout.nodes.iter().filter(|other| moved && other.name != place.name);
             let peers: Vec<_> = peers.map(|other| other.peer).collect();
             NodeProcess::start(&plan.dir, place, plan.kernel.as_deref(), token, &peers)
         };
-        for (_, place) in &members {
+        for place in &members {
             cluster.nodes.push(start(place, None)?);
         }
-        if !cluster.wait_for(plan, members.len())? {
-            return Ok(cluster.stopped(plan.signals));
+        let mut is_ready = cluster.wait_for(plan)?;
+        if is_ready && !strangers.is_empty() {
+            let create = TokenCreate { uses: strangers.len(), expires_in_minutes: 10 };
+            let token = cluster.client.request(&create).map_err(|error| anyhow!("no join token: {error}"))?.token;
+            for place in &strangers {
+                cluster.nodes.push(start(place, Some(token.as_str()))?);
+            }
+            is_ready = cluster.wait_for(plan)?;
         }
-        if strangers.is_empty() {
-            return Ok(Some(cluster));
-        }
-        let token = cluster.token(plan.registry, strangers.len())?;
-        for (_, place) in &strangers {
-            cluster.nodes.push(start(place, Some(token.as_str()))?);
-        }
-        let all = plan.layout.nodes.len();
-        if !cluster.wait_for(plan, all)? {
-            return Ok(cluster.stopped(plan.signals));
+        if !is_ready {
+            cluster.stop(&plan.signals);
+            return Ok(None);
         }
         Ok(Some(cluster))
     }
@@ -102,30 +113,21 @@ impl Cluster {
     }
 
     /// Starts it again and waits until all are ready; `false` if somebody wants to stop.
-    pub(crate) fn restart(&mut self, plan: &Plan<'_>, place: &NodePlace) -> anyhow::Result<bool> {
+    pub(crate) fn restart(&mut self, plan: &Plan, place: &NodePlace) -> anyhow::Result<bool> {
         self.nodes.push(NodeProcess::start(&plan.dir, place, plan.kernel.as_deref(), None, &[])?);
-        self.wait_for(plan, self.nodes.len())
+        self.wait_for(plan)
     }
 
-    fn stopped(self, signals: &Signals) -> Option<Cluster> {
-        self.stop(signals);
-        None
-    }
-
-    fn token(&self, registry: &Registry<Ports>, uses: usize) -> anyhow::Result<String> {
-        let create = TokenCreate { uses, expires_in_minutes: 10 };
-        Ok(self.client.request(registry, &create).map_err(|error| anyhow!("no join token: {error}"))?.token)
-    }
-
-    /// Waits until `wanted` members are ready; `false` if somebody wants to stop.
-    fn wait_for(&mut self, plan: &Plan<'_>, wanted: usize) -> anyhow::Result<bool> {
+    /// Waits until as many members are ready as were started; `false` if somebody wants to stop.
+    fn wait_for(&mut self, plan: &Plan) -> anyhow::Result<bool> {
+        let wanted = self.nodes.len();
         let began = Instant::now();
         loop {
             if let Some(dead) = self.nodes.iter_mut().find_map(|node| node.ended().map(|status| node.obituary(status)))
             {
                 bail!("{dead}");
             }
-            let seen = match self.client.request(plan.registry, &GetClusterStatus {}) {
+            let seen = match self.client.request(&GetClusterStatus {}) {
                 Ok(answer) if ready(&answer) >= wanted => return Ok(true),
                 Ok(answer) => states(&answer),
                 Err(error) => error.message,
@@ -193,21 +195,4 @@ fn ready(status: &ClusterStatus) -> usize {
 fn states(status: &ClusterStatus) -> String {
     let state = |node: &NodeView| format!("{} {} {}", node.name, node.state, node.reason).trim_end().to_owned();
     human::one_line(&status.nodes.iter().map(state).collect::<Vec<_>>().join(", "))
-}
-
-/// A cluster's data directory, held by this process: another one's nodes would answer in place of its own.
-pub(crate) struct ClusterDir {
-    /// Absolute.
-    pub path: PathBuf,
-    _lock: File,
-}
-
-impl ClusterDir {
-    /// Makes the directory if need be and holds it.
-    pub(crate) fn open(dir: &Path) -> anyhow::Result<ClusterDir> {
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
-        let path = dir.canonicalize().with_context(|| format!("cannot open {}", dir.display()))?;
-        let lock = node::lock_dir(&path, "dev.lock")?;
-        Ok(ClusterDir { path, _lock: lock })
-    }
 }

@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use node::{API_PORT, KAFKA_PORT, PEER_PORT};
 use serde::{Deserialize, Serialize};
 
 /// Nodes, if nothing else is said.
@@ -68,21 +69,9 @@ struct Listener {
 }
 
 const LISTENERS: [Listener; 3] = [
-    Listener {
-        of: |node| &mut node.kafka,
-        told: |first| first.kafka,
-        default: node::KAFKA_PORT,
-        step: 1,
-        bind: bind_tcp,
-    },
-    Listener { of: |node| &mut node.api, told: |first| first.api, default: node::API_PORT, step: 10, bind: bind_tcp },
-    Listener {
-        of: |node| &mut node.peer,
-        told: |first| first.peer,
-        default: node::PEER_PORT,
-        step: 10,
-        bind: bind_udp,
-    },
+    Listener { of: |node| &mut node.kafka, told: |first| first.kafka, default: KAFKA_PORT, step: 1, bind: bind_tcp },
+    Listener { of: |node| &mut node.api, told: |first| first.api, default: API_PORT, step: 10, bind: bind_tcp },
+    Listener { of: |node| &mut node.peer, told: |first| first.peer, default: PEER_PORT, step: 10, bind: bind_udp },
 ];
 
 impl Layout {
@@ -120,6 +109,11 @@ impl Layout {
         };
         write().with_context(|| format!("cannot write {}", file.display()))?;
         Ok((layout, held))
+    }
+
+    /// The node that forms the cluster, and that commands go to.
+    pub(crate) fn first(&self) -> &NodePlace {
+        self.nodes.first().expect("a cluster has at least one node")
     }
 
     /// The ports that the first node is to have: no other node takes one of them.
@@ -168,7 +162,7 @@ impl Layout {
             *(listener.of)(&mut self.nodes[index]) = address;
             held.sockets.entry(self.nodes[index].name.clone()).or_default().extend(socket);
         }
-        held.peers_moved |= moved && listener.default == node::PEER_PORT;
+        held.peers_moved |= moved && listener.default == PEER_PORT;
         Ok(())
     }
 

@@ -11,24 +11,18 @@ use std::time::Instant;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-pub(crate) use cluster::{Cluster, ClusterDir, Plan};
-pub(crate) use layout::{FirstNode, Layout};
+pub(crate) use cluster::{Cluster, Plan};
+use layout::{FirstNode, NodePlace};
 
-use crate::signals::Signals;
 use crate::terminal::misuse;
 use crate::{remote, terminal};
 
 /// Starts the cluster, stays until Ctrl-C, stops it.
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let began = Instant::now();
-    let signals = Signals::catch()?;
-    let first = first_node(args)?;
-    let registry = operations::registry()?;
-    let dir = ClusterDir::open(&args.get_one::<PathBuf>("data-dir").cloned().unwrap_or_else(|| "muster-dev".into()))?;
+    let dir = args.get_one::<PathBuf>("data-dir").cloned().unwrap_or_else(|| "muster-dev".into());
     let nodes = args.get_one::<u16>("nodes").map(|nodes| usize::from(*nodes));
-    let (layout, held) = Layout::open(&dir.path, nodes, first)?;
-    let kernel = args.get_one::<PathBuf>("kernel").cloned();
-    let plan = Plan { registry: &registry, dir: dir.path.clone(), layout, kernel, signals: &signals };
+    let (plan, held) = Plan::open(&dir, nodes, args)?;
     let format = remote::format(args);
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     terminal::tell(format, "starting", starting_fields(&plan), starting)?;
@@ -36,14 +30,14 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let (ready, seconds) = (cluster.nodes.len(), terminal::seconds_since(began));
     let text = format!("all {ready} nodes are ready after {seconds:.1} s\n\n{}", welcome(&plan));
     terminal::tell(format, "ready", ready_fields(&plan, seconds), text)?;
-    let watched = cluster.watch(&signals);
+    let watched = cluster.watch(&plan.signals);
     terminal::tell(format, "stopping", Value::Null, "stopping")?;
-    cluster.stop(&signals);
+    cluster.stop(&plan.signals);
     watched
 }
 
 /// Where the first node is to listen.
-pub(crate) fn first_node(args: &ArgMatches) -> anyhow::Result<FirstNode> {
+fn first_node(args: &ArgMatches) -> anyhow::Result<FirstNode> {
     let address = |flag: &str| -> anyhow::Result<Option<SocketAddr>> {
         let Some(text) = args.get_one::<String>(flag) else { return Ok(None) };
         let address = node::parse_listen(&format!("--{flag}"), text).map_err(misuse)?;
@@ -59,37 +53,27 @@ pub(crate) fn first_node(args: &ArgMatches) -> anyhow::Result<FirstNode> {
 }
 
 /// What is being started, for programs.
-pub(crate) fn starting_fields(plan: &Plan<'_>) -> Value {
+pub(crate) fn starting_fields(plan: &Plan) -> Value {
     json!({ "nodes": plan.layout.nodes.len(), "data_dir": plan.dir })
 }
 
 /// What listens where, for programs.
-pub(crate) fn ready_fields(plan: &Plan<'_>, seconds: f64) -> Value {
-    let nodes: Vec<Value> = plan
-        .layout
-        .nodes
-        .iter()
-        .map(|node| {
-            let (kafka, api, peers) = (node.kafka.to_string(), node.api.to_string(), node.peer.to_string());
-            json!({ "name": node.name, "kafka": kafka, "api": api, "peers": [peers] })
-        })
-        .collect();
+pub(crate) fn ready_fields(plan: &Plan, seconds: f64) -> Value {
+    let fields =
+        |node: &NodePlace| json!({ "name": node.name, "kafka": node.kafka, "api": node.api, "peers": [node.peer] });
+    let nodes: Vec<Value> = plan.layout.nodes.iter().map(fields).collect();
     json!({ "seconds": seconds, "nodes": nodes })
 }
 
 /// What listens where, and what to try next.
-fn welcome(plan: &Plan<'_>) -> String {
-    let rows: Vec<Vec<String>> = plan
-        .layout
-        .nodes
-        .iter()
-        .map(|node| vec![node.name.clone(), node.kafka.to_string(), node.api.to_string(), node.peer.to_string()])
-        .collect();
+fn welcome(plan: &Plan) -> String {
+    let row =
+        |node: &NodePlace| vec![node.name.clone(), node.kafka.to_string(), node.api.to_string(), node.peer.to_string()];
+    let rows: Vec<Vec<String>> = plan.layout.nodes.iter().map(row).collect();
     let table = rpc::human::table(&["NODE", "KAFKA", "API", "PEERS"], &rows);
-    let (api, kafka, console) = match plan.layout.nodes.first() {
-        Some(first) => (api_flag(first.api), first.kafka.to_string(), crate::console::url(first.api)),
-        None => Default::default(),
-    };
+    let NodePlace { api, kafka, .. } = *plan.layout.first();
+    let console = crate::console::url(api);
+    let api = api_flag(api);
     format!(
         "{table}\n\nThe console is at {console}\n\n\
          Try next:\n  muster status{api}\n  muster vm create hello --wait{api}\n  \

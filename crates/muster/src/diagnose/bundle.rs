@@ -12,13 +12,13 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use operations::limits::{BUNDLE_EVENTS_MAX, RECENT_LOG_BYTES_MAX};
 use operations::outputs::ClusterStatus;
-use operations::{Diagnosis, Ports, redact};
-use rpc::{OpError, Registry, human};
+use operations::{Diagnosis, redact};
+use rpc::{OpError, human};
 use serde_json::{Value, json};
 
-use super::{doctor, host_config, names_a_host, spec};
+use super::{doctor, host_config, names_a_host};
 use crate::client::Client;
-use crate::requests::{GetClusterStatus, Request, decode};
+use crate::requests::{GetClusterStatus, Request, decode, spec};
 use crate::{activity, remote, service, terminal};
 
 /// None of these returns records, values of keys, credentials, or the settings of a VM.
@@ -45,7 +45,7 @@ const CALLS_AT_ONCE: usize = 16;
 const EVENTS_WITHIN: Duration = Duration::from_secs(20);
 const ROOT: &str = "muster-bundle";
 
-pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(super) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let now_s = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs());
     let path = args.get_one::<PathBuf>("file").cloned().unwrap_or_else(|| format!("{ROOT}-{now_s}.tar.gz").into());
     let logs = args.get_many::<PathBuf>("log").into_iter().flatten();
@@ -55,7 +55,7 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     let file = file.with_context(|| format!("cannot create {}", path.display()))?;
     let archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     let bundle = Bundle { archive, now_s, files: 0, missing: Vec::new() };
-    let (files, missing) = bundle.fill(registry, args, &logs).map_err(|error| {
+    let (files, missing) = bundle.fill(args, &logs).map_err(|error| {
         let _ = std::fs::remove_file(&path);
         error.context(format!("cannot write {}", path.display()))
     })?;
@@ -75,14 +75,9 @@ struct Bundle {
 
 impl Bundle {
     /// Returns the number of files, and what is missing.
-    fn fill(
-        mut self,
-        registry: &Registry<Ports>,
-        args: &ArgMatches,
-        logs: &[String],
-    ) -> anyhow::Result<(usize, Vec<String>)> {
-        let client = super::client(args).with_stream_limit(EVENTS_WITHIN);
-        let answered = !args.get_flag("local") && activity::during("collecting", || self.cluster(registry, &client))?;
+    fn fill(mut self, args: &ArgMatches, logs: &[String]) -> anyhow::Result<(usize, Vec<String>)> {
+        let client = remote::client(args).with_stream_limit(EVENTS_WITHIN);
+        let answered = !args.get_flag("local") && activity::during("collecting", || self.cluster(&client))?;
         if !answered || names_a_host(args) {
             self.host(args)?;
         }
@@ -102,8 +97,8 @@ impl Bundle {
     }
 
     /// Returns whether a node answered.
-    fn cluster(&mut self, registry: &Registry<Ports>, client: &Client) -> anyhow::Result<bool> {
-        let status = match ask(registry, client, "cluster.status", json!({})) {
+    fn cluster(&mut self, client: &Client) -> anyhow::Result<bool> {
+        let status = match ask(client, "cluster.status", json!({})) {
             Ok(status) => status,
             Err(error) => {
                 self.miss("the cluster", &error.message);
@@ -112,16 +107,15 @@ impl Bundle {
         };
         let mut calls: Vec<_> = OPERATIONS.iter().map(|operation| (*operation, json!({}))).collect();
         calls.push(("topic.consume", json!({ "name": metadata::EVENTS_TOPIC, "tail": BUNDLE_EVENTS_MAX })));
-        match decode::<ClusterStatus>(GetClusterStatus::spec(registry), &status) {
+        match decode::<ClusterStatus>(GetClusterStatus::spec(), &status) {
             Ok(status) => calls.extend(status.nodes.iter().map(|node| ("node.report", json!({ "name": node.name })))),
             Err(error) => self.miss("the nodes' reports", &error.message),
         }
         self.json("cluster/cluster.status.json", status)?;
         for calls in calls.chunks(CALLS_AT_ONCE) {
             let answers: Vec<_> = std::thread::scope(|scope| {
-                let start = |(operation, input): (&'static str, Value)| {
-                    scope.spawn(move || ask(registry, client, operation, input))
-                };
+                let start =
+                    |(operation, input): (&'static str, Value)| scope.spawn(move || ask(client, operation, input));
                 let asking: Vec<_> = calls.iter().cloned().map(start).collect();
                 asking.into_iter().map(|thread| thread.join().expect("a call does not panic")).collect()
             });
@@ -183,8 +177,8 @@ impl Bundle {
 }
 
 /// All pages, from the node's own copy where that saves waiting for a leader.
-fn ask(registry: &Registry<Ports>, client: &Client, operation: &str, mut input: Value) -> Result<Value, OpError> {
-    let spec = spec(registry, operation);
+fn ask(client: &Client, operation: &str, mut input: Value) -> Result<Value, OpError> {
+    let spec = spec(operation);
     if spec.fields().any(|(field, _)| field == "stale") {
         input["stale"] = true.into();
     }

@@ -6,15 +6,15 @@ use anyhow::ensure;
 use clap::ArgMatches;
 use frontends::render::Format;
 use node::Config;
-use operations::{Diagnosis, Finding, Ports};
-use rpc::{OpError, Registry};
+use operations::{Diagnosis, Finding};
+use rpc::OpError;
 use serde_json::json;
 
-use super::{client, host_config, is_silence, names_a_host};
+use super::{host_config, is_silence, names_a_host};
 use crate::requests::{ClusterDoctor, Request};
 use crate::{activity, output, remote, start, terminal};
 
-pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<ExitCode> {
+pub(super) fn run(args: &ArgMatches) -> anyhow::Result<ExitCode> {
     let format = remote::format(args);
     let token = args.contains_id("token").then(|| start::join_token(args)).transpose()?;
     let diagnosis = if args.get_flag("local") || token.is_some() || names_a_host(args) {
@@ -24,7 +24,7 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
         );
         Diagnosis::new(examine(&host_config(args, token.as_deref())?)?)
     } else {
-        match activity::during("checking every node", || client(args).request(registry, &ClusterDoctor {})) {
+        match activity::during("checking every node", || remote::client(args).request(&ClusterDoctor {})) {
             Ok(diagnosis) => diagnosis,
             Err(error) if is_silence(&error) && remote::named_api(args).is_none() => without_node(args, &error)?,
             Err(error) => return Err(error.into()),
@@ -32,7 +32,7 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
     };
     terminal::print(match format {
         Format::Human => diagnosis.text(args.get_flag("all")),
-        _ => output::text(ClusterDoctor::spec(registry), &json!(diagnosis), format),
+        _ => output::text(ClusterDoctor::spec(), &json!(diagnosis), format),
     })?;
     let failed = diagnosis.errors > 0 || (args.get_flag("strict") && diagnosis.warnings > 0);
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })

@@ -7,32 +7,22 @@ mod top;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use base::{ErrorCode, Millis};
+use base::ErrorCode;
 use clap::ArgMatches;
 use node::{Config, SETTINGS};
-use operations::Ports;
-use rpc::{OpError, Registry, Spec};
+use rpc::OpError;
 
-use crate::client::Client;
 use crate::{remote, service, start, terminal};
 
 /// None if the command is another one.
-pub(crate) fn dispatch(registry: &Registry<Ports>, matches: &ArgMatches) -> Option<ExitCode> {
+pub(crate) fn dispatch(matches: &ArgMatches) -> Option<ExitCode> {
     let outcome = match matches.subcommand()? {
-        ("doctor", args) => doctor::run(registry, args),
-        ("debug", args) => bundle::run(registry, args.subcommand_matches("bundle")?).map(|()| ExitCode::SUCCESS),
-        ("top", args) if top::refreshes(args) => top::run(registry, matches).map(|()| ExitCode::SUCCESS),
+        ("doctor", args) => doctor::run(args),
+        ("debug", args) => bundle::run(args.subcommand_matches("bundle")?).map(|()| ExitCode::SUCCESS),
+        ("top", args) if top::refreshes(args) => top::run(matches).map(|()| ExitCode::SUCCESS),
         _ => return None,
     };
     Some(outcome.unwrap_or_else(|error| terminal::fail(&error, remote::format(matches))))
-}
-
-fn client(args: &ArgMatches) -> Client {
-    Client::new(&remote::api(args)).with_deadline(args.get_one::<Millis>("deadline").copied())
-}
-
-fn spec<'a>(registry: &'a Registry<Ports>, operation: &str) -> &'a Spec {
-    registry.get(operation).expect("tests run every command that names an operation").spec()
 }
 
 fn is_silence(error: &OpError) -> bool {

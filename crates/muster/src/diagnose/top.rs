@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::ArgMatches;
+use frontends::cli::Wanted;
 use frontends::render::{self, Format};
-use operations::Ports;
-use rpc::{OpError, Registry, Spec, human};
+use rpc::{OpError, Spec, human};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use serde_json::Value;
 
 use crate::client::Client;
 use crate::guest::tty;
+use crate::requests::REGISTRY;
 use crate::signals::Signals;
 use crate::{remote, terminal};
 
@@ -38,9 +39,10 @@ pub(super) fn refreshes(args: &ArgMatches) -> bool {
     has_screen && stdin().is_terminal() && !args.get_flag("once") && remote::format(args) == Format::Human
 }
 
-pub(super) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> anyhow::Result<()> {
-    let wanted = frontends::cli::wanted(registry, matches)?.context("`top` is an operation")?;
-    let (spec, mut input, client) = (wanted.spec, wanted.input, super::client(matches));
+pub(super) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
+    let Wanted { spec, mut input, .. } =
+        frontends::cli::wanted(&REGISTRY, matches)?.context("`top` is an operation")?;
+    let client = remote::client(matches);
     let fills_screen = input["limit"].is_null();
     let fitted = |input: &Value| {
         let mut input = input.clone();
@@ -52,7 +54,7 @@ pub(super) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> anyhow::R
     // A mistake or a node that is not there ends the command. Later failures are shown, and it keeps trying.
     let mut shown = client.value(spec, &fitted(&input)).map_err(|error| frontends::cli::as_typed(spec, error))?;
     let (signals, mut screen, mut problem) = (Signals::catch()?, Screen::open()?, None::<OpError>);
-    let (ask, answers) = asker(client, spec.clone());
+    let (ask, answers) = asker(client, spec);
     ask.send(fitted(&input))?;
     while !signals.came_within(Duration::ZERO) {
         if let Ok(answer) = answers.try_recv() {
@@ -73,11 +75,11 @@ pub(super) fn run(registry: &Registry<Ports>, matches: &ArgMatches) -> anyhow::R
 }
 
 /// Asks on a thread of its own, so that keys work while a node hangs.
-fn asker(client: Client, spec: Spec) -> (SyncSender<Value>, Receiver<Result<Value, OpError>>) {
+fn asker(client: Client, spec: &'static Spec) -> (SyncSender<Value>, Receiver<Result<Value, OpError>>) {
     let ((ask, inputs), (answer, answers)) = (sync_channel(1), sync_channel(1));
     std::thread::spawn(move || {
         for input in inputs {
-            let outcome = client.value(&spec, &input);
+            let outcome = client.value(spec, &input);
             let pause = if outcome.is_ok() { Duration::ZERO } else { RETRY_AFTER };
             let _ = answer.send(outcome);
             std::thread::sleep(pause);

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::api::{Api, bytes};
 use super::events::Events;
 use super::tty::RawMode;
-use crate::requests::{Base64, ConsoleRead, ConsoleWrite, Request, VmLogsTail};
+use crate::requests::{Base64, ConsoleRead, ConsoleWrite, Request, VmLogsTail, spec};
 use crate::{remote, terminal};
 
 /// Ctrl-], as in telnet and virsh.
@@ -32,10 +32,10 @@ struct LogsFlags {
 }
 
 pub(super) fn run(api: &Api, args: &ArgMatches) -> anyhow::Result<()> {
-    let input = Value::Object(api.flags("vm.logs", args)?);
+    let input = Value::Object(frontends::cli::fields(spec("vm.logs"), args)?);
     let LogsFlags { name, follow, tail } = LogsFlags::deserialize(&input)?;
     let format = remote::format(args);
-    let logs = |input: &Value| anyhow::Ok(remote::show(&api.client, api.spec("vm.logs"), input, format)?);
+    let logs = |input: &Value| anyhow::Ok(remote::show(&api.client, spec("vm.logs"), input, format)?);
     // In 0.1.0 this verb was `vm logs`, which it remains for scripts.
     let interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
     if !interactive || format != Format::Human || follow == Some(true) || tail.is_some() {

@@ -16,22 +16,22 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use base::ErrorCode;
 use clap::ArgMatches;
-use operations::Ports;
-use rpc::{OpError, Registry};
+use rpc::OpError;
 use serde_json::Value;
 
 use self::api::Api;
 use self::events::Events;
+use crate::requests::spec;
 use crate::{remote, terminal};
 
 /// The exit code if muster fails, where 1 would be taken for the command's.
 pub(crate) const OWN_FAILURE: u8 = 125;
 
 /// None if the command line asks for something else.
-pub(crate) fn dispatch(registry: &Registry<Ports>, matches: &ArgMatches) -> Option<ExitCode> {
-    let api = || Api::new(registry, &remote::api(matches), matches);
+pub(crate) fn dispatch(matches: &ArgMatches) -> Option<ExitCode> {
+    let api = || Api::new(&remote::api(matches), matches);
     let (outcome, failure) = match matches.subcommand()? {
-        ("run", args) => (run::run(registry, args), OWN_FAILURE),
+        ("run", args) => (run::run(args), OWN_FAILURE),
         ("image", args) => (kernel::fetch(args.subcommand_matches("fetch-kernel")?).map(|()| 0), 1),
         ("vm", args) => match args.subcommand()? {
             ("exec", args) => (exec(&api(), args), OWN_FAILURE),
@@ -49,7 +49,7 @@ pub(crate) fn dispatch(registry: &Registry<Ports>, matches: &ArgMatches) -> Opti
 }
 
 fn exec(api: &Api, args: &ArgMatches) -> anyhow::Result<u8> {
-    let flags = api.flags("vm.exec", args)?;
+    let flags = frontends::cli::fields(spec("vm.exec"), args)?;
     let vm = flags.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
     attach::run(api, &vm, flags, args, &Events::catch()?)
 }

@@ -4,7 +4,7 @@
 //! `muster run` is killed.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -66,10 +66,7 @@ fn keep(directory: &Path) -> anyhow::Result<()> {
     command.args(["api", "kafka", "peer"].map(|listener| format!("--{listener}-listen=127.0.0.1:0")));
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?).spawn()?;
     let ready = first_line(&mut child);
-    if ready
-        .as_ref()
-        .is_some_and(|line| io::Write::write_all(&mut io::stdout(), format!("{line}\n").as_bytes()).is_ok())
-    {
+    if ready.as_ref().is_some_and(|line| io::stdout().write_all(format!("{line}\n").as_bytes()).is_ok()) {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
     }
     child.kill()?;

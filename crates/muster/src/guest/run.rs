@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use base::ErrorCode;
 use clap::ArgMatches;
-use operations::Ports;
 use operations::outputs::{ReportedPhase, VmPhase};
-use rpc::{Registry, human};
+use rpc::human;
 use rustix::process::Signal;
 use serde::Deserialize;
 
@@ -18,7 +17,7 @@ use super::events::{Event, Events};
 use super::private_node::PrivateNode;
 use crate::command::API_DEFAULT;
 use crate::requests::{
-    AccessWhoami, Flags, LeaseGrant, LeaseKeep, LeaseRevoke, VmCreateAttached, VmInspect, VmWaitUntil,
+    AccessWhoami, Flags, LeaseGrant, LeaseKeep, LeaseRevoke, VmCreateAttached, VmInspect, VmWaitUntil, spec,
 };
 use crate::{image, remote, terminal};
 
@@ -40,11 +39,11 @@ struct RunFlags {
     volume: Option<Vec<String>>,
 }
 
-pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<u8> {
+pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
     let no_node = remote::named_api(args).is_none() && TcpStream::connect(API_DEFAULT).is_err();
     let private = no_node.then(PrivateNode::start).transpose()?;
-    let api = Api::new(registry, &private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
-    let flags = api.flags("vm.create", args)?;
+    let api = Api::new(&private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
+    let flags = frontends::cli::fields(spec("vm.create"), args)?;
     let RunFlags { name, image, keep_root, volume } = RunFlags::deserialize(&flags)?;
     if keep_root == Some(true) {
         terminal::complain("warning: --keep-root keeps nothing, because the VM is deleted at the end; use --volume");
@@ -53,7 +52,7 @@ pub(super) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Resu
         Some(name) => name,
         None => format!("{}run-{}", own_prefix(&api), super::random_id()?),
     };
-    let image = image::ensure(&api.client, registry, &image.unwrap_or_default(), remote::format(args))?;
+    let image = image::ensure(&api.client, &image.unwrap_or_default(), remote::format(args))?;
 
     let events = Events::catch()?;
     let lease = api.once(&LeaseGrant { ttl_s: LEASE_TTL_S })?.lease;

@@ -9,46 +9,27 @@ use std::path::Path;
 
 use base::ErrorCode;
 use frontends::render::{self, Format};
-use operations::Ports;
 use operations::outputs::{ImageStep, ImageView};
-use rpc::{OpError, Registry, Spec};
+use rpc::{OpError, Spec};
 use serde_json::Value;
 
 use self::progress::Progress;
 use self::source::Source;
-use crate::client::{Answer, Client};
+use crate::client::Client;
 use crate::requests::{ImageImport, ImageInspect, ImagePull, Request, decode};
-use crate::terminal;
+use crate::{remote, terminal};
 
-/// Carries out `image pull` or `image import`; None for any other operation.
-pub(crate) fn run(
-    client: &Client,
-    registry: &Registry<Ports>,
-    spec: &Spec,
-    input: &Value,
-    format: Format,
-) -> Option<Result<(), OpError>> {
-    let importer = Importer { client, registry, progress: Progress::new(spec, format, true) };
-    let last = match spec.name {
-        "image.pull" => importer.pull(input.clone()),
-        "image.import" => importer.import(input.clone()),
-        _ => return None,
-    };
-    Some(last.and_then(|last| {
-        terminal::print(render::output(spec, &last, format))
-            .map_err(|error| OpError::new(ErrorCode::Internal, format!("cannot print: {error}")))
-    }))
+/// Carries out `image pull` or `image import`.
+pub(crate) fn run(client: &Client, spec: &'static Spec, input: Value, format: Format) -> Result<(), OpError> {
+    let importer = Importer { client, progress: Progress::new(spec, format, true) };
+    let last = if spec.name == ImagePull::OPERATION { importer.pull(input)? } else { importer.import(input)? };
+    terminal::print(render::output(spec, &last, format)).map_err(remote::cannot_print)
 }
 
 /// The name in the cluster of what a user typed as an image. A path is imported if it has changed, and a reference is pulled
 /// if the cluster does not have it. Nothing is written to stdout, and progress only to a terminal.
-pub(crate) fn ensure(
-    client: &Client,
-    registry: &Registry<Ports>,
-    typed: &str,
-    format: Format,
-) -> Result<String, OpError> {
-    let importer = Importer { client, registry, progress: Progress::new(ImageImport::spec(registry), format, false) };
+pub(crate) fn ensure(client: &Client, typed: &str, format: Format) -> Result<String, OpError> {
+    let importer = Importer { client, progress: Progress::new(ImageImport::spec(), format, false) };
     match Source::of(typed, Path::new(typed).exists()) {
         Source::Name => {}
         _ if metadata::valid_image_name(typed).is_ok() && importer.available(typed)?.is_some() => {}
@@ -66,30 +47,15 @@ pub(crate) fn ensure(
     Ok(typed.to_owned())
 }
 
-/// The same for the `--image` of a VM.
-pub(crate) fn with_image(
-    client: &Client,
-    registry: &Registry<Ports>,
-    spec: &Spec,
-    mut input: Value,
-    format: Format,
-) -> Result<Value, OpError> {
-    if let ("vm.create" | "vm.update", Some(Value::String(image))) = (spec.name, input.get_mut("image")) {
-        *image = ensure(client, registry, image, format)?;
-    }
-    Ok(input)
-}
-
 struct Importer<'a> {
     client: &'a Client,
-    registry: &'a Registry<Ports>,
-    progress: Progress<'a>,
+    progress: Progress,
 }
 
 impl Importer<'_> {
     /// The image of that name, if some node has its file.
     fn available(&self, name: &str) -> Result<Option<ImageView>, OpError> {
-        match self.client.request(self.registry, &ImageInspect { name }) {
+        match self.client.request(&ImageInspect { name }) {
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
             details => Ok(Some(details?.image).filter(|image| !image.nodes.is_empty())),
         }
@@ -97,8 +63,7 @@ impl Importer<'_> {
 
     fn pull(self, mut input: Value) -> Result<Value, OpError> {
         let problems = credentials::add(&mut input)?;
-        let spec = ImagePull::spec(self.registry);
-        self.follow(spec, &input).map_err(|error| match error.code {
+        self.follow(ImagePull::spec(), &input).map_err(|error| match error.code {
             ErrorCode::PermissionDenied | ErrorCode::NotFound if !problems.is_empty() => {
                 error.hint(problems.join("; "))
             }
@@ -112,25 +77,22 @@ impl Importer<'_> {
             .map_err(|reason| OpError::field("name", format!("is refused: {reason}")))?;
         if input["upload"].is_null() {
             let path = input["path"].as_str().unwrap_or_default();
-            input["upload"] = upload::send(self.client, self.registry, path, &mut self.progress)?.into();
+            input["upload"] = upload::send(self.client, path, &mut self.progress)?.into();
         }
-        let spec = ImageImport::spec(self.registry);
-        self.follow(spec, &input)
+        self.follow(ImageImport::spec(), &input)
     }
 
     /// Shows the steps of an import, and returns the last.
     fn follow(mut self, spec: &Spec, input: &Value) -> Result<Value, OpError> {
-        if let Answer::Items(items) = self.client.call(spec, input)? {
-            for item in items {
-                // Programs get the item as the node sent it.
-                let item = item?;
-                let step: ImageStep = decode(spec, &item)?;
-                if step.image.is_some() {
-                    self.progress.finish(step.warning.as_deref());
-                    return Ok(item);
-                }
-                self.progress.show(&step.step, &item);
+        for item in self.client.stream(spec, input)? {
+            // Programs get the item as the node sent it.
+            let item = item?;
+            let step: ImageStep = decode(spec, &item)?;
+            if step.image.is_some() {
+                self.progress.finish(step.warning.as_deref());
+                return Ok(item);
             }
+            self.progress.show(&step.step, &item);
         }
         Err(OpError::new(ErrorCode::Unreachable, "the node stopped before the import was complete")
             .hint("run it again"))

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::terminal;
 
 /// Leaves nothing on a terminal when dropped.
-pub(super) struct Progress<'a> {
-    spec: &'a Spec,
+pub(super) struct Progress {
+    spec: &'static Spec,
     format: Format,
     /// The import is what the user asked for, not a step towards something else.
     explicit: bool,
@@ -19,8 +19,8 @@ pub(super) struct Progress<'a> {
     columns: usize,
 }
 
-impl Progress<'_> {
-    pub fn new(spec: &Spec, format: Format, explicit: bool) -> Progress<'_> {
+impl Progress {
+    pub fn new(spec: &'static Spec, format: Format, explicit: bool) -> Progress {
         Progress { spec, format, explicit, step: None, columns: 0 }
     }
 
@@ -54,7 +54,7 @@ impl Progress<'_> {
     }
 }
 
-impl Drop for Progress<'_> {
+impl Drop for Progress {
     fn drop(&mut self) {
         self.overwrite("");
     }

@@ -6,14 +6,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use base::ErrorCode;
-use data_encoding::{BASE64, HEXLOWER};
+use data_encoding::BASE64;
 use images::limits::IMAGE_BYTES_MAX;
-use operations::Ports;
-use rpc::{OpError, Registry};
+use rpc::OpError;
 use serde_json::json;
 
 use super::progress::Progress;
-use crate::client::Client;
+use crate::client::{Client, random_key};
 use crate::requests::ImageUpload;
 
 /// The name under which the progress is shown.
@@ -24,20 +23,11 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 /// Returns the id of the upload.
-pub(super) fn send(
-    client: &Client,
-    registry: &Registry<Ports>,
-    path: &str,
-    progress: &mut Progress<'_>,
-) -> Result<String, OpError> {
-    let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(|error| {
-        OpError::new(ErrorCode::Internal, format!("the operating system gives no random bytes: {error}"))
-    })?;
-    let id = HEXLOWER.encode(&random);
+pub(super) fn send(client: &Client, path: &str, progress: &mut Progress) -> Result<String, OpError> {
+    let id = random_key()?;
     let total = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file).map(|file| file.len());
     let mut shown = Instant::now();
-    let mut parts = Parts::new(|offset, part: &[u8]| {
+    let send = |offset: u64, part: &[u8]| {
         if total.unwrap_or(offset) > IMAGE_BYTES_MAX {
             return Err(OpError::new(
                 ErrorCode::TooLarge,
@@ -55,7 +45,7 @@ pub(super) fn send(
         let request = ImageUpload { upload: &id, offset, data: BASE64.encode(part) };
         let mut first_failure = None;
         loop {
-            match client.request(registry, &request) {
+            match client.request(&request) {
                 Err(error) if offset > 0 && error.code.is_transient() => {
                     let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
                     std::thread::sleep(rpc::retry::pause(failing_for, RETRY_MAX, None).ok_or(error)?);
@@ -63,7 +53,8 @@ pub(super) fn send(
                 outcome => return outcome.map(drop),
             }
         }
-    });
+    };
+    let mut parts = Parts { send, offset: 0, part: Vec::with_capacity(PART_BYTES), outcome: Ok(()) };
     let read = match path {
         "-" => io::copy(&mut io::stdin().lock(), &mut parts).map(drop),
         _ if Path::new(path).is_dir() => images::pack(Path::new(path), &mut parts),
@@ -82,12 +73,6 @@ struct Parts<F> {
     part: Vec<u8>,
     /// Kept here, because a writer can only fail with an `io::Error`.
     outcome: Result<(), OpError>,
-}
-
-impl<F: FnMut(u64, &[u8]) -> Result<(), OpError>> Parts<F> {
-    fn new(send: F) -> Parts<F> {
-        Parts { send, offset: 0, part: Vec::with_capacity(PART_BYTES), outcome: Ok(()) }
-    }
 }
 
 impl<F: FnMut(u64, &[u8]) -> Result<(), OpError>> Write for Parts<F> {

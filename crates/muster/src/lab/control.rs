@@ -7,24 +7,20 @@ use base::ErrorCode;
 use beam_lab::control::{Delay, Groups, NodeStatus, Partition, Status};
 use beam_lab::{RunDirectory, URL_VARIABLE};
 use clap::ArgMatches;
-use frontends::render::Format;
 use rpc::{OpError, human};
 use serde_json::{Value, json};
 
 use super::{directory, users_command, values};
 use crate::client::{Timeouts, fetch};
-use crate::{remote, terminal};
+use crate::{output, remote, terminal};
 
 pub(super) fn partition(args: &ArgMatches) -> anyhow::Result<u8> {
     change(args, "partition", json!(Partition { groups: groups(args), silent: args.get_flag("silent") }))
 }
 
 pub(super) fn delay(args: &ArgMatches) -> anyhow::Result<u8> {
-    change(
-        args,
-        "delay",
-        json!(Delay { groups: groups(args), delay_ms: *args.get_one("time").expect("it is required") }),
-    )
+    let delay_ms = *args.get_one("time").expect("it is required");
+    change(args, "delay", json!(Delay { groups: groups(args), delay_ms }))
 }
 
 pub(super) fn heal(args: &ArgMatches) -> anyhow::Result<u8> {
@@ -88,11 +84,7 @@ fn call(args: &ArgMatches, route: &str, body: Option<Value>) -> anyhow::Result<S
 }
 
 fn show(args: &ArgMatches, status: &Status, describe: fn(&Status) -> String) -> anyhow::Result<u8> {
-    terminal::print(match remote::format(args) {
-        Format::Human => describe(status),
-        format => frontends::render::document(&json!(status), format),
-    })?;
-    Ok(0)
+    output::print_result(remote::format(args), &json!(status), describe(status)).map(|()| 0)
 }
 
 fn describe(status: &Status) -> String {

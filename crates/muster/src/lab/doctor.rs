@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use beam::Tls;
-use beam_lab::doctor::{Checks, OwnName, read_file};
+use beam_lab::doctor::{Checks, Finding, OwnName, read_file};
 use clap::ArgMatches;
-use frontends::render::Format;
+use itertools::Itertools;
 
 use super::{block_on, timeout, values};
-use crate::{remote, terminal};
+use crate::{output, remote, terminal};
 
 pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
     let name = |flag, long| args.get_one::<String>(flag).map(|text| OwnName { text: text.clone(), long });
@@ -23,14 +23,12 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
     };
     let findings = block_on(checks.run())?;
     let ok = findings.iter().all(|finding| finding.cause.is_none());
-    if remote::format(args) != Format::Human {
-        crate::output::print_value(remote::format(args), &serde_json::json!({ "ok": ok, "findings": findings }))?;
-    } else {
-        for finding in findings {
-            let verdict = if finding.cause.is_some() { "error:" } else { "ok:" };
-            terminal::print(rpc::human::one_line(&format!("{verdict:<6} {}: {}", finding.check, finding.message)))?;
-        }
-    }
+    let line = |finding: &Finding| {
+        let verdict = if finding.cause.is_some() { "error:" } else { "ok:" };
+        rpc::human::one_line(&format!("{verdict:<6} {}: {}", finding.check, finding.message))
+    };
+    let text = findings.iter().map(line).join("\n");
+    output::print_result(remote::format(args), &serde_json::json!({ "ok": ok, "findings": findings }), text)?;
     Ok(u8::from(!ok))
 }
 

@@ -8,9 +8,8 @@ use anyhow::ensure;
 use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::Format;
-use operations::Ports;
 use operations::outputs::IssuedLogin;
-use rpc::{OpError, Registry};
+use rpc::OpError;
 use serde_json::{Value, json};
 use tls::{Fingerprint, Trust};
 
@@ -20,26 +19,26 @@ use self::store::Login;
 use crate::client::route::{self, Channel, Route};
 use crate::client::{Client, handshake};
 use crate::requests::{AccessLogin, AccessLogout, AccessRedeem, AccessWhoami};
-use crate::{remote, terminal};
+use crate::{output, remote, terminal};
 
-pub(crate) fn login(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn login(args: &ArgMatches) -> anyhow::Result<()> {
     let address = address(args)?;
     let known = store::load()?.into_iter().find(|login| login.address == address);
     // An invitation works only once, so find out first whether the login can be stored.
     store::update(|_| ())?;
     // Without options, it selects a login that still works.
-    let works = |login: &Login| client(Route::of_login(login), args).request(registry, &AccessWhoami {}).is_ok();
+    let works = |login: &Login| client(Route::of_login(login), args).request(&AccessWhoami {}).is_ok();
     let login = match known {
         Some(login) if !args.contains_id("method") && !args.contains_id("fingerprint") && works(&login) => login,
         known => {
             let trust = verify(&address, known.as_ref(), args)?;
             let route = Route { channel: Channel::Tls(trust.clone()), ..Route::anonymous(&address) };
-            let IssuedLogin { user, token, .. } = obtain(route, registry, args)?;
+            let IssuedLogin { user, token, .. } = obtain(route, args)?;
             ensure!(!user.is_empty(), "{address} sent no user");
             ensure!(!token.is_empty(), "{address} sent no token");
             let login = Login::new(&address, &trust, &user, &token);
             if let Some(replaced) = known {
-                let _ = end(&replaced, registry, args);
+                let _ = end(&replaced, args);
             }
             login
         }
@@ -57,13 +56,13 @@ pub(crate) fn login(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Re
     report(args, json!({ "address": address, "user": login.user }), &text)
 }
 
-pub(crate) fn logout(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn logout(args: &ArgMatches) -> anyhow::Result<()> {
     let (address, logins) = (address(args)?, store::load()?);
     let Some(login) = logins.iter().find(|login| login.address == address) else {
         let others: String = logins.iter().map(|login| format!("; there is a login to {}", login.address)).collect();
         return Err(OpError::new(ErrorCode::NotFound, format!("not logged in to {address}{others}")).into());
     };
-    let failure = end(login, registry, args).err().filter(|error| error.code != ErrorCode::Unauthenticated);
+    let failure = end(login, args).err().filter(|error| error.code != ErrorCode::Unauthenticated);
     store::update(|logins| logins.retain(|other| other.address != address))?;
     if let Some(error) = failure.as_ref().filter(|_| remote::format(args) == Format::Human) {
         terminal::complain(&format!("warning: copies of the token stay valid until it expires: {}", error.message));
@@ -104,22 +103,22 @@ fn verify(address: &str, known: Option<&Login>, args: &ArgMatches) -> Result<Tru
 }
 
 /// Logs in by the method that the command line names.
-fn obtain(route: Route, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
+fn obtain(route: Route, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
     if args.get_flag("sso") {
-        return sso::obtain(&client(route, args), registry, args);
+        return sso::obtain(&client(route, args), args);
     }
     if let Some(invitation) = args.get_one::<String>("invitation") {
         let invitation = if invitation == "-" { prompt::secret("invitation")? } else { invitation.clone() };
-        return Ok(client(route, args).request(registry, &AccessRedeem { invitation: &invitation })?);
+        return Ok(client(route, args).request(&AccessRedeem { invitation: &invitation })?);
     }
     let user = args.get_one::<String>("user").cloned().map_or_else(prompt::user, Ok)?;
     let basic = data_encoding::BASE64.encode(format!("{user}:{}", prompt::secret("password")?).as_bytes());
     let route = Route { authorization: Some(format!("Basic {basic}")), ..route };
-    Ok(client(route, args).request(registry, &AccessLogin {})?)
+    Ok(client(route, args).request(&AccessLogin {})?)
 }
 
-fn end(login: &Login, registry: &Registry<Ports>, args: &ArgMatches) -> Result<(), OpError> {
-    client(Route::of_login(login), args).request(registry, &AccessLogout {}).map(drop)
+fn end(login: &Login, args: &ArgMatches) -> Result<(), OpError> {
+    client(Route::of_login(login), args).request(&AccessLogout {}).map(drop)
 }
 
 fn client(route: Route, args: &ArgMatches) -> Client {
@@ -127,8 +126,5 @@ fn client(route: Route, args: &ArgMatches) -> Client {
 }
 
 fn report(args: &ArgMatches, value: Value, text: &str) -> anyhow::Result<()> {
-    terminal::print(match remote::format(args) {
-        Format::Human => rpc::human::one_line(text),
-        format => frontends::render::document(&value, format),
-    })
+    output::print_result(remote::format(args), &value, rpc::human::one_line(text))
 }

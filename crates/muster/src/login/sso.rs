@@ -10,9 +10,8 @@ use auth::sso::{TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
 use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::Format;
-use operations::Ports;
 use operations::outputs::{IssuedLogin, StartedLogin};
-use rpc::{OpError, Registry, human};
+use rpc::{OpError, human};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -36,16 +35,16 @@ const CONNECTIONS_MAX: usize = 64;
 
 type Query = BTreeMap<String, String>;
 
-pub(super) fn obtain(client: &Client, registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
+pub(super) fn obtain(client: &Client, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
     if args.get_flag("device") {
-        return by_device(client, registry, remote::format(args));
+        return by_device(client, remote::format(args));
     }
     let port = args.get_one("callback-port").copied().unwrap_or(TERMINAL_CALLBACK_PORT);
-    by_redirect(client, registry, port, remote::format(args))
+    by_redirect(client, port, remote::format(args))
 }
 
-fn by_device(client: &Client, registry: &Registry<Ports>, format: Format) -> anyhow::Result<IssuedLogin> {
-    let started = client.request(registry, &SsoStart { redirect_uri: None })?;
+fn by_device(client: &Client, format: Format) -> anyhow::Result<IssuedLogin> {
+    let started = client.request(&SsoStart { redirect_uri: None })?;
     let began = Instant::now();
     let code = human::optional(started.user_code.as_ref(), "");
     invite(&started, format, &format!("On any device, open this page and confirm the code {code}"));
@@ -53,7 +52,7 @@ fn by_device(client: &Client, registry: &Registry<Ports>, format: Format) -> any
     let mut answered = Instant::now();
     while began.elapsed() < PATIENCE {
         std::thread::sleep(pause);
-        match client.request(registry, &SsoFinishDevice { secret: &started.secret }) {
+        match client.request(&SsoFinishDevice { secret: &started.secret }) {
             Err(error) if error.code == ErrorCode::NotFound => {}
             // The code stays valid while the issuer is briefly away.
             Err(error) if error.code == ErrorCode::Unreachable && answered.elapsed() < OUTAGE_MAX => continue,
@@ -65,7 +64,7 @@ fn by_device(client: &Client, registry: &Registry<Ports>, format: Format) -> any
     bail!(TOO_LATE)
 }
 
-fn by_redirect(client: &Client, registry: &Registry<Ports>, port: u16, format: Format) -> anyhow::Result<IssuedLogin> {
+fn by_redirect(client: &Client, port: u16, format: Format) -> anyhow::Result<IssuedLogin> {
     // Only the exchange with the browser runs in this runtime, because calls to the node block.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(|error| {
@@ -73,7 +72,7 @@ fn by_redirect(client: &Client, registry: &Registry<Ports>, port: u16, format: F
             .hint("end the other login, or use --device or --callback-port")
     })?;
     let redirect_uri = terminal_redirect_uri(listener.local_addr()?.port());
-    let started = client.request(registry, &SsoStart { redirect_uri: Some(&redirect_uri) })?;
+    let started = client.request(&SsoStart { redirect_uri: Some(&redirect_uri) })?;
     invite(&started, format, "Log in with a browser on this machine (over SSH, use --device instead)");
     open_browser(&started.url);
     let state = started.state.as_deref().unwrap_or_default();
@@ -84,7 +83,7 @@ fn by_redirect(client: &Client, registry: &Registry<Ports>, port: u16, format: F
     let login = match query.get("error").map(|error| human::shorten(error, 40)) {
         Some(error) => Err(OpError::new(ErrorCode::Unauthenticated, format!("the issuer refused the login: {error}"))
             .hint(auth::sso::remedy(&error))),
-        None => client.request(registry, &finish),
+        None => client.request(&finish),
     };
     match &login {
         Ok(_) => runtime.block_on(answer(browser, "200 OK", "You are logged in to muster. You can close this tab.")),

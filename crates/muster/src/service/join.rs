@@ -6,14 +6,14 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use anyhow::{Context, bail, ensure};
 use clap::ArgMatches;
 use node::Config;
+use operations::is_loopback;
 use operations::outputs::ClusterStatus;
-use operations::{Ports, is_loopback};
-use rpc::{Registry, human};
+use rpc::human;
 use serde_json::json;
 
 use super::settings::{FILE, Settings};
 use super::{Service, data, restart, unit};
-use crate::requests::GetClusterStatus;
+use crate::requests::{GetClusterStatus, spec};
 use crate::terminal;
 
 /// What shows that somebody has used a cluster: a list, and what it lists.
@@ -37,13 +37,13 @@ pub(crate) fn takes_join(args: &ArgMatches) -> bool {
     unit::is_installed() && !args.contains_id("data-dir") && !Config::is_member(crate::start::DATA_DIR.as_ref())
 }
 
-pub(crate) fn join(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn join(args: &ArgMatches) -> anyhow::Result<()> {
     let token = crate::start::join_token(args)?.parse().map_err(terminal::misuse)?;
     ensure!(
         rustix::process::geteuid().is_root(),
         "only root can make this host's service join: run this with sudo, or add --data-dir DIR for a node in the foreground"
     );
-    let (service, _lock, old) = (Service::new(registry, args), Settings::lock()?, Settings::read()?);
+    let (service, _lock, old) = (Service::new(args), Settings::lock()?, Settings::read()?);
     let before = old.config()?;
     let mut settings = old.with_flags(args)?;
     let mut config = settings.config()?;
@@ -106,12 +106,7 @@ pub(crate) fn as_if_joining(mut config: Config, args: &ArgMatches) -> Config {
 }
 
 /// Whether the node belongs to `cluster` already. Fails if it does not, and somebody may still need it.
-fn is_member(
-    service: &Service<'_>,
-    config: &Config,
-    cluster: base::ClusterId,
-    set_aside: bool,
-) -> anyhow::Result<bool> {
+fn is_member(service: &Service, config: &Config, cluster: base::ClusterId, set_aside: bool) -> anyhow::Result<bool> {
     if unit::main_pid()?.is_none() {
         ensure!(
             set_aside || !Config::is_member(&config.data_dir),
@@ -133,7 +128,7 @@ fn is_member(
     }
     let mut found = Vec::new();
     for (operation, what) in CONTENTS.into_iter().filter(|_| !set_aside) {
-        let list = service.client()?.value(service.spec(operation), &json!({}))?;
+        let list = service.client()?.value(spec(operation), &json!({}))?;
         let mut rows = list.as_object().into_iter().flatten().filter_map(|(_, rows)| rows.as_array()).flatten();
         found.extend(rows.any(|row| row["name"] != metadata::EVENTS_TOPIC).then_some(what));
     }
@@ -166,7 +161,7 @@ fn address_towards(seeds: &[String]) -> anyhow::Result<IpAddr> {
     found.with_context(|| format!("there is no route to {}: check the network, or set --peer-listen", seeds.join(", ")))
 }
 
-fn announce(service: &Service<'_>, status: &ClusterStatus, config: &Config) -> anyhow::Result<()> {
+fn announce(service: &Service, status: &ClusterStatus, config: &Config) -> anyhow::Result<()> {
     let name = human::one_line(&status.answered_by);
     let kafka = config.kafka_listen;
     let api = config.api_listen;

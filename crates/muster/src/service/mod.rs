@@ -13,9 +13,8 @@ use anyhow::{Context, ensure};
 use base::Millis;
 use clap::ArgMatches;
 use frontends::render::Format;
-use operations::Ports;
 use operations::outputs::ClusterStatus;
-use rpc::{Registry, human};
+use rpc::human;
 use serde_json::json;
 
 pub(crate) use self::join::{as_if_joining, join, takes_join};
@@ -31,11 +30,11 @@ const POLL: Duration = Duration::from_millis(200);
 const CALL_DEADLINE: Millis = Millis(10_000);
 
 /// `muster service VERB`.
-pub(crate) fn run(registry: &Registry<Ports>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     ensure!(unit::is_installed(), "this muster has no service: install the .deb or the tarball on a host with systemd");
     ensure!(rustix::process::geteuid().is_root(), "only root can manage the service: run this with sudo");
     ensure!(!args.contains_id("api"), terminal::misuse("`muster service` acts on this host only: leave out --api"));
-    let service = Service::new(registry, args);
+    let service = Service::new(args);
     match args.subcommand() {
         Some(("configure", args)) => restart::configure(&service, args),
         Some(("restart", args)) => restart::restart(&service, args),
@@ -54,7 +53,7 @@ pub(crate) fn config(args: &ArgMatches) -> anyhow::Result<node::Config> {
     Settings::read()?.with_flags(args)?.config()
 }
 
-fn status(service: &Service<'_>) -> anyhow::Result<()> {
+fn status(service: &Service) -> anyhow::Result<()> {
     let pid = unit::main_pid()?.context("the node is not running: see `systemctl status muster`")?;
     let name = human::one_line(&service.ready()?.answered_by);
     let outdated = unit::is_outdated(pid);
@@ -68,15 +67,14 @@ fn status(service: &Service<'_>) -> anyhow::Result<()> {
 }
 
 /// Talks to the service's node, and to the user.
-struct Service<'a> {
-    registry: &'a Registry<Ports>,
+struct Service {
     format: Format,
     last_told: RefCell<String>,
 }
 
-impl<'a> Service<'a> {
-    fn new(registry: &'a Registry<Ports>, args: &ArgMatches) -> Self {
-        Service { registry, format: remote::format(args), last_told: RefCell::default() }
+impl Service {
+    fn new(args: &ArgMatches) -> Self {
+        Service { format: remote::format(args), last_told: RefCell::default() }
     }
 
     /// Reaches the service's own process over its Unix socket, where root needs no login. The configuration file, the
@@ -87,7 +85,7 @@ impl<'a> Service<'a> {
     }
 
     fn call<R: Request>(&self, request: &R) -> anyhow::Result<R::Output> {
-        Ok(self.client()?.request(self.registry, request)?)
+        Ok(self.client()?.request(request)?)
     }
 
     /// The cluster's status, if the node is ready.
@@ -96,10 +94,6 @@ impl<'a> Service<'a> {
         let own = status.nodes.iter().find(|node| node.name == status.answered_by).context("the node is joining")?;
         ensure!(own.is_ready(), "{}", human::one_line(&own.reason));
         Ok(status)
-    }
-
-    fn spec(&self, operation: &str) -> &rpc::Spec {
-        self.registry.get(operation).expect("the service calls operations that exist").spec()
     }
 
     /// Reports progress, unless it is the same as last time.

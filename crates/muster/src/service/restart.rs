@@ -15,7 +15,7 @@ const RETRY_MAX: Duration = Duration::from_secs(10);
 /// A start that takes longer is reported.
 const USUAL_START: Duration = Duration::from_secs(5);
 
-pub(super) fn restart(service: &Service<'_>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(super) fn restart(service: &Service, args: &ArgMatches) -> anyhow::Result<()> {
     let check = || Settings::read()?.config().map(drop);
     let needless = || anyhow::Ok(args.get_flag("if-outdated") && !unit::main_pid()?.is_some_and(unit::is_outdated));
     // The file is checked again and again, because the wait may take days.
@@ -27,7 +27,7 @@ pub(super) fn restart(service: &Service<'_>, args: &ArgMatches) -> anyhow::Resul
     finish(service, args)
 }
 
-pub(super) fn configure(service: &Service<'_>, args: &ArgMatches) -> anyhow::Result<()> {
+pub(super) fn configure(service: &Service, args: &ArgMatches) -> anyhow::Result<()> {
     let _lock = Settings::lock()?;
     let has_flags = node::SETTINGS.iter().any(|setting| args.ids().any(|id| Some(id.as_str()) == setting.flag));
     ensure!(has_flags, misuse("name a setting, such as --peer-listen 10.0.0.1:7401; --help lists them"));
@@ -51,14 +51,12 @@ pub(super) fn configure(service: &Service<'_>, args: &ArgMatches) -> anyhow::Res
 }
 
 /// Returns when the node has the turn, does not run, or `skip` says so.
-fn wait_for_turn(service: &Service<'_>, skip: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
+fn wait_for_turn(service: &Service, skip: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let began = Instant::now();
     while !skip()? && unit::main_pid()?.is_some() {
         // Checking first keeps a long wait out of the audit trail.
         match service.call(&NodeCanRestart {}).and_then(|_| service.call(&NodeTakeTurn {})) {
-            Ok(turn) => {
-                return service.tell("turn", &NodeTakeTurn::spec(service.registry).text(&turn));
-            }
+            Ok(turn) => return service.tell("turn", &NodeTakeTurn::spec().text(&turn)),
             Err(error) => service.tell("waiting", &format!("waiting: {error}"))?,
         }
         std::thread::sleep((began.elapsed() / 10).clamp(Duration::from_secs(1), RETRY_MAX));
@@ -67,12 +65,12 @@ fn wait_for_turn(service: &Service<'_>, skip: impl Fn() -> anyhow::Result<bool>)
 }
 
 /// Restarts the node, and waits until it serves its API.
-pub(super) fn start(service: &Service<'_>) -> anyhow::Result<()> {
+pub(super) fn start(service: &Service) -> anyhow::Result<()> {
     unit::systemctl("restart")?;
     while_running(service, || service.call(&NodeList {})).map(drop)
 }
 
-fn finish(service: &Service<'_>, args: &ArgMatches) -> anyhow::Result<()> {
+fn finish(service: &Service, args: &ArgMatches) -> anyhow::Result<()> {
     if args.get_flag("now") {
         // It may have no majority until other hosts have been restarted too.
         return service.tell("restarted", "the node is restarted");
@@ -83,7 +81,7 @@ fn finish(service: &Service<'_>, args: &ArgMatches) -> anyhow::Result<()> {
 }
 
 /// Repeats `attempt` until it succeeds, or the node's process ends.
-pub(super) fn while_running<T>(service: &Service<'_>, attempt: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(super) fn while_running<T>(service: &Service, attempt: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let (pid, began) = (unit::main_pid()?, Instant::now());
     loop {
         match attempt() {
