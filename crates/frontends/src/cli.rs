@@ -62,14 +62,10 @@ pub fn commands<C: Send + Sync + 'static>(registry: &Registry<C>, detail: Detail
             [] => {}
         }
     }
-    alone.extend(groups.into_iter().map(|(group, verbs)| {
+    for (name, verbs) in groups {
         let names: Vec<&str> = verbs.iter().map(Command::get_name).collect();
-        Command::new(group.to_owned())
-            .about(format!("{group}: {}", names.join(", ")))
-            .subcommands(verbs)
-            .subcommand_required(true)
-            .arg_required_else_help(true)
-    }));
+        alone.push(group(name, format!("{name}: {}", names.join(", "))).subcommands(verbs));
+    }
     alone.sort_by(|a, b| a.get_name().cmp(b.get_name()));
     alone
 }
@@ -79,7 +75,7 @@ fn flags<C: Send + Sync + 'static>(registry: &Registry<C>, base: &Spec) -> impl 
     let words = base.command_words();
     let flag = move |spec: &Spec| {
         let (_, flag) = spec.flag_of().filter(|(of, _)| *of == words)?;
-        Some(Arg::new(flag).long(flag).action(ArgAction::SetTrue).help(spec.summary))
+        Some(switch(flag, spec.summary))
     };
     registry.specs().filter_map(flag)
 }
@@ -87,35 +83,49 @@ fn flags<C: Send + Sync + 'static>(registry: &Registry<C>, base: &Spec) -> impl 
 fn with_details(command: Command, spec: &Spec) -> Command {
     let mut command = command.long_about(format!("{}.\n\n{}", spec.summary, spec.docs)).args(arguments(spec));
     if let Some(then) = spec.follow_up {
-        command = command.arg(Arg::new(then.flag).long(then.flag).action(ArgAction::SetTrue).help(then.help));
+        command = command.arg(switch(then.flag, then.help));
     }
     if !spec.examples.is_empty() {
-        let width = spec.examples.iter().map(|example| example.command.len()).max().unwrap_or(0);
-        let lines = spec.examples.iter().map(|e| format!("\n  {:<width$}  {}", e.command, e.says));
-        command = command.after_help(format!("Examples:{}", lines.collect::<String>()));
+        let lines: Vec<_> = spec.examples.iter().map(|example| (example.command, example.says)).collect();
+        command = command.after_help(examples(&lines));
     }
     command
+}
+
+/// The end of a help text: command lines, and what each does.
+pub fn examples(lines: &[(&str, &str)]) -> String {
+    let width = lines.iter().map(|(line, _)| line.len()).max().unwrap_or(0);
+    let lines = lines.iter().map(|(line, does)| format!("\n  {line:<width$}  {does}"));
+    format!("Examples:{}", lines.collect::<String>())
+}
+
+/// A flag without a value: `--name`.
+pub fn switch(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+/// A command that only holds other commands, and shows its help if none is named.
+pub fn group(name: &str, about: impl Into<StyledStr>) -> Command {
+    Command::new(name.to_owned()).about(about.into()).subcommand_required(true).arg_required_else_help(true)
 }
 
 /// The arguments and flags for an operation's input. Their ids are the names of the fields.
 #[must_use]
 pub fn arguments(spec: &Spec) -> Vec<Arg> {
+    let short = |name: &str| spec.short.iter().find(|(field, _)| *field == name).map(|(_, letter)| *letter);
     let mut all = Vec::new();
     for (index, field) in spec.positional.iter().chain(&spec.trailing).enumerate() {
         if let Some((name, schema)) = spec.fields().find(|(name, _)| name == field) {
             let arg = argument(name, schema).index(index + 1).value_name(name.to_uppercase().replace('_', "-"));
             all.push(arg.required(spec.requires(name)).last(spec.trailing == Some(name)));
-            if let Some((_, letter)) = spec.short.iter().find(|(short, _)| short == field) {
-                let arg = argument(name, schema).id(alternative(name)).long(flag(spec, name)).short(*letter);
+            if let Some(letter) = short(name) {
+                let arg = argument(name, schema).id(alternative(name)).long(flag(spec, name)).short(letter);
                 all.push(arg.conflicts_with(*field).help("The same as the argument"));
             }
         }
     }
     for (name, schema) in spec.fields().filter(|(name, _)| !is_positional(spec, name)) {
-        let mut arg = argument(name, schema).long(flag(spec, name)).required(spec.requires(name));
-        if let Some((_, letter)) = spec.short.iter().find(|(field, _)| *field == name) {
-            arg = arg.short(*letter);
-        }
+        let arg = argument(name, schema).long(flag(spec, name)).short(short(name)).required(spec.requires(name));
         match local::of(spec, name) {
             Some(how) => all.extend(local::arguments(how, arg)),
             None => all.push(arg),

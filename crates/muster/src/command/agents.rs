@@ -1,8 +1,8 @@
 //! The arguments of `mcp`.
 
-use clap::{Arg, ArgAction, Command};
+use clap::{ArgAction, Command};
 
-use super::examples;
+use super::{examples, option, switch};
 
 pub(super) fn mcp() -> Command {
     Command::new("mcp")
@@ -12,14 +12,16 @@ pub(super) fn mcp() -> Command {
              something are only offered with --allow. Calls use your login, so the agent can do no more than you can.",
         )
         .arg(
-            Arg::new("allow").long("allow").value_name("TOOLS").action(ArgAction::Append).value_delimiter(',')
-                .help("Also offer these: a tool such as vm_stop, a subject such as vm, or all. May be repeated"),
+            option("allow", "TOOLS", "Also offer these: a tool such as vm_stop, a subject such as vm, or all. May be repeated")
+                .action(ArgAction::Append)
+                .value_delimiter(','),
         )
         .arg(
-            Arg::new("only").long("only").value_name("TOOLS").action(ArgAction::Append).value_delimiter(',')
-                .help("Offer nothing but these: a subject such as topic, or a tool. May be repeated"),
+            option("only", "TOOLS", "Offer nothing but these: a subject such as topic, or a tool. May be repeated")
+                .action(ArgAction::Append)
+                .value_delimiter(','),
         )
-        .arg(Arg::new("list").long("list").action(ArgAction::SetTrue).help("Only print the tools that would be listed"))
+        .arg(switch("list", "Only print the tools that would be listed"))
         .after_help(examples(&[
             ("muster mcp", "read-only"),
             ("muster mcp --allow kv,vm_start,vm_stop", "also change keys, start and stop VMs"),

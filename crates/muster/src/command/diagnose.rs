@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command};
 use node::SETTINGS;
 
-use super::{examples, flag, path};
+use super::{examples, flag, group, option, path, switch};
 
 const HOST: &str = "This host";
 /// The other flags of `muster join` are accepted too, so that its command line can be checked as it is.
@@ -13,18 +13,14 @@ pub(super) fn add(all: Command) -> Command {
     all.mut_subcommand("top", top).mut_subcommand("doctor", doctor).subcommand(debug())
 }
 
-fn switch(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-}
-
 fn top(command: Command) -> Command {
     command.arg(switch("once", "Print once and exit, as when the output is not a terminal"))
 }
 
 /// Which node on this host is meant.
 fn host_args() -> impl Iterator<Item = Arg> {
-    let config = Arg::new("config").long("config").value_name("FILE").value_parser(path());
-    let config = config.help("The node's configuration file [default: that of the packaged service]");
+    let config = option("config", "FILE", "The node's configuration file [default: that of the packaged service]")
+        .value_parser(path());
     let flags = SETTINGS.iter().filter_map(|setting| Some(flag(setting)?.hide(!SHOWN.contains(&setting.key))));
     [config].into_iter().chain(flags.map(|flag| flag.conflicts_with("config"))).map(|arg| arg.help_heading(HOST))
 }
@@ -50,7 +46,6 @@ fn doctor(command: Command) -> Command {
 }
 
 fn debug() -> Command {
-    let log = Arg::new("log").long("log").value_name("FILE").action(ArgAction::Append).value_parser(path());
     let bundle = Command::new("bundle")
         .about("Collect what a maintainer needs into one file, without secrets")
         .long_about(
@@ -59,16 +54,16 @@ fn debug() -> Command {
              passwords, tokens or private keys. If no node answers, it has what this host can tell.",
         )
         .arg(Arg::new("file").value_name("FILE").value_parser(path()).help("A new file [default: muster-bundle-TIME.tar.gz]"))
-        .arg(log.help("Add the end of this log file. May be repeated; the service's journal is always added"))
+        .arg(
+            option("log", "FILE", "Add the end of this log file. May be repeated; the service's journal is always added")
+                .action(ArgAction::Append)
+                .value_parser(path()),
+        )
         .arg(switch("local", "Collect only from this host, without asking a node").help_heading(HOST))
         .args(host_args())
         .after_help(examples(&[
             ("sudo muster debug bundle", "to attach to a bug report"),
             ("muster debug bundle --config node.toml --log node.log", "with a node that does not start"),
         ]));
-    Command::new("debug")
-        .about("Collect information for a bug report")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommand(bundle)
+    group("debug", "Collect information for a bug report").subcommand(bundle)
 }

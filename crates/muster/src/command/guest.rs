@@ -5,7 +5,7 @@ use frontends::cli::Detail;
 use operations::Ports;
 use rpc::Registry;
 
-use super::examples;
+use super::{examples, option, required};
 
 /// Fields of `vm.create` that `run` sets itself.
 const SET_BY_RUN: [&str; 6] = ["name", "image", "attached", "owner", "restart", "failover"];
@@ -38,11 +38,8 @@ fn stream_flags() -> [Arg; 5] {
         flag("no-stdin", 'n').help("Give it no input"),
         // For those who are used to `docker run -it`.
         flag("interactive", 'i').hide(true),
-        Arg::new("timeout")
-            .long("timeout")
-            .value_name("TIME")
-            .value_parser(|text: &str| node::parse_duration("it", text))
-            .help("End the command after this time, such as 30s, with exit code 124"),
+        option("timeout", "TIME", "End the command after this time, such as 30s, with exit code 124")
+            .value_parser(|text: &str| node::parse_duration("it", text)),
     ]
 }
 
@@ -53,8 +50,8 @@ fn run(of_create: Vec<Arg>) -> Command {
             "Streams input and output, and ends with the command's exit code, or with 125 if muster fails. Ctrl-C is \
              passed on; a second one kills the command. If no node was named and none runs here, a temporary one is used.",
         )
-        .arg(Arg::new("image").index(1).required(true).value_name("IMAGE").help("An image of the cluster or of a registry, an archive or a directory"))
-        .arg(Arg::new("name").long("name").value_name("NAME").help("The VM's name [default: a random one]"))
+        .arg(required("image", "IMAGE", "An image of the cluster or of a registry, an archive or a directory").index(1))
+        .arg(option("name", "NAME", "The VM's name [default: a random one]"))
         .args(stream_flags())
         .args(of_create.into_iter().filter(|arg| !SET_BY_RUN.contains(&arg.get_id().as_str())))
         .after_help(examples(&[
@@ -70,8 +67,8 @@ fn fetch_kernel() -> Command {
             "Writes vmlinuz and its modules to a directory, and needs no node. It uses this machine's apt if that has a \
              kernel. Otherwise it downloads from a Debian mirror, with curl, xz and tar.",
         )
-        .arg(Arg::new("dir").required(true).value_name("DIR").value_parser(clap::value_parser!(std::path::PathBuf)).help("A new or empty directory"))
-        .arg(Arg::new("mirror").long("mirror").value_name("URL").help("A Debian mirror to use in place of apt [default without apt: https://deb.debian.org/debian]"))
+        .arg(required("dir", "DIR", "A new or empty directory").value_parser(clap::value_parser!(std::path::PathBuf)))
+        .arg(option("mirror", "URL", "A Debian mirror to use in place of apt [default without apt: https://deb.debian.org/debian]"))
         .after_help(examples(&[("muster image fetch-kernel kernel", "then start nodes with --kernel kernel/vmlinuz")]))
 }
 
@@ -79,8 +76,8 @@ fn cp() -> Command {
     Command::new("cp")
         .about("Copy a file or folder into or out of a virtual machine")
         .long_about("If the target is a folder, the copy is made inside it. SOURCE/. copies what a folder contains.")
-        .arg(Arg::new("source").required(true).value_name("SOURCE").help("A local path, or VM:PATH"))
-        .arg(Arg::new("target").required(true).value_name("TARGET").help("VM:PATH, or a local path"))
+        .arg(required("source", "SOURCE", "A local path, or VM:PATH"))
+        .arg(required("target", "TARGET", "VM:PATH, or a local path"))
         .after_help(examples(&[
             ("muster vm cp site web:/srv", "into web"),
             ("muster vm cp web:/etc/hosts .", "out of it"),

@@ -5,19 +5,11 @@ use std::ffi::OsString;
 use beam_lab::limits::CLUSTER_SIZE_MAX;
 use clap::{Arg, ArgAction, Command, value_parser};
 
-use super::{asks_no_node, examples, path};
+use super::{asks_no_node, examples, group, option, path, required, switch};
 
 pub(super) fn add(all: Command) -> Command {
     let verbs = [test(), cluster(), partition(), delay(), heal(), doctor()];
     all.mut_subcommand("beam", |beam| beam.subcommands(verbs.map(asks_no_node)))
-}
-
-fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).value_name(value).help(help)
-}
-
-fn switch(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
 fn verb(name: &'static str, about: &'static str) -> Command {
@@ -63,10 +55,9 @@ fn test() -> Command {
 }
 
 fn cluster() -> Command {
-    let node = Arg::new("node").value_name("NODE").required(true).help("Its name, such as a");
+    let node = required("node", "NODE", "Its name, such as a");
     let shell = "muster beam cluster exec -- iex --name me@127.0.0.1 --remsh c@127.0.0.1";
-    let group = Command::new("cluster").subcommand_required(true).arg_required_else_help(true);
-    group.about("Start and stop Erlang nodes on this machine").subcommands([
+    group("cluster", "Start and stop Erlang nodes on this machine").subcommands([
         start(),
         verb("status", "Show the nodes with their connections, and the partition and delays in force"),
         verb("exec", "Run a program that can connect to the nodes")
@@ -115,13 +106,7 @@ fn delay() -> Command {
         rpc::parse_time(text).or((text == "0").then_some(0)).ok_or("it must be a duration with its unit, such as 200ms")
     };
     verb("delay", "Add latency between test nodes")
-        .arg(
-            Arg::new("time")
-                .value_name("TIME")
-                .required(true)
-                .value_parser(parse)
-                .help("In each direction; 0 removes it"),
-        )
+        .arg(required("time", "TIME", "In each direction; 0 removes it").value_parser(parse))
         .arg(groups())
         .after_help(examples(&[
             ("muster beam delay 50ms", "on all links"),

@@ -1,15 +1,13 @@
 //! The commands that store and remove logins.
 
 use auth::sso::TERMINAL_CALLBACK_PORT;
-use clap::{Arg, ArgAction, Command, value_parser};
+use clap::{Arg, Command, value_parser};
 
-use super::examples;
+use super::{examples, option, switch};
 
 pub(super) fn commands() -> [Command; 2] {
     let address =
         || Arg::new("address").value_name("HOST[:PORT]").help("A node's API [default: the node that commands go to]");
-    let option = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
-    let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     let login = Command::new("login")
         .about("Log in to a cluster")
         .long_about(
@@ -20,20 +18,22 @@ pub(super) fn commands() -> [Command; 2] {
         )
         .arg(address())
         .arg(
-            option("fingerprint", "SHA256")
-                .value_parser(|text: &str| text.parse::<tls::Fingerprint>())
-                .help("The cluster's authority, from `muster tls status`; needed the first time"),
+            option("fingerprint", "SHA256", "The cluster's authority, from `muster tls status`; needed the first time")
+                .value_parser(|text: &str| text.parse::<tls::Fingerprint>()),
         )
-        .arg(option("invitation", "SECRET").group("method").help("The one-time secret; - reads it from standard input"))
-        .arg(option("user", "NAME").short('u').group("method").help("Ask for this user's password, or read it from standard input"))
-        .arg(flag("sso").group("method").help("Log in at the cluster's identity provider, in a browser"))
-        .arg(flag("device").requires("sso").help("With --sso: confirm a code in a browser on any device"))
+        .arg(option("invitation", "SECRET", "The one-time secret; - reads it from standard input").group("method"))
         .arg(
-            option("callback-port", "PORT")
+            option("user", "NAME", "Ask for this user's password, or read it from standard input")
+                .short('u')
+                .group("method"),
+        )
+        .arg(switch("sso", "Log in at the cluster's identity provider, in a browser").group("method"))
+        .arg(switch("device", "With --sso: confirm a code in a browser on any device").requires("sso"))
+        .arg(
+            option("callback-port", "PORT", format!("With --sso: where the browser returns to [default: {TERMINAL_CALLBACK_PORT}]"))
                 .value_parser(value_parser!(u16))
                 .requires("sso")
-                .conflicts_with("device")
-                .help(format!("With --sso: where the browser returns to [default: {TERMINAL_CALLBACK_PORT}]")),
+                .conflicts_with("device"),
         )
         .after_help(examples(&[
             ("muster login node1.example.org --sso", "with single sign-on"),

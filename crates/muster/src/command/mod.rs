@@ -12,10 +12,10 @@ mod service;
 #[cfg(test)]
 pub(crate) use help::details;
 
-use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, StyledStr, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use frontends::cli::Detail;
+use frontends::cli::{Detail, examples, group, switch};
 use node::{Group, SETTINGS, Setting};
 use operations::Ports;
 use rpc::Registry;
@@ -41,11 +41,8 @@ fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
         Some(at) => remote.remove(at),
         None => Command::new("node"),
     };
-    let all = Command::new("muster")
+    let all = group("muster", "Turns Linux machines into a cluster: microVMs, a Kafka-compatible log, keys and locks")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("Turns Linux machines into a cluster: microVMs, a Kafka-compatible log, keys and locks")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .args(global_args())
         .subcommand(asks_no_node(node_flags(up())))
         .subcommand(asks_no_node(node_flags(join())))
@@ -66,22 +63,13 @@ fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
 /// Flags of every command.
 fn global_args() -> [Arg; 3] {
     [
-        Arg::new("api")
-            .long("api")
-            .value_name("HOST:PORT")
-            .help(format!("The node to ask [default: ${API_ENV}, your last login, or {API_DEFAULT}]")),
-        Arg::new("deadline")
-            .long("deadline")
-            .value_name("TIME")
-            .value_parser(|text: &str| node::parse_duration("it", text))
-            .help("How long the node may try, such as 5s [default: 30s for most commands]"),
-        Arg::new("output")
-            .long("output")
+        option("api", "HOST:PORT", format!("The node to ask [default: ${API_ENV}, your last login, or {API_DEFAULT}]")),
+        option("deadline", "TIME", "How long the node may try, such as 5s [default: 30s for most commands]")
+            .value_parser(|text: &str| node::parse_duration("it", text)),
+        option("output", "FORMAT", "Text for people, or data for programs")
             .short('o')
-            .value_name("FORMAT")
             .value_parser(PossibleValuesParser::new(["human", "json", "yaml", "csv"]))
-            .default_value("human")
-            .help("Text for people, or data for programs"),
+            .default_value("human"),
     ]
     .map(|arg| arg.global(true).help_heading("Global options"))
 }
@@ -161,13 +149,8 @@ fn join() -> Command {
              /etc/muster/node.toml.\n\nOtherwise, or with --data-dir, the node runs in the foreground. Between hosts, set \
              --peer-listen to an address of this host. Once the node is a member, `muster up` starts it again.",
         )
-        .arg(
-            Arg::new("token")
-                .required(true)
-                .value_name("TOKEN")
-                .help("What `muster token create` printed; - reads it from standard input"),
-        )
-        .arg(Arg::new("set-aside").long("set-aside").action(ArgAction::SetTrue).help("Join although the service's node has been used; its data is kept in a subdirectory"))
+        .arg(required("token", "TOKEN", "What `muster token create` printed; - reads it from standard input"))
+        .arg(switch("set-aside", "Join although the service's node has been used; its data is kept in a subdirectory"))
         .after_help(examples(&[(
             "muster join muster1_... --peer-listen 10.0.0.2:7401 --kafka-listen 10.0.0.2:9092",
             "on a second host",
@@ -182,20 +165,11 @@ fn node_command(operations: Command) -> Command {
         .arg_required_else_help(true)
         .args_conflicts_with_subcommands(true)
         .arg(
-            Arg::new("config")
-                .long("config")
-                .value_name("FILE")
+            option("config", "FILE", "Start a node with the settings in this file (TOML)")
                 .required(true)
-                .value_parser(path())
-                .help("Start a node with the settings in this file (TOML)"),
+                .value_parser(path()),
         )
-        .arg(
-            Arg::new("check")
-                .long("check")
-                .action(ArgAction::SetTrue)
-                .requires("config")
-                .help("Only check the file and print all settings; start nothing"),
-        )
+        .arg(switch("check", "Only check the file and print all settings; start nothing").requires("config"))
         .arg(parent_arg())
         .after_help(examples(&[
             ("muster node --config /etc/muster.toml", "start a node"),
@@ -217,26 +191,12 @@ fn recover() -> Command {
         )
         .arg(data_dir("").required(true).help("Data directory of the surviving node, which must be stopped"))
         .arg(
-            Arg::new("others")
-                .long("others")
-                .value_name("FILE")
+            option("others", "FILE", "Compare with another survivor's report (made with -o json). May be repeated")
                 .action(ArgAction::Append)
-                .value_parser(path())
-                .help("Compare with another survivor's report (made with -o json). May be repeated"),
+                .value_parser(path()),
         )
-        .arg(
-            Arg::new("inspect")
-                .long("inspect")
-                .action(ArgAction::SetTrue)
-                .conflicts_with("yes")
-                .help("Only report; this is the default"),
-        )
-        .arg(
-            Arg::new("yes")
-                .long("yes")
-                .action(ArgAction::SetTrue)
-                .help("Make this node the whole cluster. This is irreversible"),
-        )
+        .arg(switch("inspect", "Only report; this is the default").conflicts_with("yes"))
+        .arg(switch("yes", "Make this node the whole cluster. This is irreversible"))
         .after_help(examples(&[
             ("muster recover --data-dir /var/lib/muster", "what is there, and what would be lost"),
             ("muster recover --data-dir /var/lib/muster -o json > node2.json", "the same as a file, to compare survivors"),
@@ -252,25 +212,18 @@ fn log() -> Command {
              status is 1.",
         )
         .arg(
-            Arg::new("dir")
-                .required(true)
-                .value_name("DIR")
-                .value_parser(path())
-                .help("The node's data directory, or a copy of the directory `journal` in it"),
+            required("dir", "DIR", "The node's data directory, or a copy of the directory `journal` in it")
+                .value_parser(path()),
         )
-        .arg(Arg::new("records").long("records").value_name("GROUP").help(
-            "Print each record of one group instead: __meta, TOPIC/PARTITION or its number; `all` prints those of all groups",
-        ))
+        .arg(
+            option("records", "GROUP", "Print each record of one group instead: __meta, TOPIC/PARTITION or its number; `all` prints those of all groups"),
+        )
         .after_help(examples(&[
             ("muster log inspect /var/lib/muster", "what is there, and whether it is sound"),
             ("muster log inspect /var/lib/muster --records orders/0", "the batches of a partition"),
             ("muster log inspect /var/lib/muster --records all -o json", "everything, one JSON object a line"),
         ]));
-    Command::new("log")
-        .about("Check the log of a stopped node")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommand(inspect)
+    group("log", "Check the log of a stopped node").subcommand(inspect)
 }
 
 fn dev() -> Command {
@@ -283,11 +236,8 @@ fn dev() -> Command {
              stops all nodes.",
         )
         .arg(
-            Arg::new("nodes")
-                .long("nodes")
-                .value_name("N")
-                .value_parser(value_parser!(u16).range(1..=32))
-                .help("How many nodes, up to 32 [default: 3, or as many as the data directory has]"),
+            option("nodes", "N", "How many nodes, up to 32 [default: 3, or as many as the data directory has]")
+                .value_parser(value_parser!(u16).range(1..=32)),
         )
         .after_help(examples(&[
             ("muster dev", "three nodes, data in ./muster-dev"),
@@ -300,12 +250,7 @@ fn dev() -> Command {
 fn demo() -> Command {
     let command = Command::new("demo")
         .about("Show what muster does: three nodes, a VM's console in Kafka, a web server that outlives its daemon")
-        .arg(
-            Arg::new("exit")
-                .long("exit")
-                .action(ArgAction::SetTrue)
-                .help("Stop everything at the end instead of waiting for Ctrl-C"),
-        )
+        .arg(switch("exit", "Stop everything at the end instead of waiting for Ctrl-C"))
         .after_help(examples(&[
             ("muster demo", "until Ctrl-C"),
             ("muster demo --exit", "stop when everything was shown"),
@@ -330,15 +275,14 @@ fn flag(setting: &Setting) -> Option<Arg> {
         none if none == "none" => String::new(),
         default => format!(" [default: {default}]"),
     };
-    let arg = Arg::new(name).long(name).value_name(setting.value_name).help(format!("{}{default}", setting.help));
+    let arg = option(name, setting.value_name, format!("{}{default}", setting.help));
     let arg = if setting.is_list() { arg.action(ArgAction::Append) } else { arg };
     let arg = if setting.is_path() { arg.value_parser(path()) } else { arg };
     Some(if setting.group == Group::Node { arg } else { arg.help_heading(setting.group.title()) })
 }
 
 fn data_dir(default: &str) -> Arg {
-    let arg = Arg::new("data-dir").long("data-dir").value_name("DIR").value_parser(path());
-    arg.help(format!("Where the nodes keep all their data [default: {default}]"))
+    option("data-dir", "DIR", format!("Where the nodes keep all their data [default: {default}]")).value_parser(path())
 }
 
 /// A path, in which `~` is the home directory also where the shell does not see to that (`--data-dir=~/x`).
@@ -351,11 +295,14 @@ fn parent_arg() -> Arg {
     Arg::new("parent").long("parent").hide(true).value_name("PID").value_parser(value_parser!(i32))
 }
 
-/// Command lines, and what each does.
-fn examples(lines: &[(&str, &str)]) -> String {
-    let width = lines.iter().map(|(line, _)| line.len()).max().unwrap_or(0);
-    let lines = lines.iter().map(|(line, does)| format!("\n  {line:<width$}  {does}"));
-    format!("Examples:{}", lines.collect::<String>())
+/// A flag with a value: `--name VALUE`.
+fn option(name: &'static str, value: &'static str, help: impl Into<StyledStr>) -> Arg {
+    Arg::new(name).long(name).value_name(value).help(help.into())
+}
+
+/// A positional argument that must be given.
+fn required(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).required(true).value_name(value).help(help)
 }
 
 #[cfg(test)]

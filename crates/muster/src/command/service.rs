@@ -1,33 +1,26 @@
 //! The commands that come with a package: its service, completion and man pages.
 
-use clap::{Arg, ArgAction, Command, value_parser};
+use clap::{Command, value_parser};
 use node::SETTINGS;
 
-use super::{asks_no_node, examples, flag, path};
+use super::{asks_no_node, examples, flag, group, path, required, switch};
 
 pub(super) fn commands() -> [Command; 3] {
     let completion = Command::new("completion")
         .about("Print the completion script for a shell")
         .long_about("The packages install those for bash, zsh and fish.")
-        .arg(
-            Arg::new("shell")
-                .required(true)
-                .value_name("SHELL")
-                .value_parser(value_parser!(clap_complete::Shell))
-                .help("Which shell"),
-        )
+        .arg(required("shell", "SHELL", "Which shell").value_parser(value_parser!(clap_complete::Shell)))
         .after_help(examples(&[("muster completion fish > ~/.config/fish/completions/muster.fish", "for one user")]));
     let man = Command::new("man")
         .about("Write a man page for each command")
         .long_about("The packages install them: try `man muster-vm-create`.")
-        .arg(Arg::new("dir").required(true).value_name("DIR").value_parser(path()).help("Where to write them"))
+        .arg(required("dir", "DIR", "Where to write them").value_parser(path()))
         .after_help(examples(&[("muster man ~/.local/share/man/man1", "for one user")]));
     [service(), completion, man].map(asks_no_node)
 }
 
 fn service() -> Command {
-    let switch = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
-    let now = || switch("now").help("Do not wait for the node's turn, even if that costs a majority");
+    let now = || switch("now", "Do not wait for the node's turn, even if that costs a majority");
     let configure = Command::new("configure")
         .about("Change settings of the service, and restart it")
         .long_about(
@@ -44,7 +37,7 @@ fn service() -> Command {
              to run on all hosts at once. VMs keep running. The packages run it after an upgrade.",
         )
         .arg(now())
-        .arg(switch("if-outdated").help("Only if the node is running, and its binary has been replaced"))
+        .arg(switch("if-outdated", "Only if the node is running, and its binary has been replaced"))
         .after_help(examples(&[("muster service restart", "after editing /etc/muster/node.toml")]));
     let stop = Command::new("stop")
         .about("Stop the service and its VMs")
@@ -56,9 +49,6 @@ fn service() -> Command {
             "Fails with the reason if it is not. It also tells whether an upgrade is waiting for the node's turn.",
         )
         .after_help(examples(&[("muster service status", "after an upgrade")]));
-    Command::new("service")
-        .about("Configure, restart and stop the node that a package installed")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
+    group("service", "Configure, restart and stop the node that a package installed")
         .subcommands([configure, restart, status, stop])
 }
