@@ -6,26 +6,22 @@ use base::ErrorCode;
 use rpc::{Guard, Idempotency, Registry, Spec};
 use serde_json::{Map, Value, json};
 
-use crate::rest::{DEADLINE_HEADER, HEAD_TOO_LARGE, IDEMPOTENCY_HEADER, OF_OPERATIONS, head_too_large, status_of};
+use crate::rest::{
+    DEADLINE_HEADER, HEAD_TOO_LARGE, IDEMPOTENCY_HEADER, NOT_JSON, OF_OPERATIONS, head_too_large, status_of,
+};
 
 /// The document, pretty-printed, with a newline at its end.
 pub fn text<C: Send + Sync + 'static>(registry: &Registry<C>, version: &str) -> String {
-    let mut text = serde_json::to_string_pretty(&document(registry, version)).expect("JSON values can be printed");
-    text.push('\n');
-    text
+    format!("{:#}\n", document(registry, version))
 }
 
 /// The document.
 pub fn document<C: Send + Sync + 'static>(registry: &Registry<C>, version: &str) -> Value {
-    let mut paths: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
+    let mut paths = probes();
     for spec in registry.specs() {
-        let method = spec.route.method.as_str().to_lowercase();
-        paths.entry(spec.route.path).or_default().insert(method, operation(spec));
+        paths[spec.route.path][spec.route.method.as_str().to_lowercase()] = operation(spec);
     }
-    for (path, item) in probes() {
-        paths.insert(path, item.as_object().cloned().unwrap_or_default());
-    }
-    sorted(json!({
+    let mut document = json!({
         "openapi": "3.1.0",
         "info": {
             "title": "Muster",
@@ -48,7 +44,10 @@ pub fn document<C: Send + Sync + 'static>(registry: &Registry<C>, version: &str)
                 "certificate": { "type": "mutualTLS" },
             },
         },
-    }))
+    });
+    // The order must not depend on the map that the JSON library is built with.
+    document.sort_all_objects();
+    document
 }
 
 fn operation(spec: &Spec) -> Value {
@@ -119,10 +118,8 @@ fn parameters(spec: &Spec) -> Vec<Value> {
             (false, false) => "query",
             (false, true) => continue,
         };
-        let (mut schema, description) = (schema.clone(), schema.get("description").cloned());
-        if let Some(object) = schema.as_object_mut() {
-            object.remove("description");
-        }
+        let mut schema = schema.clone();
+        let description = schema.as_object_mut().and_then(|schema| schema.remove("description"));
         out.push(json!({
             "name": name, "in": place, "required": spec.requires(name), "schema": schema,
             "description": description.unwrap_or_default(),
@@ -170,8 +167,9 @@ fn responses(spec: &Spec) -> Value {
     for code in spec.all_errors() {
         by_status.entry(status_of(code)).or_default().push(format!("`{code}`"));
     }
+    // The content type matters only to operations whose input travels in a body.
     let has_body = spec.route.method.has_body();
-    for refusal in OF_OPERATIONS.iter().filter(|refusal| has_body || !refusal.of_bodies) {
+    for refusal in OF_OPERATIONS.iter().filter(|refusal| has_body || refusal.status != NOT_JSON.status) {
         let says = format!("`{}` ({})", refusal.code, refusal.when);
         by_status.entry(refusal.status.as_u16()).or_default().push(says);
     }
@@ -194,8 +192,8 @@ fn problem(description: &str) -> Value {
     json!({ "description": description, "content": { "application/problem+json": { "schema": schema } } })
 }
 
-/// What a node serves besides operations.
-fn probes() -> [(&'static str, Value); 5] {
+/// What a node serves besides operations, by path.
+fn probes() -> Value {
     let text =
         |says: &str| json!({ "description": says, "content": { "text/plain": { "schema": { "type": "string" } } } });
     let object = |says: &str| json!({ "description": says, "content": { "application/json": { "schema": { "type": "object" } } } });
@@ -208,34 +206,15 @@ fn probes() -> [(&'static str, Value); 5] {
         }
         json!({ "get": get })
     };
-    [
-        ("/healthz", get("healthz", "Check that the process answers", json!({ "200": text("`ok`") }))),
-        (
-            "/readyz",
-            get(
-                "readyz",
-                "Check that the node is a working member of the cluster",
-                json!({ "200": object("It is ready."), "503": object("It is not ready; `reason` says why.") }),
-            ),
-        ),
-        (
-            "/metrics",
-            get(
-                "metrics",
-                "Get the node's metrics for Prometheus",
-                json!({ "200": text("Text format 0.0.4."), "401": problem("`unauthenticated`") }),
-            ),
-        ),
-        (
-            "/metrics/cluster",
-            get(
-                "cluster_metrics",
-                "Get the metrics of all nodes for Prometheus",
-                json!({ "200": text("Text format 0.0.4."), "401": problem("`unauthenticated`") }),
-            ),
-        ),
-        ("/openapi.json", get("openapi", "Get this document", json!({ "200": object("OpenAPI 3.1.") }))),
-    ]
+    let readiness = json!({ "200": object("It is ready."), "503": object("It is not ready; `reason` says why.") });
+    let metrics = json!({ "200": text("Text format 0.0.4."), "401": problem("`unauthenticated`") });
+    json!({
+        "/healthz": get("healthz", "Check that the process answers", json!({ "200": text("`ok`") })),
+        "/readyz": get("readyz", "Check that the node is a working member of the cluster", readiness),
+        "/metrics": get("metrics", "Get the node's metrics for Prometheus", metrics.clone()),
+        "/metrics/cluster": get("cluster_metrics", "Get the metrics of all nodes for Prometheus", metrics),
+        "/openapi.json": get("openapi", "Get this document", json!({ "200": object("OpenAPI 3.1.") })),
+    })
 }
 
 fn problem_schema() -> Value {
@@ -254,16 +233,4 @@ fn problem_schema() -> Value {
             "field": { "type": "string", "description": "The input field that is wrong." },
         },
     })
-}
-
-/// The same value with every object's keys in order, whatever map the JSON library is built with.
-fn sorted(value: Value) -> Value {
-    match value {
-        Value::Object(object) => {
-            let ordered: BTreeMap<String, Value> = object.into_iter().map(|(k, v)| (k, sorted(v))).collect();
-            Value::Object(ordered.into_iter().collect())
-        }
-        Value::Array(items) => items.into_iter().map(sorted).collect(),
-        other => other,
-    }
 }

@@ -96,14 +96,11 @@ fn too_large(size: &str, limit: usize) -> Problem {
 /// The JSON value in the body; `None` if it is empty.
 pub(super) fn parse(spec: &Spec, headers: &HeaderMap, bytes: &[u8]) -> Result<Option<Value>, Problem> {
     if !spec.route.method.has_body() {
-        return match bytes.is_empty() {
-            true => Ok(None),
-            false => Err(OpError::new(
-                ErrorCode::InvalidArgument,
-                format!("{} takes no request body: pass its input in the path and the query", spec.name),
-            )
-            .into()),
-        };
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let message = format!("{} takes no request body: pass its input in the path and the query", spec.name);
+        return Err(OpError::new(ErrorCode::InvalidArgument, message).into());
     }
     let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_json = kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");

@@ -47,12 +47,7 @@ pub(super) fn router<C: Send + Sync + 'static>(frontend: Arc<RestFrontend<C>>, w
     for spec in frontend.pipeline.registry().specs() {
         let (method, path, name) = (filter(spec.route.method), spec.route.path, spec.name);
         let (frontend, waits, bodies) = (Arc::clone(&frontend), waits.clone(), bodies.clone());
-        let handler = move |path: RawPathParams, request: Request| {
-            let (frontend, waits, bodies) = (Arc::clone(&frontend), waits.clone(), bodies.clone());
-            async move {
-                call(&frontend, name, waits, bodies, path, request).await.unwrap_or_else(IntoResponse::into_response)
-            }
-        };
+        let handler = move |path: RawPathParams, request: Request| call(frontend, name, waits, bodies, path, request);
         router = router.route(path, on(method, handler));
     }
     for (prefix, service) in frontend.services.clone() {
@@ -64,9 +59,7 @@ pub(super) fn router<C: Send + Sync + 'static>(frontend: Arc<RestFrontend<C>>, w
     let ready = Arc::clone(&frontend);
     let metrics = |scrape: Scrape| {
         let frontend = Arc::clone(&frontend);
-        get(move |request| async move {
-            exposition(&frontend, request, scrape).await.unwrap_or_else(IntoResponse::into_response)
-        })
+        get(move |request| exposition(frontend, request, scrape))
     };
     router
         .route("/openapi.json", get(move |request| document.answer(request)))
@@ -105,24 +98,22 @@ fn filter(method: Method) -> MethodFilter {
 }
 
 async fn call<C: Send + Sync + 'static>(
-    frontend: &RestFrontend<C>,
+    frontend: Arc<RestFrontend<C>>,
     name: &'static str,
     waits: Waits,
     bodies: Bodies,
     path: RawPathParams,
     request: Request,
 ) -> Result<Response, Problem> {
-    let registry = Arc::clone(frontend.pipeline.registry());
-    let Some(operation) = registry.get(name) else {
+    let Some(operation) = frontend.pipeline.registry().get(name) else {
         return Err(OpError::new(ErrorCode::Internal, "this route has no operation").into());
     };
     let spec = operation.spec();
     let (parts, body) = request.into_parts();
-    let credentials = credentials(&parts)?;
     let invocation = Invocation {
         frontend: "rest",
         operation: name.into(),
-        credentials,
+        credentials: credentials(&parts)?,
         deadline: deadline(&parts.headers)?,
         idempotency_key: text_header(&parts.headers, IDEMPOTENCY_HEADER)?,
         input: Value::Null,
@@ -139,7 +130,7 @@ async fn call<C: Send + Sync + 'static>(
     let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = input_from(spec, path, query(&parts.uri)?, body)?;
     match waits.invoke(&frontend.pipeline, Invocation { input, ..invocation }).await? {
-        Output::Value(value) => Ok(json_response(StatusCode::OK, value.to_string())),
+        Output::Value(value) => Ok(json_response(StatusCode::OK, &value)),
         Output::Stream(items) => Ok(ndjson(items, busy)),
     }
 }
@@ -172,8 +163,8 @@ fn query(uri: &Uri) -> Result<Vec<(String, String)>, OpError> {
     Ok(pairs)
 }
 
-fn json_response(status: StatusCode, body: impl IntoResponse) -> Response {
-    (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+fn json_response(status: StatusCode, body: &Value) -> Response {
+    (status, [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body.to_string()).into_response()
 }
 
 /// One line per item. A failure is the last line: `{"error": ...}`.
@@ -190,16 +181,14 @@ fn ndjson(items: impl Stream<Item = Result<Value, OpError>> + Send + 'static, bu
 
 fn readiness(ready: Result<(), String>) -> Response {
     match ready {
-        Ok(()) => json_response(StatusCode::OK, json!({ "ready": true }).to_string()),
-        Err(reason) => {
-            json_response(StatusCode::SERVICE_UNAVAILABLE, json!({ "ready": false, "reason": reason }).to_string())
-        }
+        Ok(()) => json_response(StatusCode::OK, &json!({ "ready": true })),
+        Err(reason) => json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "ready": false, "reason": reason })),
     }
 }
 
 /// Metrics contain names of topics and nodes, so they require the permission to read these.
 async fn exposition<C: Send + Sync + 'static>(
-    frontend: &RestFrontend<C>,
+    frontend: Arc<RestFrontend<C>>,
     request: Request,
     scrape: Scrape,
 ) -> Result<Response, Problem> {

@@ -5,7 +5,7 @@
 //! that has the most.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,16 +22,6 @@ const FLOOD: usize = 128;
 pub(super) enum Source {
     Network(IpAddr),
     User(u32),
-}
-
-impl Source {
-    /// An IPv6 host has a whole /64 to choose from.
-    pub fn of(address: IpAddr) -> Source {
-        Source::Network(match address.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address => address,
-        })
-    }
 }
 
 /// Since when a connection is idle, and its number.
@@ -127,7 +117,10 @@ mod tests {
     fn the_source_with_the_most_loses_its_oldest() {
         let (idle, start) = (IdleConnections::default(), Instant::now());
         let hosts = ["192.0.2.1", "2001:db8::1", "2001:db8::2", "2001:db8::3"];
-        let all: Vec<_> = (0..).zip(hosts).map(|(n, host)| idle.track(Source::of(host.parse().unwrap()), n)).collect();
+        let all: Vec<_> = (0..)
+            .zip(hosts)
+            .map(|(n, host)| idle.track(Source::Network(auth::network_of(host.parse().unwrap())), n))
+            .collect();
         let busy = all[1].busy();
         let next = |now| idle.evict(now).and(all.iter().position(|one| one.evicted().now_or_never().is_some()));
         assert_eq!(next(start), None);

@@ -73,7 +73,7 @@ impl Accepted {
 
     pub fn source(&self) -> Source {
         match self {
-            Accepted::Tcp(_, peer, _) => Source::of(peer.ip()),
+            Accepted::Tcp(_, peer, _) => Source::Network(auth::network_of(peer.ip())),
             Accepted::Unix(stream) => Source::User(stream.peer_cred().map_or(u32::MAX, |peer| peer.uid())),
         }
     }

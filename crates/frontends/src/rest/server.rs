@@ -137,7 +137,7 @@ async fn listen(
             };
             // In this order, so that whatever is evicted still has a place to give up.
             drop((activity, permit));
-            if let Err(reason) = ended
+            if let Err(reason) = ended.map_err(|fault| fault.to_string())
                 && let Some(held_back) = complaints.allow(())
             {
                 tracing::warn!(%peer, reason, held_back, "API connection closed: it did not send a valid HTTP request");
@@ -209,6 +209,17 @@ impl Admission {
     }
 }
 
+/// Why a connection was closed for what its client sent.
+#[derive(Debug, thiserror::Error)]
+enum ClientFault {
+    #[error("it was too slow")]
+    TooSlow(#[from] tokio::time::error::Elapsed),
+    #[error(transparent)]
+    Handshake(#[from] tls::AcceptError),
+    #[error(transparent)]
+    Http(hyper::Error),
+}
+
 /// How a connection is served.
 struct Serving {
     service: TowerToHyperService<axum::Router>,
@@ -221,7 +232,7 @@ struct Serving {
 impl Serving {
     /// Serves one connection to its end. Fails if it is closed for what it sent: a client that hangs up while it waits for
     /// an answer, or that keeps a connection for later, does nothing wrong.
-    async fn connection(self, accepted: Accepted, activity: Arc<Activity>) -> Result<(), String> {
+    async fn connection(self, accepted: Accepted, activity: Arc<Activity>) -> Result<(), ClientFault> {
         let Serving { service, probes_only, header_timeout, mut stopping } = self;
         // An error means that the server is gone: stop all the same.
         let mut stop = std::pin::pin!(async { drop(stopping.wait_for(|stop| *stop).await) });
@@ -230,7 +241,7 @@ impl Serving {
             opened = tokio::time::timeout(header_timeout, accepted.open(activity)) => opened,
             () = &mut stop => return Ok(()),
         };
-        let (stream, connection) = opened.map_err(|_| "it was too slow")?.map_err(|error| error.to_string())?;
+        let (stream, connection) = opened??;
         let asked = AtomicBool::new(false);
         let service = service_fn(|mut request: hyper::Request<Incoming>| {
             asked.store(true, Ordering::Relaxed);
@@ -260,7 +271,7 @@ impl Serving {
         };
         if error.is_parse() || (!asked.load(Ordering::Relaxed) && (error.is_incomplete_message() || error.is_timeout()))
         {
-            return Err(error.to_string());
+            return Err(ClientFault::Http(error));
         }
         tracing::debug!(peer = %connection.peer, reason = &error as &dyn std::error::Error, "API connection ended");
         Ok(())

@@ -36,7 +36,13 @@ impl Waits {
             return pipeline.invoke(invocation).await;
         }
         let mut wait = self.enter()?;
-        Ok(match wait.call(pipeline.invoke(invocation)).await? {
+        // If the server stops first, the call is dropped, as when its caller hangs up: its own guards end what it began.
+        let output = tokio::select! {
+            biased;
+            output = pipeline.invoke(invocation) => output?,
+            () = wait.all.server_stops() => return Err(wait.cut_short()),
+        };
+        Ok(match output {
             Output::Stream(items) => Output::Stream(wait.stream(items).boxed()),
             value => value,
         })
@@ -69,16 +75,6 @@ struct Wait {
 }
 
 impl Wait {
-    /// What comes of a call, unless the server stops before. Then the call is dropped, as when its caller hangs up: what it
-    /// began is ended by its own guards, before this returns.
-    pub async fn call<T>(&mut self, call: impl Future<Output = Result<T, OpError>>) -> Result<T, OpError> {
-        tokio::select! {
-            biased;
-            ended = call => ended,
-            () = self.all.server_stops() => Err(self.cut_short()),
-        }
-    }
-
     /// The items of a stream, until the server stops: then the last one says so.
     pub fn stream(self, items: ItemStream) -> impl Stream<Item = Result<Value, OpError>> + Send + 'static {
         futures::stream::unfold(Some((self, items)), |state| async move {
