@@ -12,6 +12,8 @@ use crate::limits::PREFIX_BYTES_MAX;
 /// What somebody may do. Each role includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
 #[cbor(index_only)]
+#[derive(strum::Display, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     #[n(0)]
@@ -27,17 +29,7 @@ impl Role {
 
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        match self {
-            Role::Viewer => "viewer",
-            Role::Operator => "operator",
-            Role::Admin => "admin",
-        }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+        self.into()
     }
 }
 
@@ -66,7 +58,11 @@ impl Grant {
 
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.prefix.is_empty() { self.role.fmt(f) } else { write!(f, "{}:{}", self.role, self.prefix) }
+        if self.prefix.is_empty() {
+            f.write_str(self.role.as_str())
+        } else {
+            write!(f, "{}:{}", self.role, self.prefix)
+        }
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! As in Apache Kafka, names and passwords are used as UTF-8 without normalization, and there is no channel binding.
 
-use std::fmt;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
@@ -61,7 +60,8 @@ impl ScramMechanism {
 }
 
 /// What is stored of a password for one mechanism. It is not enough to log in.
-#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug, Encode, Decode)]
+#[debug("{} ({iterations} iterations)", mechanism.name())]
 pub struct ScramCredential {
     #[n(0)]
     pub mechanism: ScramMechanism,
@@ -73,12 +73,6 @@ pub struct ScramCredential {
     stored_key: Vec<u8>,
     #[cbor(n(4), with = "minicbor::bytes")]
     server_key: Vec<u8>,
-}
-
-impl fmt::Debug for ScramCredential {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({} iterations)", self.mechanism.name(), self.iterations)
-    }
 }
 
 /// Which value of a credential that a client has hashed is out of range.

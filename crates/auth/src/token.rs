@@ -1,7 +1,5 @@
 //! The secrets of API tokens, logins and invitations.
 
-use std::fmt;
-
 use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
 use ring::digest::{SHA256, digest};
@@ -10,7 +8,8 @@ use ring::digest::{SHA256, digest};
 pub const TOKEN_PREFIX: &str = "muster_";
 
 /// What the cluster keeps of a token. A token has 256 random bits, so one round of SHA-256 is enough.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Debug, Encode, Decode)]
+#[debug("TokenHash(..)")]
 #[cbor(transparent)]
 pub struct TokenHash(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
@@ -18,12 +17,6 @@ impl TokenHash {
     #[must_use]
     pub fn of(token: &str) -> TokenHash {
         TokenHash(digest(&SHA256, token.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes"))
-    }
-}
-
-impl fmt::Debug for TokenHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TokenHash(..)")
     }
 }
 

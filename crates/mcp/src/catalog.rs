@@ -27,18 +27,17 @@ impl Tools {
             "Lists the tools of a subject, or gives the arguments of one tool. There are more for: {subjects}."
         );
         let calls = format!("Get its arguments from {FIND} first.");
-        let entries = [
-            (FIND, "Find more tools", &finds, !subjects.is_empty()),
-            (
-                READ,
-                "Call a tool that is not listed and changes nothing",
-                &calls,
-                self.unlisted().any(|it| !it.changes()),
-            ),
-            (CHANGE, "Call a tool that is not listed and makes changes", &calls, self.unlisted().any(Tool::changes)),
-        ];
-        let needed = entries.into_iter().filter(|(.., is_needed)| *is_needed);
-        needed.map(|(name, title, docs, _)| describe(name, title, docs)).collect()
+        let mut catalog = Vec::new();
+        if !subjects.is_empty() {
+            catalog.push(describe(FIND, "Find more tools", &finds));
+        }
+        if self.unlisted().any(|tool| !tool.changes()) {
+            catalog.push(describe(READ, "Call a tool that is not listed and changes nothing", &calls));
+        }
+        if self.unlisted().any(Tool::changes) {
+            catalog.push(describe(CHANGE, "Call a tool that is not listed and makes changes", &calls));
+        }
+        catalog
     }
 
     pub(crate) fn target(&self, name: &str, mut input: Value) -> Result<Target, OpError> {

@@ -131,10 +131,7 @@ impl Cluster {
     }
 
     pub fn pid(&self, name: &str) -> Option<i32> {
-        self.nodes
-            .lock()
-            .get(name)
-            .filter(|node| node.process.is_running())
-            .map(|node| node.process.pid.as_raw_nonzero().get())
+        let node = self.nodes.lock().get(name)?.clone();
+        node.process.is_running().then(|| node.process.pid.as_raw_nonzero().get())
     }
 }

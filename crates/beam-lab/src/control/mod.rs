@@ -3,7 +3,6 @@
 pub(crate) mod server;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +10,8 @@ use serde::{Deserialize, Serialize};
 pub type Groups = Vec<Vec<String>>;
 
 /// Cuts the links between nodes of different groups. Nodes in no group reach all others.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, derive_more::Display)]
+#[display("{}partition: {}", if *silent { "silent " } else { "" }, describe(groups))]
 #[serde(deny_unknown_fields)]
 pub struct Partition {
     pub groups: Groups,
@@ -21,7 +21,8 @@ pub struct Partition {
 }
 
 /// Delays each direction of the links between nodes of different groups, or of all links if there are no groups.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, derive_more::Display)]
+#[display("delay of {delay_ms} ms: {}", describe(groups))]
 #[serde(deny_unknown_fields)]
 pub struct Delay {
     #[serde(default)]
@@ -59,18 +60,6 @@ pub struct NodeStatus {
     pub pid: Option<i32>,
     /// The nodes with which it has an open connection.
     pub connected: BTreeSet<String>,
-}
-
-impl fmt::Display for Partition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}partition: {}", if self.silent { "silent " } else { "" }, describe(&self.groups))
-    }
-}
-
-impl fmt::Display for Delay {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "delay of {} ms: {}", self.delay_ms, describe(&self.groups))
-    }
 }
 
 fn describe(groups: &Groups) -> String {

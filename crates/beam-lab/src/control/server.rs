@@ -46,11 +46,8 @@ impl Endpoint {
     }
 
     pub async fn serve(self, control: Arc<Control>) {
-        self.listener
-            .serve(|stream| {
-                Exchange { control: control.clone(), prefix: self.prefix.clone(), stops: false.into() }.serve(stream)
-            })
-            .await;
+        let exchange = || Exchange { control: control.clone(), prefix: self.prefix.clone(), stops: false.into() };
+        self.listener.serve(|stream| exchange().serve(stream)).await;
     }
 }
 

@@ -103,10 +103,8 @@ impl Checks {
     async fn connect(&self, seed: &Seed, cookie: Option<Cookie>) -> Outcome {
         if self.own_name.as_ref().is_some_and(|own| own.long != seed.node.is_long()) {
             let flag = if seed.node.is_long() { "--name" } else { "--sname" };
-            return Err((
-                Cause::MixedNames,
-                format!("long and short names cannot connect: start your node with {flag}"),
-            ));
+            let message = format!("long and short names cannot connect: start your node with {flag}");
+            return Err((Cause::MixedNames, message));
         }
         let has_cookie = cookie.is_some();
         // All other causes show before the cookie is needed.

@@ -25,20 +25,16 @@ impl OwnName {
             || !consists_of(name, "_-")
             || !consists_of(host, "_-.:")
         {
-            return Err((
-                Cause::InvalidName,
-                "this is no node name: use letters, digits, _ and -, then @ and a host".into(),
-            ));
+            let message = "this is no node name: use letters, digits, _ and -, then @ and a host".into();
+            return Err((Cause::InvalidName, message));
         }
         if !self.long && host.contains('.') {
             let advice = format!("use --name (longnames), or {name}@localhost");
             return Err((Cause::DottedShortName, format!("the host of a short name cannot contain dots: {advice}")));
         }
         if registered.iter().any(|other| other == name) {
-            return Err((
-                Cause::NameInUse,
-                format!("the name {name} is in use: stop that node, or choose another name"),
-            ));
+            let message = format!("the name {name} is in use: stop that node, or choose another name");
+            return Err((Cause::NameInUse, message));
         }
         let advice = format!("use {name}@127.0.0.1, or --sname (shortnames)");
         let own_host = crate::short_host_name();

@@ -56,11 +56,8 @@ impl Listener {
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         while let Ok(place) = places.clone().acquire_owned().await {
             let accepted = std::future::poll_fn(|context| {
-                self.sockets
-                    .iter()
-                    .map(|socket| socket.poll_accept(context))
-                    .find(Poll::is_ready)
-                    .unwrap_or(Poll::Pending)
+                let mut polled = self.sockets.iter().map(|socket| socket.poll_accept(context));
+                polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
             });
             let Ok((stream, peer)) = accepted.await else {
                 tokio::time::sleep(RETRY_PAUSE).await;
