@@ -291,10 +291,8 @@ impl Archive {
 
     /// Reads entries that lie in a segment: those from the first one wanted on, at least one.
     pub fn read(&mut self, token: u64, range: Range) {
-        let Some(stored) = self.replicas.get(&range.group) else {
-            return self.outputs.push_back(Output::Deleted { token, low: range.low });
-        };
-        match Reading::plan(token, range, stored.replica, &stored.segments) {
+        let stored = self.replicas.get(&range.group);
+        match stored.and_then(|stored| Reading::plan(token, range, stored.replica, &stored.segments)) {
             Some(reading) => self.go_on_reading(reading),
             None => self.outputs.push_back(Output::Deleted { token, low: range.low }),
         }
@@ -436,7 +434,7 @@ impl Archive {
             // By time: what its greatest timestamp belongs to may be deleted.
             Ok(Some(entries)) if entries.is_empty() => {
                 self.advance();
-                let range = Range { low: reading.last() + 1, ..reading.range };
+                let range = Range { low: reading.segment.last + 1, ..reading.range };
                 let stored = self.replicas.get(&range.group);
                 match stored.and_then(|it| Reading::plan(reading.token, range, it.replica, &it.segments)) {
                     Some(next) => self.go_on_reading(next),

@@ -35,7 +35,7 @@ pub(crate) struct Reading {
     pub range: Range,
     pub file: FileId,
     seed: u32,
-    segment: Segment,
+    pub segment: Segment,
     /// Where the read that is under way begins, and its length; before that, the index is being read.
     data: Option<(u64, usize)>,
 }
@@ -61,11 +61,6 @@ impl Reading {
         let segment = segments.get(at).filter(begins).filter(|it| it.first <= range.high || it.is_compacted())?.clone();
         let (file, seed) = (segment.file(range.group, replica), seed(range.group, replica, segment.identity()));
         Some(Reading { token, range, file, seed, segment, data: None })
-    }
-
-    /// The last entry of its segment.
-    pub(crate) fn last(&self) -> u64 {
-        self.segment.last
     }
 
     /// Whether the entry lies before what is wanted.
@@ -98,7 +93,6 @@ impl Reading {
     }
 }
 
-/// Which files are read, and their indexes.
 /// What cannot be read.
 pub(crate) struct Damage {
     /// Place in the file.
@@ -122,6 +116,7 @@ pub struct LostRecords {
     pub segment_end: i64,
 }
 
+/// Which files are read, and their indexes.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     under_way: BTreeMap<FileId, usize>,

@@ -2,6 +2,7 @@
 
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
+pub use wire::GroupAppend;
 use wire::{Entry, HardState, SnapshotMeta};
 
 /// Names one disk operation until its completion.
@@ -83,12 +84,6 @@ impl FileId {
 impl JournalConfig {
     /// Smallest segment.
     pub const SEGMENT_BYTES_MIN: u64 = 16 << 10;
-
-    /// Largest data of one entry that fits beside the states of a few groups.
-    #[must_use]
-    pub fn entry_bytes_max(&self) -> usize {
-        usize::try_from(self.segment_bytes / 2).unwrap_or(usize::MAX)
-    }
 }
 
 /// One operation on the disk. Operations in flight may complete in any order; the journal issues dependent ones only
@@ -145,17 +140,6 @@ pub struct JournalConfig {
     /// Bytes of one segment; [`base::limits::WAL_SEGMENT_BYTES`] outside tests and simulations. A multiple of 4096, from
     /// [`JournalConfig::SEGMENT_BYTES_MIN`] to below 4 GiB.
     pub segment_bytes: u64,
-}
-
-/// One replica's part of a commit round.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct GroupAppend {
-    pub group: GroupId,
-    /// If it changed.
-    pub hard_state: Option<HardState>,
-    /// Consecutive entries. An index at or below the log's last one truncates the log there first: the conflicting
-    /// suffix is gone once the round is durable.
-    pub entries: Vec<Entry>,
 }
 
 /// One write and one sync for all groups. Rounds become durable in the order of their numbers.
@@ -274,6 +258,10 @@ pub enum JournalError {
         base::version::SEGMENT_FORMAT
     )]
     NewerFormat { file: String, format: u32 },
+}
+
+pub(crate) fn corrupt(file: FileId, offset: u64, reason: impl Into<String>) -> JournalError {
+    JournalError::Corrupt { file: file.name(), offset, reason: reason.into() }
 }
 
 #[cfg(test)]

@@ -142,7 +142,9 @@ impl Journal {
     /// Reads entries `low..=high` as appended so far, durable or not: at most about `bytes_max` bytes, which other groups'
     /// records in between count towards when they are read along, but at least one entry. Ends with [`Output::Read`].
     pub fn read(&mut self, token: u64, group: GroupId, low: u64, high: u64, bytes_max: usize) {
-        self.run(|running, io| running.read(Range { by: Reads::Caller(token), group, low, high, bytes_max }, io));
+        self.run(|running, io| {
+            running.begin_read(Range { by: Reads::Caller(token), group, low, high, bytes_max }, io);
+        });
     }
 
     /// Reads a part of the group's latest checkpoint, verified against its checksum: at most `len` bytes, at most
@@ -179,7 +181,7 @@ impl Journal {
     }
 
     fn completed(&mut self, purpose: Purpose, done: DiskDone) -> Result<(), JournalError> {
-        let (recovery, asked) = match (std::mem::replace(&mut self.phase, Phase::Failed), purpose) {
+        let (mut recovery, asked) = match (std::mem::replace(&mut self.phase, Phase::Failed), purpose) {
             (Phase::Recovering(recovery), Purpose::Recovery(asked)) => (recovery, asked),
             (Phase::Running(mut running), purpose) => {
                 let outcome = running.complete(purpose, done, &mut self.io);
@@ -188,16 +190,16 @@ impl Journal {
             }
             (phase, purpose) => unreachable!("{purpose:?} in {phase:?}"),
         };
-        match recovery.complete(asked, done, &mut self.io)? {
-            Err(recovery) => self.phase = Phase::Recovering(recovery),
-            Ok(found) => {
-                let groups = found.table.iter().map(|(id, group)| group.recovered(id)).collect();
-                self.io.output(Output::Recovered(groups));
-                let mut running = Running::begin(&self.config, found, &mut self.io);
-                running.set_free_bytes(self.free_bytes);
-                self.phase = Phase::Running(Box::new(running));
-            }
+        if !recovery.complete(asked, done, &mut self.io)? {
+            self.phase = Phase::Recovering(recovery);
+            return Ok(());
         }
+        let found = recovery.result();
+        let groups = found.table.iter().map(|(id, group)| group.recovered(id)).collect();
+        self.io.output(Output::Recovered(groups));
+        let mut running = Running::begin(&self.config, found, &mut self.io);
+        running.pool.free_bytes = self.free_bytes;
+        self.phase = Phase::Running(Box::new(running));
         Ok(())
     }
 
@@ -219,44 +221,33 @@ impl Journal {
     /// When the oldest round that is not durable was queued, to the tick: a stuck disk shows here.
     #[must_use]
     pub fn oldest_pending_since(&self) -> Option<Mono> {
-        match &self.phase {
-            Phase::Running(running) => running.oldest_pending_since(),
-            _ => None,
-        }
+        self.running()?.pending.front().map(|(_, since)| *since)
     }
 
     /// Bytes of the log's files, spare ones too; checkpoints do not count.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
-        match &self.phase {
-            Phase::Running(running) => running.log_bytes(),
-            _ => 0,
-        }
+        self.running().map_or(0, |running| running.pool.bytes())
     }
 
     /// Bytes that can still be appended if the disk has no space for another segment.
     #[must_use]
     pub fn room(&self) -> u64 {
-        match &self.phase {
-            Phase::Running(running) => running.room(),
-            _ => 0,
-        }
+        self.running().map_or(0, Running::room)
     }
 
     /// Set if the log could give back space if the group had a checkpoint as of now that keeps no entries before this index.
     #[must_use]
     pub fn wants_checkpoint(&self, group: GroupId) -> Option<u64> {
-        match &self.phase {
-            Phase::Running(running) => running.wants_checkpoint(group, self.io.now),
-            _ => None,
-        }
+        let running = self.running()?;
+        running.relocation.wants_checkpoint(group, &running.table, self.io.now)
     }
 
     /// The group that most needs its old entries to be archived, so that the log can be used again: those whose logs begin
     /// in the oldest segment are too large to be moved.
     #[must_use]
     pub fn large_log(&self) -> Option<GroupId> {
-        self.running().and_then(Running::large_log)
+        self.running()?.relocation.large()
     }
 
     /// Nothing of [`Journal::large_log`] can be archived, so it is written again at the end of the log, if it has at most three
@@ -274,14 +265,14 @@ impl Journal {
     /// Whether some of those files are left. Like a long log, they wait for [`Journal::large_log`] to be archived.
     #[must_use]
     pub fn is_renewing(&self) -> bool {
-        self.running().is_some_and(Running::is_renewing)
+        self.running().is_some_and(|running| running.pool.is_renewing())
     }
 
     /// So much is free on the disk.
     pub fn set_free_bytes(&mut self, bytes: u64) {
         self.free_bytes = bytes;
         if let Phase::Running(running) = &mut self.phase {
-            running.set_free_bytes(bytes);
+            running.pool.free_bytes = bytes;
         }
     }
 
@@ -295,30 +286,30 @@ impl Journal {
     /// The first index that [`Journal::read`] returns.
     #[must_use]
     pub fn first_index(&self, group: GroupId) -> Option<u64> {
-        self.running().and_then(|running| running.first_index(group))
+        self.running()?.views.get(group).map(|view| view.first())
     }
 
     /// The latest durable checkpoint of a group.
     #[must_use]
     pub fn checkpoint_of(&self, group: GroupId) -> Option<&SnapshotMeta> {
-        self.running().and_then(|running| running.checkpoint_of(group))
+        self.running()?.table.get(group).map(|group| &group.checkpoint)
     }
 
     /// The files of the archive that were there at the start, with their sizes; once.
     pub fn take_archive_files(&mut self) -> Vec<(FileId, u64)> {
-        if let Phase::Running(running) = &mut self.phase { running.take_archive_files() } else { Vec::new() }
+        if let Phase::Running(running) = &mut self.phase { std::mem::take(&mut running.archive) } else { Vec::new() }
     }
 
     /// Format of the open segment.
     #[must_use]
     pub fn format(&self) -> u32 {
-        self.running().map_or(base::version::SEGMENT_FORMAT_MIN, Running::format)
+        self.running().map_or(base::version::SEGMENT_FORMAT_MIN, |running| running.writer.format())
     }
 
     /// New segments have this format from now on. There is no way back: older releases refuse them.
     pub fn use_format(&mut self, format: u32) {
         if let Phase::Running(running) = &mut self.phase {
-            running.use_format(format);
+            running.writer.use_format(format);
         }
     }
 
@@ -334,9 +325,6 @@ impl Journal {
     /// The highest round number that is durable.
     #[must_use]
     pub fn durable_round(&self) -> u64 {
-        match &self.phase {
-            Phase::Running(running) => running.durable_round(),
-            _ => 0,
-        }
+        self.running().map_or(0, |running| running.durable_round)
     }
 }

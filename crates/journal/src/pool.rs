@@ -25,9 +25,9 @@ struct Live {
 }
 
 /// All segment files.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Pool {
-    segment_bytes: u64,
+    pub segment_bytes: u64,
     live: BTreeMap<u64, Live>,
     spares: VecDeque<u64>,
     creating: Option<u64>,
@@ -50,29 +50,13 @@ pub(crate) struct Pool {
 impl Pool {
     pub(crate) fn new(segment_bytes: u64, live: &BTreeMap<u64, u64>, spares: VecDeque<u64>, next_spare: u64) -> Self {
         let live = live.iter().map(|(sequence, bytes)| (*sequence, Live { bytes: *bytes, readers: 0 })).collect();
-        Pool {
-            segment_bytes,
-            live,
-            spares,
-            creating: None,
-            blank: None,
-            stale_through: None,
-            recycling: 0,
-            removing: false,
-            next_spare,
-            oldest: 0,
-            free_bytes: u64::MAX,
-        }
+        Pool { segment_bytes, live, spares, next_spare, free_bytes: u64::MAX, ..Pool::default() }
     }
 
     /// Bytes of all of them.
     pub(crate) fn bytes(&self) -> u64 {
         let live: u64 = self.live.values().map(|live| live.bytes).sum();
         live + self.spare_bytes()
-    }
-
-    pub(crate) fn segment_bytes(&self) -> u64 {
-        self.segment_bytes
     }
 
     /// Segments that the disk has room for, beyond one for the next spare and one for the archive.

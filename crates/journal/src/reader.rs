@@ -6,21 +6,21 @@ use std::collections::BTreeMap;
 use base::{GroupId, limits};
 use bytes::Bytes;
 use crc32c::crc32c;
-use wire::{Entry, EntryKind};
+use wire::Entry;
 
-use crate::api::{CheckpointPart, DiskOpKind, FileId, JournalError, Output, ReadError};
+use crate::api::{CheckpointPart, DiskOpKind, FileId, JournalError, Output, ReadError, corrupt};
 use crate::framing::{Accept, COPY_BYTES_MAX, Kind, parse_record, seed};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
 use crate::limits::{WAL_READ_GAP_BYTES, WAL_READ_STRETCHES_MAX};
 use crate::table::{Group, Table};
-use crate::view::{Found, View};
+use crate::view::View;
 
 /// One disk read that serves some entries of a job.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Stretch {
     job: u64,
-    segment: u64,
+    pub segment: u64,
     offset: u64,
     len: usize,
     /// (slot of the job, index, place).
@@ -32,7 +32,7 @@ pub(crate) struct Stretch {
 pub(crate) struct Part {
     token: u64,
     group: GroupId,
-    file: FileId,
+    pub file: FileId,
     /// Where the read begins, at a chunk.
     from: u64,
     len: usize,
@@ -94,22 +94,6 @@ impl Stretch {
         }
         near
     }
-
-    /// The segment that is read.
-    pub(crate) fn segment(&self) -> u64 {
-        self.segment
-    }
-}
-
-impl Part {
-    /// The file that is read.
-    pub(crate) fn file(&self) -> FileId {
-        self.file
-    }
-}
-
-fn damaged(segment: u64, offset: u64, reason: &str) -> JournalError {
-    JournalError::Corrupt { file: FileId::Wal(segment).name(), offset, reason: reason.into() }
 }
 
 impl Reader {
@@ -141,7 +125,7 @@ impl Reader {
         }
         self.jobs.insert(self.next, Job { by: range.by, group: range.group, slots, left: stretches.len() });
         self.next += 1;
-        let segments = stretches.iter().map(Stretch::segment).collect();
+        let segments = stretches.iter().map(|stretch| stretch.segment).collect();
         for stretch in stretches {
             let (file, offset, len) = (FileId::Wal(stretch.segment), stretch.offset, stretch.len);
             io.issue(DiskOpKind::Read { file, offset, len }, Purpose::Entries(stretch));
@@ -154,9 +138,9 @@ impl Reader {
         // What is returned, and what is read for it: a group that wrote little lies scattered among the others.
         let (mut bytes, mut read) = (0usize, 0usize);
         for index in range.low..=range.high {
-            let (size, entry, place) = match view.find(index) {
-                Found::Memory(entry) => (entry.data.len(), Some(entry.clone()), None),
-                Found::Disk => {
+            let (size, entry, place) = match view.in_memory(index) {
+                Some(entry) => (entry.data.len(), Some(entry.clone()), None),
+                None => {
                     let place = group.and_then(|group| group.log.place(index));
                     let place = place.expect("what is readable is in memory or indexed");
                     (place.bytes as usize, None, Some(place))
@@ -201,10 +185,11 @@ impl Reader {
             let record = parse_record(data, (offset - stretch.offset) as usize, seed, Accept::DamagedBatches)
                 .filter(|record| record.group == job.group && record.index == *index);
             let Some(record) = record else {
-                return Err(damaged(stretch.segment, offset, "an entry cannot be read back"));
+                return Err(corrupt(FileId::Wal(stretch.segment), offset, "an entry cannot be read back"));
             };
-            let kind = entry_kind(record.kind)
-                .ok_or_else(|| damaged(stretch.segment, offset, "an entry has changed on disk"))?;
+            let Some(Kind::Entry(kind)) = Kind::from_code(record.kind) else {
+                return Err(corrupt(FileId::Wal(stretch.segment), offset, "an entry has changed on disk"));
+            };
             // A small entry that is kept must not keep the whole stretch in memory.
             let small = record.payload.len() <= COPY_BYTES_MAX;
             let data = if small { Bytes::copy_from_slice(&record.payload) } else { record.payload };
@@ -221,13 +206,6 @@ impl Reader {
             Reads::Caller(token) => io.output(Output::Read { token, result: Ok(entries) }),
         }
         Ok(None)
-    }
-}
-
-fn entry_kind(code: u8) -> Option<EntryKind> {
-    match Kind::from_code(code) {
-        Some(Kind::Entry(kind)) => Some(kind),
-        _ => None,
     }
 }
 
@@ -275,11 +253,8 @@ pub(crate) fn checkpoint_done(read: Part, data: &Bytes, io: &mut Io) -> Result<(
     let mut sums = data.chunks(limits::CHECKPOINT_CHUNK_BYTES).map(crc32c);
     let bad = read.chunks.iter().position(|sum| sums.next() != Some(*sum));
     if let Some(at) = bad.or((data.len() != read.len).then_some(0)) {
-        return Err(JournalError::Corrupt {
-            file: read.file.name(),
-            offset: read.from + (at * limits::CHECKPOINT_CHUNK_BYTES) as u64,
-            reason: format!("the checkpoint of group {} has changed on disk", read.group),
-        });
+        let offset = read.from + (at * limits::CHECKPOINT_CHUNK_BYTES) as u64;
+        return Err(corrupt(read.file, offset, format!("the checkpoint of group {} has changed on disk", read.group)));
     }
     let at = (read.part.offset - read.from) as usize;
     let part = CheckpointPart { data: data.slice(at..at + read.want), ..read.part };

@@ -20,7 +20,7 @@ use crc32c::{crc32c, crc32c_append};
 use wire::HardState;
 use wire::journal::{CheckpointPosition, ReplicaState};
 
-use crate::api::{DiskDone, DiskOpKind, FileId, JournalConfig, JournalError};
+use crate::api::{DiskDone, DiskOpKind, FileId, JournalConfig, JournalError, corrupt};
 use crate::framing::{BLOCK_BYTES, Kind, Record, zero_block};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
@@ -75,7 +75,7 @@ struct Check {
 }
 
 /// Recovery under way.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Recovery {
     segment_bytes: u64,
     segments: BTreeMap<u64, u64>,
@@ -108,10 +108,6 @@ pub(crate) struct Recovery {
     witnessed: LogEnd,
 }
 
-fn corrupt(file: FileId, offset: u64, reason: impl Into<String>) -> JournalError {
-    JournalError::Corrupt { file: file.name(), offset, reason: reason.into() }
-}
-
 fn ask(io: &mut Io, kind: DiskOpKind, asked: DiskRequest) {
     io.issue(kind, Purpose::Recovery(asked));
 }
@@ -119,43 +115,14 @@ fn ask(io: &mut Io, kind: DiskOpKind, asked: DiskRequest) {
 impl Recovery {
     pub(crate) fn start(config: &JournalConfig, io: &mut Io) -> Self {
         ask(io, DiskOpKind::List, DiskRequest::List);
-        Recovery {
-            segment_bytes: config.segment_bytes,
-            segments: BTreeMap::new(),
-            spares: BTreeMap::new(),
-            checkpoints: BTreeMap::new(),
-            headers: BTreeMap::new(),
-            remove: Vec::new(),
-            left: 0,
-            first: 0,
-            at: 0,
-            scan: FrameScan::new(0, BLOCK_BYTES),
-            previous_end: 0,
-            table: Table::default(),
-            last_lsn: 0,
-            marked_lsn: 0,
-            oldest: 0,
-            uncertain: VecDeque::new(),
-            tails: VecDeque::new(),
-            end: None,
-            zero: Vec::new(),
-            checks: VecDeque::new(),
-            archive: Vec::new(),
-            has_witness: false,
-            witnessed: LogEnd::default(),
-        }
+        Recovery { segment_bytes: config.segment_bytes, scan: FrameScan::new(0, BLOCK_BYTES), ..Recovery::default() }
     }
 
-    /// Takes a completion; `Some` when everything is done.
+    /// Takes a completion; returns whether everything is done.
     ///
     /// # Errors
     /// If the journal must not be used.
-    pub(crate) fn complete(
-        mut self: Box<Self>,
-        asked: DiskRequest,
-        done: DiskDone,
-        io: &mut Io,
-    ) -> Result<Result<Recovered, Box<Self>>, JournalError> {
+    pub(crate) fn complete(&mut self, asked: DiskRequest, done: DiskDone, io: &mut Io) -> Result<bool, JournalError> {
         match (asked, done) {
             (DiskRequest::List, DiskDone::Listed(files)) => self.listed(files, io)?,
             (DiskRequest::Header(sequence), DiskDone::Data(data)) => self.header(sequence, &data, io)?,
@@ -164,7 +131,7 @@ impl Recovery {
                 self.head_was_read(io)?;
             }
             (DiskRequest::Frames, DiskDone::Data(data)) => {
-                self.expect_data(FileId::Wal(self.at), self.scan.wanted(), &data)?;
+                Self::expect_data(FileId::Wal(self.at), self.scan.wanted(), &data)?;
                 self.scan.feed(&data);
                 self.read_frames(io)?;
             }
@@ -178,10 +145,10 @@ impl Recovery {
             (asked, _) => unreachable!("{asked:?} is answered with what was asked for"),
         }
         // Each step asks for the next; the last ones, `settle` and `clean`, have nothing more to ask for.
-        Ok(if io.is_idle() && !self.clean(io) { Ok(self.result()) } else { Err(self) })
+        Ok(io.is_idle() && !self.clean(io))
     }
 
-    fn expect_data(&self, file: FileId, wanted: (u64, usize), data: &Bytes) -> Result<(), JournalError> {
+    fn expect_data(file: FileId, wanted: (u64, usize), data: &Bytes) -> Result<(), JournalError> {
         if data.len() == wanted.1 {
             return Ok(());
         }
@@ -195,11 +162,8 @@ impl Recovery {
                 FileId::WITNESS => {
                     self.has_witness = bytes == witness::FILE_BYTES;
                     self.left += 1;
-                    ask(
-                        io,
-                        DiskOpKind::Read { file, offset: 0, len: witness::FILE_BYTES as usize },
-                        DiskRequest::Witness,
-                    );
+                    let read = DiskOpKind::Read { file, offset: 0, len: witness::FILE_BYTES as usize };
+                    ask(io, read, DiskRequest::Witness);
                 }
                 FileId::Witness(_) => {}
                 // Of another size: from an unfinished creation, or made under another configuration.
@@ -230,11 +194,8 @@ impl Recovery {
         if let Some(header) = Header::decode(data, sequence)? {
             let bytes = self.segments.get(&sequence).copied().unwrap_or(0);
             if bytes < header.bytes {
-                return Err(corrupt(
-                    FileId::Wal(sequence),
-                    bytes,
-                    format!("the end of the file is missing ({})", header.bytes),
-                ));
+                let reason = format!("the end of the file is missing ({})", header.bytes);
+                return Err(corrupt(FileId::Wal(sequence), bytes, reason));
             }
             self.headers.insert(sequence, header);
         }
@@ -314,15 +275,15 @@ impl Recovery {
         let mut listed = BTreeSet::new();
         for (at, record) in records {
             let group = record.group;
-            let applied = match Kind::from_code(record.kind) {
+            let damaged = |reason: &str| corrupt(file, at, format!("group {group}: {reason}"));
+            match Kind::from_code(record.kind) {
                 Some(Kind::Replica) if opening => {
                     listed.insert(group);
-                    self.apply_replica(&record)
+                    self.apply_replica(&record, damaged)?;
                 }
-                Some(kind) => self.apply(kind, at, &record).map_err(str::to_owned),
-                None => Err(format!("a record of unknown kind {}", record.kind)),
-            };
-            applied.map_err(|reason| corrupt(file, at, format!("group {group}: {reason}")))?;
+                Some(kind) => self.apply(kind, at, &record).map_err(damaged)?,
+                None => return Err(damaged(&format!("a record of unknown kind {}", record.kind))),
+            }
         }
         if opening && listed.len() != self.table.len() {
             return Err(corrupt(file, offset, "the segment opens without a replica that is there"));
@@ -331,15 +292,18 @@ impl Recovery {
     }
 
     /// The first segment that is left is where states come from; all others must agree with what the log adds up to.
-    fn apply_replica(&mut self, record: &Record) -> Result<(), String> {
-        let state: ReplicaState = wire::decode(&record.payload).map_err(|error| error.to_string())?;
+    fn apply_replica(&mut self, record: &Record, damaged: impl Fn(&str) -> JournalError) -> Result<(), JournalError> {
+        let state: ReplicaState = wire::decode(&record.payload).map_err(|error| damaged(&error.to_string()))?;
         if self.at == self.first {
             mark(Mark::StateFromSegmentHead);
             self.table.load(record.group, state);
             return Ok(());
         }
         let known = self.table.get(record.group).map(crate::table::Group::state);
-        if known.as_ref() == Some(&state) { Ok(()) } else { Err(format!("opens as {state:?}, the log says {known:?}")) }
+        if known.as_ref() != Some(&state) {
+            return Err(damaged(&format!("opens as {state:?}, the log says {known:?}")));
+        }
+        Ok(())
     }
 
     fn apply(&mut self, kind: Kind, offset: u64, record: &Record) -> Result<(), &'static str> {
@@ -407,7 +371,7 @@ impl Recovery {
             let wanted = scan.wanted().unwrap_or_default();
             let file = FileId::Wal(scan.sequence);
             scan.feed(data);
-            self.expect_data(file, wanted, data)?;
+            Self::expect_data(file, wanted, data)?;
         }
         self.next_tail(io)
     }
@@ -485,9 +449,8 @@ impl Recovery {
 
     fn checkpoint(&mut self, data: &Bytes, io: &mut Io) -> Result<(), JournalError> {
         if let Some(check) = self.checks.front_mut() {
-            if data.len() as u64 != (check.bytes - check.at).min(limits::CHECKPOINT_CHUNK_BYTES as u64) {
-                return Err(corrupt(check.file, check.at + data.len() as u64, "the file ends before its length"));
-            }
+            let len = (check.bytes - check.at).min(limits::CHECKPOINT_CHUNK_BYTES as u64) as usize;
+            Self::expect_data(check.file, (check.at, len), data)?;
             check.crc = crc32c_append(check.crc, data);
             check.chunks.push(crc32c(data));
             check.at += data.len() as u64;
@@ -546,7 +509,7 @@ impl Recovery {
         !leftovers.is_empty()
     }
 
-    fn result(self: Box<Self>) -> Recovered {
+    pub(crate) fn result(self) -> Recovered {
         let segment = self.end.map(|(sequence, offset)| (sequence, offset, self.headers[&sequence].bytes));
         let format = self.end.map_or(FORMAT_MIN, |(sequence, _)| self.headers[&sequence].format);
         Recovered {

@@ -74,8 +74,9 @@ fn can_move(group: &Group) -> bool {
 }
 
 /// What is under way.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 enum Step {
+    #[default]
     Idle,
     /// A part of a log is being read.
     Reading(Vec<MovingLog>),
@@ -89,7 +90,7 @@ enum Step {
 type Looked = (u64, usize, u64);
 
 /// Chooses what moves, and keeps it until it is written.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Relocation {
     /// Bytes that may be written again to free a segment.
     bytes_max: usize,
@@ -111,16 +112,7 @@ pub(crate) struct Relocation {
 impl Relocation {
     pub(crate) fn new(segment_bytes: u64, log_bytes: u64) -> Self {
         let bytes_max = usize::try_from(segment_bytes / SHARE).unwrap_or(usize::MAX);
-        Relocation {
-            bytes_max,
-            frame_max: 0,
-            credit: log_bytes,
-            step: Step::Idle,
-            looked: None,
-            large: None,
-            blocked: Vec::new(),
-            blocked_since: Mono(0),
-        }
+        Relocation { bytes_max, credit: log_bytes, ..Relocation::default() }
     }
 
     /// See [`crate::Journal::large_log`].

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use base::simulation::{Plant, planted};
 use base::{GroupId, Millis, Mono, limits};
 use bytes::Bytes;
-use wire::SnapshotMeta;
 use wire::journal::CheckpointPosition;
 
 use crate::api::{Checkpoint, DiskDone, FileId, JournalConfig, JournalError, Output, Round};
@@ -17,7 +16,7 @@ use crate::reader::{self, Range, Reader, Reads};
 use crate::recovery::Recovered;
 use crate::relocation::Relocation;
 use crate::table::Table;
-use crate::view::{View, Views};
+use crate::view::Views;
 use crate::witness::Witness;
 use crate::writer::{Effect, Writer};
 
@@ -27,21 +26,21 @@ const SPARE_KEPT: Millis = Millis(10_000);
 /// The running journal.
 #[derive(Debug)]
 pub(crate) struct Running {
-    table: Table,
-    views: Views,
+    pub table: Table,
+    pub views: Views,
     queue: Queue,
-    writer: Writer,
+    pub writer: Writer,
     witness: Witness,
-    pool: Pool,
+    pub pool: Pool,
     files: CheckpointFiles,
     reader: Reader,
-    relocation: Relocation,
+    pub relocation: Relocation,
     /// Files that the archive left here.
-    archive: Vec<(FileId, u64)>,
+    pub archive: Vec<(FileId, u64)>,
     /// Rounds that are not durable, with when they were queued.
-    pending: VecDeque<(u64, Mono)>,
+    pub pending: VecDeque<(u64, Mono)>,
     last_round: u64,
-    durable_round: u64,
+    pub durable_round: u64,
 }
 
 impl Running {
@@ -69,20 +68,8 @@ impl Running {
         running
     }
 
-    pub(crate) fn oldest_pending_since(&self) -> Option<Mono> {
-        self.pending.front().map(|(_, since)| *since)
-    }
-
-    pub(crate) fn log_bytes(&self) -> u64 {
-        self.pool.bytes()
-    }
-
     pub(crate) fn room(&self) -> u64 {
         (self.writer.room() + self.pool.spare_bytes()).saturating_sub(self.queue.bytes())
-    }
-
-    pub(crate) fn durable_round(&self) -> u64 {
-        self.durable_round
     }
 
     pub(crate) fn append(&mut self, round: Round, io: &mut Io) {
@@ -134,12 +121,8 @@ impl Running {
         self.advance(io);
     }
 
-    pub(crate) fn read(&mut self, range: Range, io: &mut Io) {
-        self.begin_read(range, io);
-    }
-
     /// Begins a read; `false` if it was answered without the disk.
-    fn begin_read(&mut self, range: Range, io: &mut Io) -> bool {
+    pub(crate) fn begin_read(&mut self, range: Range, io: &mut Io) -> bool {
         let segments = self.reader.read(range, self.views.get(range.group), &self.table, io);
         segments.iter().for_each(|segment| self.pool.hold(*segment));
         !segments.is_empty()
@@ -152,25 +135,9 @@ impl Running {
         }
     }
 
-    pub(crate) fn take_archive_files(&mut self) -> Vec<(FileId, u64)> {
-        std::mem::take(&mut self.archive)
-    }
-
-    pub(crate) fn first_index(&self, group: GroupId) -> Option<u64> {
-        self.views.get(group).map(View::first)
-    }
-
-    pub(crate) fn checkpoint_of(&self, group: GroupId) -> Option<&SnapshotMeta> {
-        self.table.get(group).map(|group| &group.checkpoint)
-    }
-
-    pub(crate) fn large_log(&self) -> Option<GroupId> {
-        self.relocation.large()
-    }
-
     pub(crate) fn move_log(&mut self) {
         if self.pool.has_spare() {
-            self.relocation.move_large(&self.table, self.pool.segment_bytes());
+            self.relocation.move_large(&self.table, self.pool.segment_bytes);
         }
     }
 
@@ -179,26 +146,10 @@ impl Running {
         self.advance(io);
     }
 
-    pub(crate) fn is_renewing(&self) -> bool {
-        self.pool.is_renewing()
-    }
-
-    pub(crate) fn set_free_bytes(&mut self, bytes: u64) {
-        self.pool.free_bytes = bytes;
-    }
-
     pub(crate) fn archive_limit(&self, group: GroupId) -> Option<u64> {
         let log = &self.table.get(group)?.log;
         let beyond = log.beyond_oldest_segment(self.pool.slack() / 2);
         (beyond < log.next()).then(|| beyond - 1)
-    }
-
-    pub(crate) fn format(&self) -> u32 {
-        self.writer.format()
-    }
-
-    pub(crate) fn use_format(&mut self, format: u32) {
-        self.writer.use_format(format);
     }
 
     pub(crate) fn close_outdated_segment(&mut self, io: &mut Io) {
@@ -206,10 +157,6 @@ impl Running {
             self.writer.close_outdated_segment();
             self.advance(io);
         }
-    }
-
-    pub(crate) fn wants_checkpoint(&self, group: GroupId, now: Mono) -> Option<u64> {
-        self.relocation.wants_checkpoint(group, &self.table, now)
     }
 
     /// Goes on moving the logs that keep the oldest segment.
@@ -254,7 +201,7 @@ impl Running {
             Purpose::SegmentRename => self.writer.segment_renamed(&self.table, io)?,
             Purpose::SegmentOpen => {
                 self.pool.opened(self.writer.segment_opened(io.now));
-                self.relocation.segment_opened(self.pool.segment_bytes(), self.pool.bytes());
+                self.relocation.segment_opened(self.pool.segment_bytes, self.pool.bytes());
             }
             Purpose::Witness => self.witness.done(),
             Purpose::SpareCreate(spare) => self.pool.created(spare),
@@ -273,14 +220,14 @@ impl Running {
             Purpose::SegmentRemove => self.pool.removed(),
             Purpose::RemoveFile(file) => self.files.removed(file),
             Purpose::Entries(stretch) => {
-                self.pool.release(stretch.segment());
+                self.pool.release(stretch.segment);
                 if let Some(entries) = self.reader.entries_done(stretch, &data, io)? {
                     self.relocation.read(entries);
                     self.relocate(io);
                 }
             }
             Purpose::CheckpointPart(part) => {
-                self.files.release(part.file());
+                self.files.release(part.file);
                 reader::checkpoint_done(*part, &data, io)?;
             }
         }

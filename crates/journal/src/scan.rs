@@ -22,7 +22,7 @@ pub(crate) enum Scanned {
 }
 
 /// Reads frames in order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct FrameScan {
     seed: u32,
     file_bytes: u64,

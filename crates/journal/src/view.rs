@@ -32,12 +32,6 @@ struct Undurable {
     ordinal: u64,
 }
 
-/// Where the reader finds an entry.
-pub(crate) enum Found<'a> {
-    Memory(&'a Entry),
-    Disk,
-}
-
 impl View {
     pub(crate) fn first(&self) -> u64 {
         self.first
@@ -47,11 +41,11 @@ impl View {
         self.next
     }
 
-    /// Where entry `index` is, which must lie in `first..next`.
-    pub(crate) fn find(&self, index: u64) -> Found<'_> {
-        let Some(start) = self.tail.front().map(|undurable| undurable.entry.index) else { return Found::Disk };
-        let at = index.checked_sub(start).and_then(|at| self.tail.get(usize::try_from(at).ok()?));
-        at.map_or(Found::Disk, |undurable| Found::Memory(&undurable.entry))
+    /// Entry `index`, which must lie in `first..next`. `None`: it is on the disk.
+    pub(crate) fn in_memory(&self, index: u64) -> Option<&Entry> {
+        let start = self.tail.front()?.entry.index;
+        let at = usize::try_from(index.checked_sub(start)?).ok()?;
+        self.tail.get(at).map(|undurable| &undurable.entry)
     }
 
     fn hard_state(&mut self, group: GroupId, hard_state: &HardState) {

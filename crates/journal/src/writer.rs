@@ -314,7 +314,7 @@ impl Writer {
     /// Writes the next frame if there is something to write and a place for it; `false` if not.
     ///
     /// # Panics
-    /// If an entry is larger than [`crate::JournalConfig::entry_bytes_max`].
+    /// If an entry does not fit into a segment beside the states of all groups.
     pub(crate) fn write_next(&mut self, queue: &mut Queue, table: &Table, io: &mut Io) -> bool {
         let Segment::Open(open) = self.segment else { return false };
         if self.in_flight.len() >= limits::ROUNDS_IN_FLIGHT_MAX {

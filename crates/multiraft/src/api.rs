@@ -2,6 +2,7 @@
 
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
+pub use wire::GroupAppend;
 use wire::{Entry, EntryKind, HardState, Membership, RaftMessage, SnapshotMeta};
 
 /// How the groups of one node keep time and bounds.
@@ -134,13 +135,6 @@ pub struct Output {
     pub read_states: Vec<ReadState>,
     /// Membership changes that were applied, with the new membership.
     pub memberships: Vec<(GroupId, Membership)>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupAppend {
-    pub group: GroupId,
-    pub hard_state: Option<HardState>,
-    pub entries: Vec<Entry>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

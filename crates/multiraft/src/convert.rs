@@ -69,23 +69,21 @@ pub(crate) fn membership_context(change: &MembershipChange) -> Vec<u8> {
 }
 
 pub(crate) fn conf_change(change: &MembershipChange) -> ConfChangeV2 {
-    let steps: Vec<ConfChangeSingle> = change
-        .steps
-        .iter()
-        .map(|step| {
-            let mut single = ConfChangeSingle { node_id: step.replica.0, ..Default::default() };
-            single.set_change_type(match step.op {
-                MembershipOp::AddVoter => ConfChangeType::AddNode,
-                MembershipOp::AddLearner => ConfChangeType::AddLearnerNode,
-                MembershipOp::Remove => ConfChangeType::RemoveNode,
-            });
-            single
-        })
-        .collect();
+    let steps: Vec<ConfChangeSingle> = change.steps.iter().map(|step| conf_step(step.op, step.replica)).collect();
     let mut out = ConfChangeV2::default();
     // The transition stays `Auto`: simple for one step, joint with automatic leave for more.
     out.set_changes(steps.into());
     out
+}
+
+pub(crate) fn conf_step(op: MembershipOp, replica: ReplicaId) -> ConfChangeSingle {
+    let mut single = ConfChangeSingle { node_id: replica.0, ..Default::default() };
+    single.set_change_type(match op {
+        MembershipOp::AddVoter => ConfChangeType::AddNode,
+        MembershipOp::AddLearner => ConfChangeType::AddLearnerNode,
+        MembershipOp::Remove => ConfChangeType::RemoveNode,
+    });
+    single
 }
 
 /// Steps of one change, at most: every member of the largest group, once.
@@ -102,9 +100,8 @@ pub(crate) fn check_steps(steps: &[MembershipStep]) -> Result<(), &'static str> 
     if steps.len() > MEMBERSHIP_STEPS_MAX {
         return Err("too many membership steps");
     }
-    let mut ids: Vec<ReplicaId> = steps.iter().map(|step| step.replica).collect();
-    ids.sort_unstable();
-    if ids.first() == Some(&ReplicaId(0)) || ids.windows(2).any(|pair| pair[0] == pair[1]) {
+    let ids: Vec<ReplicaId> = steps.iter().map(|step| step.replica).collect();
+    if ids.contains(&ReplicaId(0)) || has_duplicates(&ids) {
         return Err("a membership change names a replica twice, or replica 0");
     }
     Ok(())

@@ -332,10 +332,7 @@ impl Group {
     }
 
     pub(crate) fn snapshot_installed(&mut self, index: u64) {
-        if self.install.as_ref().is_none_or(|install| install.index != index) {
-            return;
-        }
-        let Some(install) = self.install.take() else { return };
+        let Some(install) = self.install.take_if(|install| install.index == index) else { return };
         self.durable_seq = install.seq;
         self.installed_index = Some(index);
         if !install.carries_entries {

@@ -78,10 +78,6 @@ impl Groups {
         self.slots.remove(&id);
     }
 
-    pub(crate) fn ids(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.slots.keys().copied()
-    }
-
     /// Its counts of ticks may be behind.
     pub(crate) fn get(&self, id: GroupId) -> Option<&Group> {
         self.slots.get(&id).map(|slot| &*slot.group)

@@ -553,9 +553,4 @@ impl MultiRaft {
     pub fn term(&self, group: GroupId) -> Option<u64> {
         Some(self.groups.get(group)?.raw.raft.term)
     }
-
-    /// The groups here, in order.
-    pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.groups.ids()
-    }
 }

@@ -149,13 +149,9 @@ impl GroupLog {
         assert!(index <= self.last, "only entries of the log are applied");
         self.applied = self.applied.max(index);
         while self.resident_bytes > RAFT_RESIDENT_BYTES_MAX {
-            match self.resident.front() {
-                Some(entry) if entry.index <= self.applied => {
-                    self.resident_bytes -= convert::entry_bytes(entry);
-                    self.resident.pop_front();
-                }
-                _ => break,
-            }
+            let Some(entry) = self.resident.front().filter(|entry| entry.index <= self.applied) else { break };
+            self.resident_bytes -= convert::entry_bytes(entry);
+            self.resident.pop_front();
         }
     }
 

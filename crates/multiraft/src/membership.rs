@@ -1,10 +1,9 @@
 //! What a committed change makes of a membership: the crate's own answer, for whoever has no Raft at hand.
 
-use raft::eraftpb::{ConfChangeSingle, ConfChangeType};
 use raft::{Changer, ProgressTracker};
-use wire::{Membership, MembershipChange};
+use wire::{Membership, MembershipChange, MembershipOp};
 
-use crate::convert;
+use crate::convert::{self, conf_step};
 
 /// The membership after a change (Raft section 6; more than one step enters a joint configuration, which the leader
 /// ends with a change without steps). `None` if it does not fit: then it changes nothing, on all replicas alike.
@@ -26,14 +25,9 @@ pub fn changed(membership: &Membership, change: &MembershipChange) -> Option<Mem
 
 /// The crate's view of a membership, made by changes, as the crate itself does it when it starts.
 fn restored(membership: &Membership) -> Option<ProgressTracker> {
-    let step = |kind: ConfChangeType, id: &base::ReplicaId| {
-        let mut step = ConfChangeSingle { node_id: id.0, ..Default::default() };
-        step.set_change_type(kind);
-        step
-    };
     let Membership { voters, learners, voters_outgoing, learners_next, auto_leave } = membership;
-    let add = |of: &[base::ReplicaId]| of.iter().map(|id| step(ConfChangeType::AddNode, id)).collect::<Vec<_>>();
-    let learn = learners.iter().chain(learners_next).map(|id| step(ConfChangeType::AddLearnerNode, id));
+    let add = |of: &[base::ReplicaId]| of.iter().map(|id| conf_step(MembershipOp::AddVoter, *id)).collect::<Vec<_>>();
+    let learn = learners.iter().chain(learners_next).map(|id| conf_step(MembershipOp::AddLearner, *id));
     let joint = !voters_outgoing.is_empty();
     let mut tracker = ProgressTracker::new(1);
     let mut one_by_one = add(if joint { voters_outgoing } else { voters });
@@ -45,7 +39,7 @@ fn restored(membership: &Membership) -> Option<ProgressTracker> {
         tracker.apply_conf(conf, changes, 1);
     }
     if joint {
-        let mut at_once: Vec<_> = voters_outgoing.iter().map(|id| step(ConfChangeType::RemoveNode, id)).collect();
+        let mut at_once: Vec<_> = voters_outgoing.iter().map(|id| conf_step(MembershipOp::Remove, *id)).collect();
         at_once.extend(add(voters));
         at_once.extend(learn);
         let (conf, changes) = Changer::new(&tracker).enter_joint(*auto_leave, &at_once).ok()?;

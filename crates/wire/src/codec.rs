@@ -59,14 +59,8 @@ pub fn encode_of_size<T: Encode<()>>(value: &T, bytes: usize) -> Bytes {
 ///
 /// # Errors
 /// Any deviation: another format, another shape, bytes left over.
-pub fn decode<T>(bytes: &[u8]) -> Result<T, WireError>
-where
-    T: for<'b> Decode<'b, ()>,
-{
-    let (&format, body) = bytes.split_first().ok_or(WireError::Empty)?;
-    if format != FORMAT {
-        return Err(WireError::UnknownFormat(format));
-    }
+pub fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, WireError> {
+    let body = strip_format(bytes)?;
     let mut decoder = minicbor::Decoder::new(body);
     let value = decoder.decode::<T>().map_err(|error| WireError::Malformed {
         what: std::any::type_name::<T>().rsplit("::").next().unwrap_or("value"),
@@ -76,6 +70,12 @@ where
         0 => Ok(value),
         left => Err(WireError::TrailingBytes(left)),
     }
+}
+
+/// Checks the format byte, and returns the rest.
+pub(crate) fn strip_format(bytes: &[u8]) -> Result<&[u8], WireError> {
+    let (&format, body) = bytes.split_first().ok_or(WireError::Empty)?;
+    if format == FORMAT { Ok(body) } else { Err(WireError::UnknownFormat(format)) }
 }
 
 /// Whether [`encode`] of `value` gives just these bytes: then whoever read it from them dropped nothing. Takes no memory.

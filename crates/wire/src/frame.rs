@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use bytes::Bytes;
 
 use crate::blob::{SHARED_BYTES_MIN, Source};
-use crate::codec::{FORMAT, WireError};
+use crate::codec::{FORMAT, WireError, strip_format};
 use crate::{Entry, PeerMessage};
 
 /// Of the length before each message of a frame.
@@ -45,7 +45,8 @@ impl PeerFrame {
         for message in messages {
             let at = out.copied.len();
             out.copied.extend_from_slice(&[0; LENGTH_BYTES]);
-            (out.entries, out.written) = (entries(message), 0);
+            out.entries = message.entries();
+            out.written = 0;
             minicbor::encode(message, &mut out).expect("encoding into memory cannot fail");
             let length = u32::try_from(out.written).expect("a message is far below 4 GiB");
             out.copied[at..at + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
@@ -80,14 +81,6 @@ impl PeerFrame {
             }
         }
         Ok(frame)
-    }
-}
-
-fn entries(message: &PeerMessage) -> &[Entry] {
-    match message {
-        PeerMessage::Raft { message, .. } => &message.entries,
-        PeerMessage::RecordsPart(part) => &part.batches,
-        _ => &[],
     }
 }
 
@@ -143,10 +136,7 @@ impl Parts<'_> {
 
 fn decode_from(bytes: &[u8], source: &mut impl Source) -> Result<PeerFrame, WireError> {
     let malformed = |reason: &str| WireError::Malformed { what: "PeerFrame", reason: reason.to_owned() };
-    let (&format, mut rest) = bytes.split_first().ok_or(WireError::Empty)?;
-    if format != FORMAT {
-        return Err(WireError::UnknownFormat(format));
-    }
+    let mut rest = strip_format(bytes)?;
     let mut frame = PeerFrame::default();
     while !rest.is_empty() {
         let (length, after) =
@@ -204,7 +194,7 @@ mod tests {
         assert!(parts.concat() == frame(&whole.each_ref().map(Vec::as_slice)));
         let is_sent = |entry: &Entry| parts.iter().any(|part| std::ptr::eq(&**part, &*entry.data));
         assert_eq!(
-            messages.iter().flat_map(entries).map(is_sent).collect::<Vec<_>>(),
+            messages.iter().flat_map(PeerMessage::entries).map(is_sent).collect::<Vec<_>>(),
             [false, true, false, true, true]
         );
     }
@@ -216,7 +206,7 @@ mod tests {
             let read = PeerFrame::decode_shared(&bytes).expect("readable").messages;
             assert!(read == messages);
             let inside = |entry: &Entry| bytes.as_ptr_range().contains(&entry.data.as_ptr());
-            read.iter().flat_map(entries).map(inside).collect::<Vec<_>>()
+            read.iter().flat_map(PeerMessage::entries).map(inside).collect::<Vec<_>>()
         };
         assert_eq!(shared(&[with_entries(1, &[9, LARGE]), with_entries(1, &[9 * LARGE])]), [false, true, true]);
         assert_eq!(shared(&[with_entries(1, &[9, LARGE]), with_entries(2, &[9 * LARGE])]), [false, false, true]);

@@ -31,7 +31,7 @@ pub use peer::{
     RaftTiming, RecordsPart, RecordsPull,
 };
 pub use raft::{
-    Entry, EntryKind, HardState, Membership, MembershipChange, MembershipOp, MembershipStep, RaftMessage,
+    Entry, EntryKind, GroupAppend, HardState, Membership, MembershipChange, MembershipOp, MembershipStep, RaftMessage,
     RaftMessageKind, SnapshotMeta,
 };
 pub use token::{JoinToken, TokenError, TokenRecovery, TokenSeed};

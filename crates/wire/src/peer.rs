@@ -71,6 +71,16 @@ impl PeerMessage {
         }
     }
 
+    /// The log entries that the message carries.
+    #[must_use]
+    pub fn entries(&self) -> &[Entry] {
+        match self {
+            PeerMessage::Raft { message, .. } => &message.entries,
+            PeerMessage::RecordsPart(part) => &part.batches,
+            _ => &[],
+        }
+    }
+
     /// The first cluster version at which it may be sent. Whoever adds a message says so here.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {

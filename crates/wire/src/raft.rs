@@ -1,7 +1,7 @@
 //! Raft's messages, entries and states in muster's own shape. The `raft` crate's protobuf types never reach a disk or
 //! a network; `multiraft` converts at its edge.
 
-use base::ReplicaId;
+use base::{GroupId, ReplicaId};
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
@@ -53,6 +53,17 @@ pub struct HardState {
     /// Highest index known to be committed.
     #[n(2)]
     pub commit: u64,
+}
+
+/// One replica's part of a commit round.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct GroupAppend {
+    pub group: GroupId,
+    /// If it changed.
+    pub hard_state: Option<HardState>,
+    /// Consecutive entries. An index at or below the log's last one truncates the log there first: the conflicting
+    /// suffix is gone once the round is durable.
+    pub entries: Vec<Entry>,
 }
 
 /// Who belongs to a group (Raft section 6; joint consensus while `voters_outgoing` is not empty).

@@ -161,7 +161,7 @@ impl Replicas {
     }
 
     /// Passes the entries and hard states of all groups to the journal, as one round.
-    fn append(&mut self, round: u64, appends: Vec<multiraft::GroupAppend>, now: Now) {
+    fn append(&mut self, round: u64, appends: Vec<GroupAppend>, now: Now) {
         self.taken = 0;
         if appends.is_empty() {
             return;
@@ -169,16 +169,14 @@ impl Replicas {
         assert_eq!(round, self.next_round, "rounds are numbered without gaps");
         self.next_round += 1;
         self.stats.round_began(round, now.mono);
-        let mut groups = Vec::with_capacity(appends.len());
-        for append in appends {
+        for append in &appends {
             if let (Some(last), Some(group)) = (append.entries.last(), self.groups.get_mut(&append.group)) {
                 group.rounds.push_back(InFlightRound { number: round, last_index: last.index });
                 self.appending.insert(append.group);
                 self.pacing.appended(&append.entries);
             }
-            groups.push(GroupAppend { group: append.group, hard_state: append.hard_state, entries: append.entries });
         }
-        self.journal.append(Round { number: round, groups });
+        self.journal.append(Round { number: round, groups: appends });
     }
 
     fn role_changed(&mut self, change: RoleChange) {

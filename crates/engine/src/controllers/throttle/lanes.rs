@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::{GroupId, Millis, Mono, NodeId};
-use wire::{Entry, PeerMessage};
+use wire::PeerMessage;
 
 use crate::limits::THROTTLED_MESSAGES_MAX;
 
@@ -61,14 +61,6 @@ pub(super) struct Lanes {
     turns: u64,
 }
 
-fn entries(message: &PeerMessage) -> &[Entry] {
-    match message {
-        PeerMessage::Raft { message, .. } => &message.entries,
-        PeerMessage::RecordsPart(part) => &part.batches,
-        _ => &[],
-    }
-}
-
 /// Of an append: the index of the entry that it follows.
 fn follows(message: &PeerMessage) -> Option<u64> {
     match message {
@@ -102,7 +94,7 @@ impl Lanes {
     /// Drops the messages whose entries end at `index` or before.
     pub fn drop_through(&mut self, replica: Replica, index: u64) {
         if let Some(lane) = self.lanes.get_mut(&replica) {
-            lane.messages.retain(|message| entries(message).last().is_none_or(|last| last.index > index));
+            lane.messages.retain(|message| message.entries().last().is_none_or(|last| last.index > index));
         }
     }
 
@@ -125,7 +117,7 @@ impl Lanes {
                 && follower.allows(lane.rates.follower, now)
                 && let Some(message) = lane.messages.pop_front()
             {
-                let bytes = entries(&message).iter().map(|entry| entry.data.len()).sum();
+                let bytes = message.entries().iter().map(|entry| entry.data.len()).sum();
                 self.leader.charge(lane.rates.leader, bytes);
                 follower.charge(lane.rates.follower, bytes);
                 self.turns += 1;
@@ -142,7 +134,7 @@ impl Lanes {
 #[cfg(test)]
 mod tests {
     use base::ReplicaId;
-    use wire::{EntryKind, RaftMessage, RaftMessageKind};
+    use wire::{Entry, EntryKind, RaftMessage, RaftMessageKind};
 
     use super::*;
 
