@@ -1,4 +1,4 @@
-//! How requests fail.
+//! How requests fail, and why an entry cannot be applied.
 
 use base::ErrorCode;
 
@@ -11,4 +11,24 @@ pub(crate) fn error(code: ErrorCode, message: impl Into<String>) -> RequestError
 /// So many of `what` are under way that no more are taken.
 pub(crate) fn busy(most: usize, what: &str) -> RequestError {
     error(ErrorCode::Busy, format!("{most} {what} are in progress, which is the limit: try again later"))
+}
+
+/// Why an entry of a log cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EntryError {
+    #[error(transparent)]
+    Unreadable(#[from] wire::WireError),
+    #[error(transparent)]
+    Command(#[from] metadata::CommandError),
+    #[error(transparent)]
+    Partition(#[from] stream::ApplyError),
+    #[error(transparent)]
+    Batch(#[from] stream::BatchError),
+    #[error("the record batch at offset {offset} is damaged: its checksum is wrong")]
+    DamagedBatch { offset: i64 },
+    #[error("a record batch is not allowed here")]
+    BatchInMeta,
+    /// It activates a cluster version that this node does not support.
+    #[error("{0}")]
+    Outdated(String),
 }

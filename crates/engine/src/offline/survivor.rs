@@ -12,6 +12,7 @@ use wire::{Entry, EntryKind, Membership, MembershipChange, SnapshotMeta};
 use super::OfflineError;
 use super::sync_journal::{Journals, SyncJournal};
 use crate::controllers::outbox::producer_id;
+use crate::errors::EntryError;
 use crate::replicas::partition_from;
 
 /// How far a replica's log goes.
@@ -121,7 +122,7 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
 pub(super) fn each_entry(
     found: &RecoveredGroup,
     journal: &mut SyncJournal<'_>,
-    mut take: impl FnMut(&Entry) -> Result<(), String>,
+    mut take: impl FnMut(&Entry) -> Result<(), EntryError>,
 ) -> Result<(), OfflineError> {
     let mut next = found.checkpoint.index + 1;
     while next <= found.last_index {
@@ -134,8 +135,8 @@ pub(super) fn each_entry(
 }
 
 /// A change of members that does not fit changes nothing, as it did not when it was committed.
-fn change_members(membership: &mut Membership, entry: &Entry) -> Result<(), String> {
-    let change: MembershipChange = wire::decode(&entry.data).map_err(|error| error.to_string())?;
+fn change_members(membership: &mut Membership, entry: &Entry) -> Result<(), EntryError> {
+    let change: MembershipChange = wire::decode(&entry.data)?;
     if let Some(after) = multiraft::changed(membership, &change) {
         *membership = after;
     }
@@ -152,13 +153,13 @@ pub(super) fn read_meta(
     each_entry(found, journal, |entry| {
         match entry.kind {
             EntryKind::Command => {
-                let envelope: CommandEnvelope = wire::decode(&entry.data).map_err(|error| error.to_string())?;
+                let envelope: CommandEnvelope = wire::decode(&entry.data)?;
                 metadata.apply(entry.index, &envelope);
                 return Ok(());
             }
             EntryKind::Membership => change_members(&mut membership, entry)?,
             EntryKind::Noop => {}
-            EntryKind::Batch => return Err("a record batch is not allowed here".into()),
+            EntryKind::Batch => return Err(EntryError::BatchInMeta),
         }
         metadata.skip(entry.index);
         Ok(())
@@ -194,11 +195,11 @@ pub(super) fn read_partition(
             change_members(&mut membership, entry)?;
         }
         if let Some(damaged) = crate::replicas::DamagedBatch::of(entry) {
-            return Err(damaged.reason());
+            return Err(damaged.error());
         }
-        partition.apply(entry.index, entry.term, entry.kind, &entry.data).map_err(|error| error.to_string())?;
+        partition.apply(entry.index, entry.term, entry.kind, &entry.data)?;
         if entry.kind == EntryKind::Batch {
-            seen(&BatchHeader::parse(&entry.data).map_err(|error| error.to_string())?);
+            seen(&BatchHeader::parse(&entry.data)?);
         }
         Ok(())
     })?;

@@ -13,7 +13,7 @@ use wire::Entry;
 
 use super::OfflineError;
 use crate::Engines;
-use crate::replicas::WithArchive;
+use crate::replicas::Archived;
 
 /// Carries out one disk operation of one journal at once.
 pub type Hands<'a> = Box<dyn FnMut(DiskOpKind) -> Result<DiskDone, DiskError> + 'a>;
@@ -80,13 +80,14 @@ impl<'a> SyncJournal<'a> {
             return Ok(());
         }
         let state = self.read_checkpoint(found.group, found.checkpoint_bytes)?;
-        let unreadable = |why| OfflineError::group(found.group, why);
-        let whole = WithArchive::read(&found, &state.into()).map_err(unreadable)?;
-        if let Some((reason, _)) = self.archive.adopt(found.group, found.replica, whole.segments).pop() {
-            return Err(unreadable(reason));
+        let (archived, segments) =
+            Archived::read(&state.into()).map_err(|why| OfflineError::group(found.group, why))?;
+        if let Some((reason, _)) = self.archive.adopt(found.group, found.replica, segments).pop() {
+            return Err(OfflineError::group(found.group, reason));
         }
-        self.origins.insert(found.group, whole.origin);
-        self.groups[at] = whole.group;
+        let checkpoint = archived.origin.meta.clone();
+        self.groups[at] = RecoveredGroup { checkpoint_bytes: 0, checkpoint, ..archived.join(&found) };
+        self.origins.insert(found.group, archived.origin.state);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use wire::{Entry, EntryKind, MembershipChange};
 
 use super::group::{Awaited, Machine, Waiter};
 use super::{Answer, Applied, AppliedCommand, News, Replicas};
-use crate::errors::error;
+use crate::errors::{EntryError, error};
 use crate::{Reply, RequestError};
 
 impl Replicas {
@@ -56,7 +56,7 @@ impl Replicas {
         self.coordinator_applied(group, index, now);
     }
 
-    fn apply_meta(&mut self, entry: &Entry, now: Now) -> Result<Option<AppliedCommand>, String> {
+    fn apply_meta(&mut self, entry: &Entry, now: Now) -> Result<Option<AppliedCommand>, EntryError> {
         match entry.kind {
             EntryKind::Noop | EntryKind::Membership => {
                 self.metadata.skip(entry.index);
@@ -64,8 +64,7 @@ impl Replicas {
                 Ok(None)
             }
             EntryKind::Command => {
-                let mut envelope =
-                    CommandEnvelope::read(&entry.data, self.settings.versions).map_err(|error| error.to_string())?;
+                let mut envelope = CommandEnvelope::read(&entry.data, self.settings.versions)?;
                 if planted(Plant::LocalClockInApply) {
                     envelope.wall = now.wall;
                 }
@@ -75,11 +74,11 @@ impl Replicas {
                 self.erasure.wanted |= envelope.command.erases(&result);
                 let keys_only = envelope.command.changes_keys_only();
                 match self.outdated(self.metadata.cluster_version) {
-                    Some(reason) => Err(reason),
+                    Some(reason) => Err(EntryError::Outdated(reason)),
                     None => Ok(Some(AppliedCommand { result, keys_only, members_before })),
                 }
             }
-            EntryKind::Batch => Err("a record batch is not allowed here".into()),
+            EntryKind::Batch => Err(EntryError::BatchInMeta),
         }
     }
 
@@ -89,7 +88,7 @@ impl Replicas {
         replica.applied = entry.index;
         replica.applied_term = entry.term;
         let result = command.as_ref().map(|command| &command.result);
-        let log_start_offset = replica.partition().map_or(0, |partition| partition.log_start_offset());
+        let log_start_offset = replica.start_offset();
         let mut answers: Vec<Answer> = Vec::new();
         if let Some(waiter) = replica.waiters.remove(&entry.index) {
             answers.push(settle(entry.index, &entry, &waiter, result, log_start_offset));

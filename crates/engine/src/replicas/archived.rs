@@ -10,9 +10,10 @@ use bytes::Bytes;
 use journal::RecoveredGroup;
 use minicbor::{Decode, Encode};
 use stream::{Partition, PartitionSnapshot};
-use wire::{Entry, EntryKind, MembershipChange, SnapshotMeta};
+use wire::{Entry, EntryKind, MembershipChange, SnapshotMeta, WireError};
 
 use super::compacted::Compacted;
+use crate::errors::EntryError;
 
 /// A partition at one index: all that a replica needs to begin there.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -47,10 +48,6 @@ pub(crate) struct Origin {
 }
 
 impl Snapshot {
-    fn read(state: &[u8]) -> Result<Snapshot, String> {
-        wire::decode(state).map_err(|error| error.to_string())
-    }
-
     /// Offset of the first record that a replica has which begins here.
     fn first_offset(&self) -> i64 {
         self.compacted.as_ref().map_or(self.partition.next_offset(), |compacted| compacted.first_offset)
@@ -97,9 +94,9 @@ impl Archived {
     }
 
     /// Takes the next entry.
-    pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
+    pub fn apply(&mut self, entry: &Entry) -> Result<(), EntryError> {
         if entry.kind == EntryKind::Membership {
-            let change: MembershipChange = wire::decode(&entry.data).map_err(|error| error.to_string())?;
+            let change: MembershipChange = wire::decode(&entry.data)?;
             self.basis = self.basis.max(change.basis);
             if let Some(after) = multiraft::changed(&self.meta.membership, &change)
                 && !planted(Plant::ArchiveForgetsMembers)
@@ -107,8 +104,7 @@ impl Archived {
                 self.meta.membership = after;
             }
         }
-        let applied = self.partition.apply(entry.index, entry.term, entry.kind, &entry.data);
-        applied.map_err(|error| error.to_string())?;
+        self.partition.apply(entry.index, entry.term, entry.kind, &entry.data)?;
         (self.meta.index, self.meta.term) = (entry.index, entry.term);
         let continues = |(_, term): &(u64, u64)| *term == entry.term || planted(Plant::ArchiveForgetsTerms);
         if !self.terms.last().is_some_and(continues) {
@@ -130,8 +126,8 @@ impl Archived {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn begin_with(&mut self, state: Bytes) -> Result<(), String> {
-        self.origin = Snapshot::read(&state)?.origin(state);
+    pub fn begin_with(&mut self, state: Bytes) -> Result<(), WireError> {
+        self.origin = wire::decode::<Snapshot>(&state)?.origin(state);
         let first = self.origin.meta.index + 1;
         let whole = self.terms.partition_point(|(from, _)| *from <= first).saturating_sub(1);
         self.terms.drain(..whole);
@@ -146,7 +142,7 @@ impl Archived {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn begin_behind(&mut self, state: &[u8], compacted: Compacted) -> Result<(), String> {
+    pub fn begin_behind(&mut self, state: &[u8], compacted: Compacted) -> Result<(), WireError> {
         self.partition.forget_aborted_below(compacted.expired_below);
         self.begin_with(with_compacted(state, compacted)?)
     }
@@ -155,7 +151,7 @@ impl Archived {
     ///
     /// # Errors
     /// If the state behind them cannot be read.
-    pub fn delete_compacted_below(&mut self, offset: i64) -> Result<(), String> {
+    pub fn delete_compacted_below(&mut self, offset: i64) -> Result<(), WireError> {
         let Origin { state, compacted: Some(compacted), .. } = self.origin.clone() else { return Ok(()) };
         self.begin_behind(&state, Compacted { first_offset: compacted.first_offset.max(offset), ..compacted })
     }
@@ -170,9 +166,8 @@ impl Archived {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn read(checkpoint: &Bytes) -> Result<(Archived, Vec<archive::Segment>), String> {
-        let PartitionCheckpoint { last, origin, terms, segments } =
-            wire::decode(checkpoint).map_err(|error| error.to_string())?;
+    pub fn read(checkpoint: &Bytes) -> Result<(Archived, Vec<archive::Segment>), WireError> {
+        let PartitionCheckpoint { last, origin, terms, segments } = wire::decode(checkpoint)?;
         let partition = Partition::restore(last.partition, origin.offset);
         Ok((Archived { origin, meta: last.meta, terms, basis: last.basis, partition }, segments))
     }
@@ -193,8 +188,8 @@ impl Archived {
 ///
 /// # Errors
 /// If it cannot be read.
-pub(crate) fn with_compacted(state: &[u8], compacted: Compacted) -> Result<Bytes, String> {
-    let snapshot = Snapshot::read(state)?;
+pub(crate) fn with_compacted(state: &[u8], compacted: Compacted) -> Result<Bytes, WireError> {
+    let snapshot = wire::decode::<Snapshot>(state)?;
     let mut partition = Partition::restore(snapshot.partition, compacted.first_offset);
     partition.forget_aborted_below(compacted.expired_below);
     Ok(wire::encode(&Snapshot { partition: partition.snapshot(), compacted: Some(compacted), ..snapshot }))
@@ -202,15 +197,15 @@ pub(crate) fn with_compacted(state: &[u8], compacted: Compacted) -> Result<Bytes
 
 /// The compacted records that a partition's `state` stands on.
 pub(crate) fn compacted_in(state: &[u8]) -> Option<Compacted> {
-    Snapshot::read(state).ok()?.compacted
+    wire::decode::<Snapshot>(state).ok()?.compacted
 }
 
 /// The checkpoint of a replica that begins with a partition's `state`, and has these compacted segments.
 ///
 /// # Errors
 /// If it cannot be read.
-pub(crate) fn checkpoint_from(state: &Bytes, segments: &[archive::Segment]) -> Result<Bytes, String> {
-    let last = Snapshot::read(state)?;
+pub(crate) fn checkpoint_from(state: &Bytes, segments: &[archive::Segment]) -> Result<Bytes, WireError> {
+    let last = wire::decode::<Snapshot>(state)?;
     let origin = last.origin(state.clone());
     Ok(wire::encode(&PartitionCheckpoint { last, origin, terms: Vec::new(), segments: segments.to_vec() }))
 }
@@ -219,29 +214,8 @@ pub(crate) fn checkpoint_from(state: &Bytes, segments: &[archive::Segment]) -> R
 ///
 /// # Errors
 /// If it cannot be read.
-pub(crate) fn partition_from(state: &Bytes) -> Result<Partition, String> {
-    let snapshot = Snapshot::read(state)?;
+pub(crate) fn partition_from(state: &Bytes) -> Result<Partition, WireError> {
+    let snapshot = wire::decode::<Snapshot>(state)?;
     let offset = snapshot.first_offset();
     Ok(Partition::restore(snapshot.partition, offset))
-}
-
-/// The log of a group with its archived part, by its checkpoint.
-pub(crate) struct WithArchive {
-    pub group: RecoveredGroup,
-    /// The partition before the first entry; empty at its birth.
-    pub origin: Bytes,
-    pub segments: Vec<archive::Segment>,
-}
-
-impl WithArchive {
-    /// Reads the checkpoint.
-    ///
-    /// # Errors
-    /// If it cannot be read.
-    pub fn read(recovered: &RecoveredGroup, checkpoint: &Bytes) -> Result<WithArchive, String> {
-        let (archived, segments) = Archived::read(checkpoint)?;
-        let checkpoint = archived.origin.meta.clone();
-        let group = RecoveredGroup { checkpoint_bytes: 0, checkpoint, ..archived.join(recovered) };
-        Ok(WithArchive { group, origin: archived.origin.state, segments })
-    }
 }

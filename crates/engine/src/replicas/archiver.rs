@@ -18,7 +18,7 @@ use bytes::Bytes;
 use journal::{Checkpoint, ReadError};
 use stream::topic::Retention;
 use stream::{ArchivedRange, BatchHeader, Seek};
-use wire::{Entry, EntryKind, SnapshotMeta};
+use wire::{Entry, EntryKind, SnapshotMeta, WireError};
 
 use super::archived::Archived;
 use super::group::{GroupStage, Machine};
@@ -338,45 +338,40 @@ impl Replicas {
         self.pacing.archived(&entries);
         let Some(job) = &mut self.archiver.job else { return };
         job.entries = entries;
-        match self.delete_entries() {
-            Ok(true) => self.store_entries(),
-            Ok(false) => {}
-            Err(reason) => self.fatal(reason),
-        }
+        if job.deletes { self.delete_entries() } else { self.store_entries() }
     }
 
-    /// Passes over what is deleted; whether some entries are left to be stored.
-    fn delete_entries(&mut self) -> Result<bool, String> {
-        let Some(job) = &mut self.archiver.job else { return Ok(false) };
-        if !job.deletes {
-            return Ok(true);
-        }
+    /// Passes over what is deleted, and stores the entries that are left.
+    fn delete_entries(&mut self) {
+        let Some(job) = &mut self.archiver.job else { return };
         let start = job.start;
         let deleted = |entry: &Entry| {
             entry.kind != EntryKind::Batch
                 || BatchHeader::read(&entry.data).is_ok_and(|header| header.last_offset() < start)
         };
         let count = job.entries.iter().take_while(|entry| deleted(entry)).count();
-        for entry in job.entries.drain(..count) {
-            job.archived.apply(&entry).map_err(|reason| format!("group {}: {reason}", job.group))?;
+        let applied = job.entries.drain(..count).try_for_each(|entry| job.archived.apply(&entry));
+        if let Err(reason) = applied {
+            let group = job.group;
+            return self.fatal(format!("group {group}: {reason}"));
         }
         job.keep_from = job.archived.meta.index + 1;
         job.deletes = job.entries.is_empty();
         let ended = job.archived.meta.index == job.target;
         if job.deletes && !ended {
-            self.read_next();
-            return Ok(false);
+            return self.read_next();
         }
         // What is kept begins here.
         let state = job.archived.snapshot();
-        job.archived.begin_with(state)?;
+        if let Err(reason) = job.archived.begin_with(state) {
+            return self.fatal(reason.to_string());
+        }
         mark(Mark::EntriesDeleted);
         let journal = self.journal.first_index(job.group).unwrap_or(0);
         if ended || job.only_deletes && job.keep_from > journal {
-            self.checkpoint_partition();
-            return Ok(false);
+            return self.checkpoint_partition();
         }
-        Ok(true)
+        self.store_entries();
     }
 
     /// Hands the entries to their segment, which is begun with the first of them.
@@ -514,7 +509,7 @@ impl Replicas {
     }
 
     /// The checkpoint of a partition was read, after a restart: it goes on from there.
-    pub(super) fn partition_checkpoint_loaded(&mut self, group: GroupId, state: &Bytes) -> Result<(), String> {
+    pub(super) fn partition_checkpoint_loaded(&mut self, group: GroupId, state: &Bytes) -> Result<(), WireError> {
         let Some(entry) = self.groups.get_mut(&group) else { return Ok(()) };
         let GroupStage::Replay { recovered, checkpoint, .. } = &mut entry.stage else { return Ok(()) };
         let (archived, segments) = Archived::read(state)?;

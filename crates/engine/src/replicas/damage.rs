@@ -15,7 +15,7 @@ use wire::{Entry, EntryKind};
 use super::journal_io::ReadFor;
 use super::{News, Replicas};
 use crate::Effect;
-use crate::errors::error;
+use crate::errors::{EntryError, error};
 
 /// A batch whose checksum is wrong. Of its header, only the first offset is certain.
 pub(crate) struct DamagedBatch(BatchHeader);
@@ -26,8 +26,8 @@ impl DamagedBatch {
         stream::batch::check_crc(&entry.data, &header).is_err().then_some(DamagedBatch(header))
     }
 
-    pub fn reason(&self) -> String {
-        format!("the record batch at offset {} is damaged: its checksum is wrong", self.0.base_offset)
+    pub fn error(&self) -> EntryError {
+        EntryError::DamagedBatch { offset: self.0.base_offset }
     }
 
     /// Whether the partition can go on behind it: two fields agree on where it ends, and it decides no transaction.
@@ -92,7 +92,7 @@ impl Replicas {
     pub(super) fn keep_sound(&mut self, token: u64, group: GroupId, entries: &mut Vec<Entry>) -> bool {
         match entries.iter().enumerate().find_map(|(at, entry)| Some((at, DamagedBatch::of(entry)?))) {
             Some((0, damaged)) => {
-                self.read_failed(token, group, damaged.reason(), Some(damaged.lost()));
+                self.read_failed(token, group, damaged.error().to_string(), Some(damaged.lost()));
                 return false;
             }
             Some((at, _)) => entries.truncate(at),
@@ -118,9 +118,9 @@ impl Replicas {
     }
 
     fn goes_on_alone(&mut self, group: GroupId, damaged: &DamagedBatch) -> bool {
-        let alone = !self.found_damage(group, &damaged.reason(), Some(damaged.lost()));
+        let alone = !self.found_damage(group, &damaged.error().to_string(), Some(damaged.lost()));
         if alone && !damaged.can_be_applied() {
-            self.fatal(format!("group {group}: {}, and the partition cannot continue behind it", damaged.reason()));
+            self.fatal(format!("group {group}: {}, and the partition cannot continue behind it", damaged.error()));
         }
         alone && damaged.can_be_applied()
     }

@@ -36,7 +36,7 @@ use metadata::{CommandResult, NodeRecord};
 use multiraft::{MultiRaft, MultiRaftConfig, Outgoing, RoleChange};
 use wire::{Entry, PeerMessage, RaftMessage};
 
-pub(crate) use self::archived::{WithArchive, checkpoint_from, partition_from};
+pub(crate) use self::archived::{Archived, checkpoint_from, partition_from};
 use self::archiver::Archiver;
 use self::cache::CacheBudget;
 use self::checkpoints::Checkpoints;
