@@ -6,11 +6,11 @@ use base::limits::APPLY_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{ErrorCode, GroupId, NodeId, Now};
 use metadata::{Metadata, NodeLifecycle};
-use multiraft::{Outgoing, Role};
-use wire::{Channel, PeerMessage, RaftMessageKind};
+use multiraft::{Outgoing, Role, RoleChange};
+use wire::{Channel, PeerMessage};
 
 use crate::controllers::{Controllers, handover};
-use crate::engines::Siblings;
+use crate::engines::{EngineId, Letter, Siblings};
 use crate::errors::error;
 use crate::node::LocalControllers;
 use crate::node::directory::{Leaders, Peers, node_of};
@@ -400,7 +400,7 @@ impl NodeCore {
             News::Role(role) => self.role_changed(&role),
             News::Members => self.controllers.planner.due = true,
             News::Applied(applied) => self.applied(applied),
-            News::ReadPoint { context, index } => self.read_point(&context, index),
+            News::ReadPoint(read) => self.read_point(&read.context, read.index),
             News::Recovered(meta) if self.is_first() => self.form_meta(meta),
             News::Recovered(_) => self.recovered_partitions(),
             News::MetaReplaced { members_before } => {
@@ -422,7 +422,7 @@ impl NodeCore {
                 self.drop_unconfirmed(group);
                 self.effects.push(Effect::Unpublish { group });
                 if !self.is_first() {
-                    self.share_removal(group);
+                    self.mail(EngineId::FIRST, Letter::Removed(group));
                 }
             }
             News::Forgotten => self.partitions_due = true,
@@ -445,9 +445,11 @@ impl NodeCore {
         let to = node_of(&self.replicas.metadata, &self.peers, group, message.to);
         mark_if(Mark::MessageToUnknownNode, || to.is_none());
         if let Some(node) = to {
-            let channel = channel(message.kind);
             self.replicas.count_sent(group, &message, beat, self.now.mono);
-            self.send_or_throttle(node, channel, PeerMessage::Raft { group, message });
+            let message = PeerMessage::Raft { group, message };
+            // Heartbeats and votes never wait behind data.
+            let channel = if message.is_urgent() { Channel::Control } else { Channel::Bulk };
+            self.send_or_throttle(node, channel, message);
         }
     }
 
@@ -467,25 +469,21 @@ impl NodeCore {
 
     fn role_changed(&mut self, news: &RoleNews) {
         let RoleNews { change, replica, stepped_down } = news;
+        let RoleChange { group, role, term, leader } = *change;
         self.followers.forget();
         if *stepped_down {
-            self.stepped_down(change.group);
+            self.stepped_down(group);
         }
-        let leader = match change.role {
+        let leader = match role {
             Role::Leader => None, // The leader is announced once it is active.
-            _ => node_of(&self.replicas.metadata, &self.peers, change.group, change.leader),
+            _ => node_of(&self.replicas.metadata, &self.peers, group, leader),
         };
-        self.leaders.learn(change.group, change.term, leader);
-        if planted(Plant::LeadBeforeNoop) && change.role == Role::Leader {
-            self.activate(change.group, change.term);
+        self.leaders.learn(group, term, leader);
+        if planted(Plant::LeadBeforeNoop) && role == Role::Leader {
+            self.activate(group, term);
         }
         if self.config.observe {
-            self.effects.push(Effect::Role {
-                group: change.group,
-                replica: *replica,
-                role: change.role,
-                term: change.term,
-            });
+            self.effects.push(Effect::Role { group, replica: *replica, role, term });
         }
     }
 
@@ -495,10 +493,8 @@ impl NodeCore {
             self.controllers.leave_meta();
         }
         self.controllers.throttle.forget(group);
-        let me = self.me();
-        if self.leaders.leader(group) == Some(me) {
-            let term = self.leaders.term(group);
-            self.leaders.unlearn(group, term);
+        if self.leaders.leader(group) == Some(self.me()) {
+            self.leaders.unlearn(group, self.leaders.term(group));
         }
         self.with_replicas(|replicas, _| replicas.fail_unsynced(group));
     }
@@ -576,7 +572,7 @@ impl NodeCore {
         }
         self.share_tables();
         let members = self.replicas.metadata.nodes.keys().copied().filter(|node| *node != self.config.me.node);
-        if let Some(unreachable) = self.peers.take_unreachable(members, self.replicas.stats.started(), self.now.mono) {
+        if let Some(unreachable) = self.peers.take_unreachable(members, self.replicas.stats.started, self.now.mono) {
             self.effects.push(Effect::Unreachable(unreachable));
         }
         let meta = self.replicas.groups.get(&GroupId::META).map(|group| &group.membership);
@@ -633,13 +629,5 @@ impl NodeCore {
 
     pub(crate) fn me(&self) -> NodeId {
         self.config.me.node
-    }
-}
-
-/// The channel for a Raft message. Heartbeats and votes never wait behind data.
-fn channel(kind: RaftMessageKind) -> Channel {
-    match kind {
-        RaftMessageKind::Append | RaftMessageKind::AppendResponse | RaftMessageKind::Snapshot => Channel::Bulk,
-        _ => Channel::Control,
     }
 }

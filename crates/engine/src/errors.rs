@@ -1,6 +1,6 @@
 //! How requests fail, and why an entry cannot be applied.
 
-use base::ErrorCode;
+use base::{ErrorCode, GroupId};
 
 use crate::RequestError;
 
@@ -11,6 +11,10 @@ pub(crate) fn error(code: ErrorCode, message: impl Into<String>) -> RequestError
 /// So many of `what` are under way that no more are taken.
 pub(crate) fn busy(most: usize, what: &str) -> RequestError {
     error(ErrorCode::Busy, format!("{most} {what} are in progress, which is the limit: try again later"))
+}
+
+pub(crate) fn too_many_writes(group: GroupId) -> RequestError {
+    error(ErrorCode::Busy, format!("group {group} has too many unfinished writes: try again later"))
 }
 
 /// Why an entry of a log cannot be applied.

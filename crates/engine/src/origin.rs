@@ -18,12 +18,9 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// When nobody waits any more; of this node's own requests that is known elsewhere.
-    pub fn deadline(self) -> Option<Mono> {
-        match self {
-            Origin::Local(_) => None,
-            Origin::Remote { deadline, .. } => Some(deadline),
-        }
+    /// Whether nobody waits any more; of this node's own requests that is known elsewhere.
+    pub fn is_overdue(self, now: Mono) -> bool {
+        matches!(self, Origin::Remote { deadline, .. } if deadline <= now)
     }
 }
 

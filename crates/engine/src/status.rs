@@ -56,7 +56,7 @@ impl NodeCore {
         let counted = self.replicas.stats.report(now);
         self.requests.depths(&mut queues);
         queues.rounds = counted.queues.rounds;
-        queues.log_reads = self.replicas.reads_under_way() as u64;
+        queues.log_reads = self.replicas.reads.under_way() as u64;
         queues.outbox = self.replicas.metadata.outbox.len() as u64;
         let ticks = self.replicas.raft.ticks();
         ConsensusStats {
@@ -72,7 +72,7 @@ impl NodeCore {
             peers: self.peer_silences_ms(),
             heartbeat_interval_ms: self.config.heartbeat_interval.0,
             log_bytes: self.replicas.journal.log_bytes(),
-            archive_bytes: Some(self.replicas.archive_bytes()),
+            archive_bytes: Some(self.replicas.archive.bytes()),
             vms_running: u32::try_from(self.local.vms.reconciler.running()).unwrap_or(u32::MAX),
             ..counted
         }
@@ -114,7 +114,7 @@ impl NodeCore {
             group: id,
             term: raft.map_or(group.term, |raft| raft.term),
             leader: self.present_leader(id),
-            elections: group.stats.elections(),
+            elections: group.stats.elections,
             commit: raft.map_or(group.applied, |raft| raft.commit),
             applied: group.applied,
         }

@@ -20,9 +20,8 @@ use base::{GroupId, Millis, Mono, NodeId};
 use metadata::{NodeLifecycle, PartitionRecord, ReplicaRecord};
 use multiraft::GroupStatus;
 use transfers::Transfers;
-use wire::Membership;
 
-use super::membership::caught_up;
+use super::membership::{caught_up, is_settled};
 use crate::limits::PREFERRED_LEADER_AFTER;
 use crate::view::{Action, View};
 
@@ -107,20 +106,16 @@ impl Balance {
 
 /// Whether the group's members are at rest, and the first of them can take over without delay.
 fn goes_home(status: &GroupStatus, partition: &PartitionRecord) -> bool {
-    let Membership { voters, learners, voters_outgoing, .. } = &status.membership;
-    let as_told = |r: &ReplicaRecord| r.voter && !r.retired && voters.contains(&r.replica);
-    let same = voters.len() == partition.replicas.len() && partition.replicas.iter().all(as_told);
     let home = partition.replicas.first().map(|first| first.replica);
     let progress = status.progress.iter().find(|progress| Some(progress.replica) == home);
-    same && learners.is_empty()
-        && voters_outgoing.is_empty()
-        && progress.is_some_and(|progress| caught_up(progress, status.commit))
+    is_settled(&status.membership, partition) && progress.is_some_and(|progress| caught_up(progress, status.commit))
 }
 
 #[cfg(test)]
 mod tests {
     use base::ReplicaId;
     use multiraft::{ReplicaProgress, Role};
+    use wire::Membership;
 
     use super::*;
 

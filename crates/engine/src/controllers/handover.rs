@@ -2,14 +2,14 @@
 
 use base::simulation::{Mark, mark};
 use base::{GroupId, NodeId, ReplicaId};
-use wire::Membership;
+use multiraft::GroupStatus;
 
 use crate::view::{Action, View};
 
 /// Moves every leadership to the voter that is furthest, because this node stops or its disk is stuck.
 pub(crate) fn of_all(view: &View<'_>) -> Vec<Action> {
     let successor = |group: GroupId| {
-        let best = furthest(view, group, |_| true);
+        let best = view.raft.status(group).and_then(|status| furthest_voter(&status, |_| true));
         mark(if best.is_some() { Mark::LeadershipHandedOver } else { Mark::NobodyToHandOverTo });
         Some(Action::TransferLeader { group, to: best? })
     };
@@ -24,7 +24,8 @@ pub(crate) fn when_drained(view: &View<'_>) -> Vec<Action> {
         return Vec::new();
     }
     let successor = |group: GroupId| {
-        let to = furthest(view, group, |replica| view.node_of(group, *replica).is_some_and(serves))?;
+        let status = view.raft.status(group)?;
+        let to = furthest_voter(&status, |replica| view.node_of(group, *replica).is_some_and(serves))?;
         mark(Mark::DrainedNodeHandedOver);
         Some(Action::TransferLeader { group, to })
     };
@@ -38,14 +39,14 @@ pub(crate) fn to_space(view: &View<'_>) -> Vec<Action> {
         let has_space = |replica: &ReplicaId| {
             view.node_of(group, *replica).is_some_and(|node| view.peers.has_space(node, view.now.mono))
         };
-        let Membership { voters, voters_outgoing, .. } = view.raft.status(group)?.membership;
+        let status = view.raft.status(group)?;
         let enough = |voters: &[ReplicaId]| {
             voters.is_empty() || voters.iter().filter(|voter| has_space(voter)).count() > voters.len() / 2
         };
-        if !enough(&voters) || !enough(&voters_outgoing) {
+        if !enough(&status.membership.voters) || !enough(&status.membership.voters_outgoing) {
             return None;
         }
-        let to = furthest(view, group, has_space)?;
+        let to = furthest_voter(&status, has_space)?;
         mark(Mark::LeadershipLeftFullDisk);
         Some(Action::TransferLeader { group, to })
     };
@@ -53,8 +54,7 @@ pub(crate) fn to_space(view: &View<'_>) -> Vec<Action> {
 }
 
 /// The voter among those that `fits` that has most of the log, of a group that this node leads.
-fn furthest(view: &View<'_>, group: GroupId, fits: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
-    let status = view.raft.status(group)?;
+pub(super) fn furthest_voter(status: &GroupStatus, fits: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
     let voters = &status.membership.voters;
     let others = status.progress.iter().filter(|p| p.replica != status.replica && p.active);
     let fitting = others.filter(|p| voters.contains(&p.replica) && fits(&p.replica));

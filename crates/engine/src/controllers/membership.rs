@@ -14,7 +14,7 @@ use metadata::{Command, NodeLifecycle, PartitionRecord};
 use multiraft::{GroupStatus, ReplicaProgress};
 use wire::{Membership, MembershipChange, MembershipOp, MembershipStep};
 
-use super::handover;
+use super::handover::{self, furthest_voter};
 use crate::limits::META_VOTERS_MAX;
 use crate::origin::Internal;
 use crate::view::{Action, View};
@@ -102,7 +102,7 @@ fn next_step(status: &GroupStatus, goal: &Goal) -> Option<Step> {
     }
     // Who is to go need not be able to bring others up to date: its log may be damaged.
     if !goal.members.contains(&status.replica)
-        && let Some(successor) = successor(status, |replica| voters.contains(replica) && goal.members.contains(replica))
+        && let Some(successor) = furthest_voter(status, |replica| goal.members.contains(replica))
     {
         return Some(Step::GiveWayTo(successor));
     }
@@ -123,17 +123,11 @@ fn next_step(status: &GroupStatus, goal: &Goal) -> Option<Step> {
         }
         return (!steps.is_empty()).then(|| change(steps));
     }
-    match successor(status, |replica| voters.contains(replica) && chosen.contains(replica)) {
+    match furthest_voter(status, |replica| chosen.contains(replica)) {
         Some(successor) => Some(Step::GiveWayTo(successor)),
         None if chosen.iter().any(|replica| voters.contains(replica)) => None,
         None => Some(change(promoted)),
     }
-}
-
-/// Of those that may lead and are heard of, the one with most of the log.
-fn successor(status: &GroupStatus, may_lead: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
-    let able = |p: &&ReplicaProgress| p.replica != status.replica && p.active && may_lead(&p.replica);
-    status.progress.iter().filter(able).max_by_key(|p| p.matched).map(|p| p.replica)
 }
 
 /// Whether a replica is heard of and has nearly all that is committed.
@@ -307,12 +301,17 @@ fn unsettled_partitions<'a>(view: &View<'a>) -> Vec<(GroupId, &'a PartitionRecor
     let led = view.groups.iter().filter(|(group, replica)| **group != GroupId::META && replica.active);
     let unsettled = led.filter_map(|(group, replica)| {
         let partition = view.metadata.partitions.get(group)?;
-        let Membership { voters, learners, voters_outgoing, .. } = &replica.membership;
-        let as_told = |r: &metadata::ReplicaRecord| r.voter && !r.retired && voters.contains(&r.replica);
-        let same = voters.len() == partition.replicas.len() && partition.replicas.iter().all(as_told);
-        (!(same && learners.is_empty() && voters_outgoing.is_empty())).then_some((*group, partition))
+        (!is_settled(&replica.membership, partition)).then_some((*group, partition))
     });
     unsettled.collect()
+}
+
+/// Whether the members of a group are those of the table, and all of them vote.
+pub(super) fn is_settled(membership: &Membership, partition: &PartitionRecord) -> bool {
+    let Membership { voters, learners, voters_outgoing, .. } = membership;
+    let as_told = |r: &metadata::ReplicaRecord| r.voter && !r.retired && voters.contains(&r.replica);
+    let same = voters.len() == partition.replicas.len() && partition.replicas.iter().all(as_told);
+    same && learners.is_empty() && voters_outgoing.is_empty()
 }
 
 fn change_members(view: &View<'_>, group: GroupId, goal: &Goal) -> Option<Action> {

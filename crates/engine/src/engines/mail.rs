@@ -20,7 +20,7 @@ pub struct Mail(Box<Letter>);
 
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "it travels in a box")]
-enum Letter {
+pub(crate) enum Letter {
     /// From the first. `changed`: in more than keys.
     Tables {
         metadata: Metadata,
@@ -48,7 +48,7 @@ enum Letter {
 
 /// How this process stands in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Standing {
+pub(crate) struct Standing {
     /// The tables were current once.
     current: bool,
     session: Option<SessionId>,
@@ -95,7 +95,7 @@ impl NodeCore {
         if self.is_first() { self.local.vms.is_current() } else { self.siblings.standing.current }
     }
 
-    fn mail(&mut self, to: EngineId, letter: Letter) {
+    pub(crate) fn mail(&mut self, to: EngineId, letter: Letter) {
         self.effects.push(Effect::Mail { to, mail: Mail(Box::new(letter)) });
     }
 
@@ -161,23 +161,10 @@ impl NodeCore {
 
     // ---- Requests ----
 
-    /// Has the first engine see to a pending request of another one.
-    pub(crate) fn ask_first(&mut self, key: u64, deadline: Mono, target: Target, request: Request) {
-        self.mail(EngineId::FIRST, Letter::Ask { id: key, deadline, target, request });
-    }
-
-    pub(crate) fn answer_engine(&mut self, engine: EngineId, id: u64, outcome: Result<Reply, RequestError>) {
-        self.mail(engine, Letter::Answer { id, outcome });
-    }
-
     /// The other engine that has to carry a request out.
     pub(crate) fn engine_elsewhere(&self, request: &Request) -> Option<EngineId> {
         let engine = self.config.engines.of_group(request.group()?);
         (self.is_first() && engine != EngineId::FIRST).then_some(engine)
-    }
-
-    pub(crate) fn delegate(&mut self, origin: Origin, engine: EngineId, request: &Request) {
-        self.ask_engines(origin, &[engine], request, None);
     }
 
     /// Answers for the whole node, with this engine's reply and those of the others.
@@ -189,7 +176,7 @@ impl NodeCore {
         }
     }
 
-    fn ask_engines(&mut self, origin: Origin, engines: &[EngineId], request: &Request, own: Option<Reply>) {
+    pub(crate) fn ask_engines(&mut self, origin: Origin, engines: &[EngineId], request: &Request, own: Option<Reply>) {
         let deadline = self.deadline_of(origin).unwrap_or(self.now.mono.plus(REQUEST_DEADLINE_MAX));
         self.siblings.next_id += 1;
         let id = self.siblings.next_id;
@@ -225,19 +212,11 @@ impl NodeCore {
         self.leaders.learn(group, term, leader);
     }
 
-    pub(crate) fn share_removal(&mut self, group: GroupId) {
-        self.mail(EngineId::FIRST, Letter::Removed(group));
-    }
-
     fn hear_of_removal(&mut self, group: GroupId) {
         if !self.replicas.metadata.partitions.contains_key(&group) {
             self.leaders.forget(group);
         } else if self.leaders.leader(group) == Some(self.me()) {
             self.leaders.unlearn(group, self.leaders.term(group));
         }
-    }
-
-    pub(crate) fn share_gossip(&mut self, gossip: Gossip) {
-        self.mail(EngineId::FIRST, Letter::Gossip(gossip));
     }
 }

@@ -6,33 +6,25 @@
 mod gathering;
 mod mail;
 
-use std::fmt;
-
 use base::GroupId;
 use wire::PeerMessage;
 
 pub use self::mail::Mail;
-pub(crate) use self::mail::Siblings;
+pub(crate) use self::mail::{Letter, Siblings};
 use crate::{Request, Target};
 
 /// 2^64 divided by the golden ratio. Multiplying by it spreads every arithmetic sequence evenly, such as the partitions that
 /// one node leads (Knuth, TAOCP 6.4).
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// One engine of a node, counted from 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// One engine of a node, counted from 0, and from 1 where it is displayed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}", _0 + 1)]
 pub struct EngineId(pub usize);
 
 impl EngineId {
     /// The engine of `__meta`.
     pub const FIRST: EngineId = EngineId(0);
-}
-
-impl fmt::Display for EngineId {
-    /// Counted from 1.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0 + 1)
-    }
 }
 
 /// How many engines a node has, and so which of them has what.

@@ -72,6 +72,7 @@ pub(crate) enum CoordinatorEvent {
     Request(Ticket, CoordinatorRequest),
     Applied(Token),
     Refused(Token),
+    /// A partition has the end of a transaction in its log, or is deleted.
     Ended(GroupId, InTransaction),
     Tick,
 }

@@ -1,21 +1,11 @@
 //! The tables of `__meta` as the core holds them: read everywhere, and changed in three ways alone, each by its name. None
 //! of the core's code writes a table by the way, beside the log.
 
-use std::ops::Deref;
-
 use metadata::{CommandEnvelope, CommandResult, Metadata};
 
 /// See the module. There is no `DerefMut`, which would let everybody write.
-#[derive(Default)]
+#[derive(Default, derive_more::Deref)]
 pub(crate) struct Tables(Metadata);
-
-impl Deref for Tables {
-    type Target = Metadata;
-
-    fn deref(&self) -> &Metadata {
-        &self.0
-    }
-}
 
 impl Tables {
     /// See [`Metadata::apply`].

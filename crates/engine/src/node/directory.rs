@@ -25,7 +25,6 @@ pub(crate) struct Peer {
     /// When its gossip counted last as an answer to leaders at rest.
     pub answered: Option<Mono>,
     pub incarnation: Incarnation,
-    pub connected: bool,
     /// What it said of its disk.
     pub space: Space,
     /// The process that said so: a new one begins anew.
@@ -181,7 +180,6 @@ impl Peers {
 
     pub fn set_connected(&mut self, node: NodeId, incarnation: Option<Incarnation>) {
         let peer = self.known.entry(node).or_default();
-        peer.connected = incarnation.is_some();
         if incarnation.is_some_and(|new| new != peer.incarnation) {
             peer.heard_since = None;
         }

@@ -7,6 +7,7 @@ use wire::{Channel, Gossip, LeaderClaim, Members, PeerMessage, RaftTiming};
 
 use crate::Effect;
 use crate::core::{NodeCore, Stage};
+use crate::engines::{EngineId, Letter};
 use crate::limits::{GOSSIP_INTERVAL, GOSSIP_LEADERS, GOSSIP_LEADERS_MAX};
 
 /// Gossip leaves up to so much before its time, rather than with the next tick of an idle node.
@@ -77,7 +78,7 @@ impl NodeCore {
             return self.tell_peers(leaders);
         }
         let gossip = self.gossip_with(leaders);
-        self.share_gossip(gossip);
+        self.mail(EngineId::FIRST, Letter::Gossip(gossip));
     }
 
     fn gossip_with(&mut self, leaders: Vec<LeaderClaim>) -> Gossip {

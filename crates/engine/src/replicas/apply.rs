@@ -8,7 +8,7 @@ use metadata::{CommandEnvelope, CommandResult};
 use multiraft::Role;
 use wire::{Entry, EntryKind, MembershipChange};
 
-use super::group::{Awaited, Machine, Waiter};
+use super::group::{Awaited, Machine, PendingProduce, Waiter};
 use super::{Answer, Applied, AppliedCommand, News, Replicas};
 use crate::errors::{EntryError, error};
 use crate::{Reply, RequestError};
@@ -64,7 +64,7 @@ impl Replicas {
                 Ok(None)
             }
             EntryKind::Command => {
-                let mut envelope = CommandEnvelope::read(&entry.data, self.settings.versions)?;
+                let mut envelope = CommandEnvelope::read(&entry.data, self.config.me.versions)?;
                 if planted(Plant::LocalClockInApply) {
                     envelope.wall = now.wall;
                 }
@@ -103,7 +103,7 @@ impl Replicas {
         }
         let begins_term = entry.kind == EntryKind::Noop && replica.role == Role::Leader && replica.term == entry.term;
         if group == GroupId::META {
-            self.checkpoints.count(entry.data.len(), self.settings.checkpoint_keep_entries);
+            self.checkpoints.count(entry.data.len(), self.config.checkpoint_keep_entries);
         }
         self.tell(News::Applied(Applied { group, entry, command, answers, begins_term }));
     }
@@ -120,12 +120,12 @@ fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandRes
             Some(result) if kept => (origin, Ok(Reply::Command { index, result: result.clone() })),
             _ => (origin, lost("command was")),
         },
-        Awaited::Produced { origin, base_offset } if kept => {
+        Awaited::Produced(PendingProduce { origin, base_offset }) if kept => {
             (origin, Ok(Reply::Produced { base_offset, log_start_offset }))
         }
         Awaited::Deleted(origin) if kept => (origin, Ok(Reply::RecordsDeleted { log_start_offset })),
         Awaited::Deleted(origin) => (origin, lost("deletion was")),
-        Awaited::Produced { origin, .. } => (origin, lost("records were")),
+        Awaited::Produced(produce) => (produce.origin, lost("records were")),
     }
 }
 

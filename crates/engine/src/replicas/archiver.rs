@@ -130,7 +130,7 @@ impl Replicas {
             return;
         }
         self.journal.use_format(SEGMENT_FORMAT);
-        let long = self.journal.log_bytes() >= ARCHIVE_AFTER_SEGMENTS * self.settings.segment_bytes
+        let long = self.journal.log_bytes() >= ARCHIVE_AFTER_SEGMENTS * self.config.segment_bytes
             || self.journal.is_renewing();
         let is_wanted = long || !self.archiver.wanted.is_empty() || !self.erasure.partitions.is_empty();
         if is_wanted && self.journal.format() < SEGMENT_FORMAT {
@@ -141,9 +141,7 @@ impl Replicas {
         if waits || self.archiver.job.is_some() {
             return;
         }
-        if let Some(group) = self.next_deleted() {
-            self.archive_partition(group, true);
-        } else if let Some(group) = self.next_swept() {
+        if let Some(group) = self.next_deleted().or_else(|| self.next_swept()) {
             self.archive_partition(group, true);
         } else if let Some(group) = self.archiver.wanted.pop_first() {
             self.archive_partition(group, self.archive.has_replaced(group));
@@ -165,7 +163,7 @@ impl Replicas {
             let Machine::Partition(partition) = &entry.machine else { continue };
             let start = partition.log_start_offset();
             let whole = self.archive.segments(group).first().is_some_and(|segment| is_deleted(segment, start));
-            if whole || entry.spans.bytes_below(start) >= DELETED_BYTES_MIN.min(self.settings.segment_bytes / 16) {
+            if whole || entry.spans.bytes_below(start) >= DELETED_BYTES_MIN.min(self.config.segment_bytes / 16) {
                 return Some(group);
             }
         }
@@ -252,11 +250,6 @@ impl Replicas {
         }
     }
 
-    /// Bytes that the archive takes.
-    pub fn archive_bytes(&self) -> u64 {
-        self.archive.bytes()
-    }
-
     /// Takes the next thing that the archive has to say, if there is one.
     pub fn next_from_archive(&mut self, now: Mono) -> bool {
         let Some(output) = self.archive.poll() else { return false };
@@ -292,8 +285,7 @@ impl Replicas {
             // No replica could begin there: what comes before it goes when the next segment does.
             (job.keep_from, job.deletes) = (0, false);
             let done = job.only_deletes;
-            let warning = format!("deleted records of group {group} keep their space for now: {reason}");
-            self.tell(News::Effect(Effect::Warning(warning)));
+            self.warn(format!("deleted records of group {group} keep their space for now: {reason}"));
             self.reads.end(token);
             if done {
                 self.archiver.job = None;
@@ -407,7 +399,7 @@ impl Replicas {
             entries.pop();
         }
         let bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
-        let segment_bytes = job.segment_bytes.min(self.settings.segment_bytes >> self.archiver.without_room);
+        let segment_bytes = job.segment_bytes.min(self.config.segment_bytes >> self.archiver.without_room);
         let one = job.only_deletes && self.archiver.without_room > 0;
         let full = one || self.archive.written() + bytes as u64 >= segment_bytes;
         self.archive.add(&entries, full || job.archived.meta.index == job.target);
@@ -475,7 +467,7 @@ impl Replicas {
         let ranges = segments.iter().map(range).collect();
         let Some(entry) = self.groups.get_mut(&group) else { return };
         entry.spans.forget_below(archived.partition.next_offset());
-        let begins = entry.partition().map_or(0, |partition| partition.log_start_offset());
+        let begins = entry.start_offset();
         entry.lost.retain(|_, lost| lost.next > begins);
         entry.archived = Some(Box::new(archived));
         entry.archived(ranges);
@@ -537,9 +529,7 @@ impl Replicas {
         self.archive.adopt_draft(group, meta.index);
         self.archive.remove_replaced(group);
         if let Some(entry) = self.groups.get_mut(&group) {
-            entry.applied = meta.index;
-            entry.applied_term = meta.term;
-            entry.membership = meta.membership;
+            entry.set_applied(&meta);
             entry.spans.clear();
         }
         self.begin_with(group, archived);

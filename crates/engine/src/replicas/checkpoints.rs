@@ -92,8 +92,8 @@ impl Replicas {
         let freeing = self.keep_from_to_free_space(peers, now);
         let due = freeing.is_some()
             || *bytes >= enough
-            || *entries >= self.settings.checkpoint_entries && *bytes >= size / 64
-            || self.budget.is_due(self.settings.checkpoint_bytes_max, now);
+            || *entries >= self.config.checkpoint_entries && *bytes >= size / 64
+            || self.budget.is_due(self.config.checkpoint_bytes_max, now);
         let busy = encoding.is_some() || writing.is_some() || self.installs(GroupId::META) || self.disk_full;
         if !due || busy {
             return;
@@ -103,7 +103,7 @@ impl Replicas {
         // begin anew each time, and never have a whole one.
         let held = *bytes < enough * OVERDUE && self.checkpoint_is_needed(missing, now);
         mark_if(Mark::CheckpointHeldBack, || held);
-        if held && !self.budget.is_due(self.settings.checkpoint_bytes_max, now) {
+        if held && !self.budget.is_due(self.config.checkpoint_bytes_max, now) {
             return;
         }
         let Some(group) = self.groups.get(&GroupId::META).filter(|g| g.running()) else { return };
@@ -136,7 +136,7 @@ impl Replicas {
         let applied = self.metadata.applied;
         let (usual, next) = (self.checkpoints.keep_from(applied), applied + 1);
         let keep_from = self.lowest_missing(peers, now).map_or(next, |missing| missing.clamp(usual, next));
-        (keep_from >= needed && is_worth && self.checkpoints.size <= self.settings.checkpoint_bytes_max)
+        (keep_from >= needed && is_worth && self.checkpoints.size <= self.config.checkpoint_bytes_max)
             .then_some(keep_from)
     }
 
@@ -171,7 +171,7 @@ impl Replicas {
             return; // One from a leader is being installed meanwhile.
         };
         let Some(group) = self.groups.get(&GroupId::META) else { return };
-        let (size, max) = (state.len() as u64, self.settings.checkpoint_bytes_max);
+        let (size, max) = (state.len() as u64, self.config.checkpoint_bytes_max);
         self.checkpoints.size = size;
         self.budget.encoded(size);
         if std::mem::take(&mut self.checkpoints.only_measured) {
@@ -180,10 +180,10 @@ impl Replicas {
         if size > max {
             // What makes it grow is refused long before. If it came about all the same, ending every node would not help:
             // without a checkpoint the log is kept, and what is deleted makes the state smaller.
-            return self.tell(News::Effect(Effect::Warning(format!(
+            return self.warn(format!(
                 "the cluster's state has {size} bytes, but a checkpoint holds at most {max}: no checkpoint is \
                  written, and the log keeps growing. Delete topics, VMs or keys"
-            ))));
+            ));
         }
         let checkpoint = Checkpoint {
             group: GroupId::META,
@@ -231,18 +231,14 @@ impl Replicas {
         }
         let Some((meta, bytes)) = self.checkpoints.installing.take_if(|(meta, _)| meta.index == index) else { return };
         let group = GroupId::META;
-        match state {
-            Ok(metadata) => {
-                if !self.replace_metadata(*metadata) {
-                    return;
-                }
-            }
+        let metadata = match state {
+            Ok(metadata) => metadata,
             Err(error) => {
-                return self.fatal(format!(
-                    "the checkpoint of __meta from another node cannot be read: \
-                 {error}"
-                ));
+                return self.fatal(format!("the checkpoint of __meta from another node cannot be read: {error}"));
             }
+        };
+        if !self.replace_metadata(*metadata) {
+            return;
         }
         mark(Mark::CheckpointInstalled);
         // The deletions that this replica has missed are not known. One that joins has nothing to erase.
@@ -252,9 +248,7 @@ impl Replicas {
         self.checkpoints.entries = 0;
         self.checkpoints.bytes = 0;
         if let Some(entry) = self.groups.get_mut(&group) {
-            entry.applied = meta.index;
-            entry.applied_term = meta.term;
-            entry.membership = meta.membership;
+            entry.set_applied(&meta);
         }
         self.fail_replaced(group);
         self.raft.snapshot_installed(group, meta.index);
@@ -272,7 +266,7 @@ impl Replicas {
     fn load_next(&mut self, group: GroupId, loaded: Vec<u8>) {
         let offset = loaded.len() as u64;
         let token = self.reads.begin(ReadFor::Load { group, loaded });
-        self.journal.read_checkpoint(token, group, offset, self.settings.checkpoint_part_bytes);
+        self.journal.read_checkpoint(token, group, offset, self.config.checkpoint_part_bytes);
     }
 
     pub(super) fn load_part(&mut self, group: GroupId, mut loaded: Vec<u8>, part: &CheckpointPart, now: Now) {

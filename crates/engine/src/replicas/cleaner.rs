@@ -127,7 +127,7 @@ impl Replicas {
 
     /// Where the compacted segments of a partition end, so that retention can delete them one by one.
     pub(super) fn cuts_of(&self, group: GroupId) -> Cuts {
-        let (retention, most) = (Retention::of(&self.config_of(group)), self.settings.segment_bytes);
+        let (retention, most) = (Retention::of(&self.config_of(group)), self.config.segment_bytes);
         let bytes = retention.segment_bytes.filter(|_| retention.bytes.is_some()).unwrap_or(most);
         Cuts { bytes: bytes.clamp(most / 64, most), time: retention.ms.map(|ms| ms / 8) }
     }
@@ -178,7 +178,7 @@ impl Replicas {
         let dirty: Vec<Span> =
             spans.filter(|it| it.next_offset > start && it.base_offset.max(start) < stable).collect();
         let clean_bytes = compacted.saturating_sub(copied.map_or(0, |span| span.bytes));
-        compacted::is_due(rules, &dirty, clean_bytes, self.settings.segment_bytes, wall)
+        compacted::is_due(rules, &dirty, clean_bytes, self.config.segment_bytes, wall)
     }
 
     /// Waits for the archiver. `through` is 0 if the round is only for tombstones and markers that have expired.
@@ -227,7 +227,7 @@ impl Replicas {
             dirty_from,
             limit: if dirty { stable.min(last.next_offset) } else { dirty_from },
             timestamp_max: compacted::timestamp_max(&rules, wall),
-            keys_max: self.settings.compaction_keys_max,
+            keys_max: self.config.compaction_keys_max,
             transactions: partition.transaction_index(),
         })));
         let (through, state) = (last.last, Bytes::new());
@@ -252,7 +252,7 @@ impl Replicas {
         self.cleaner.read_at = Some(now.mono);
         let token = self.reads.begin(ReadFor::Cleaner(group));
         round.token = Some(token);
-        let bytes_max = COMPACTION_PIECE_BYTES.min(self.settings.segment_bytes / 16) as usize;
+        let bytes_max = COMPACTION_PIECE_BYTES.min(self.config.segment_bytes / 16) as usize;
         let seek = Some(Seek::Offset(round.next));
         self.archive.read(token, archive::Range { group, low: 0, high: round.through, seek, bytes_max });
     }
@@ -340,10 +340,10 @@ impl Replicas {
             return self.fatal(format!("the archive of group {group} cannot be read: {reason}"));
         }
         if cleaning.has_passed_over() {
-            self.tell(News::Effect(Effect::Warning(format!(
+            self.warn(format!(
                 "group {group} has a record batch that compaction cannot rewrite, because it is malformed or too large \
                  when uncompressed: it is kept whole, and so are all later tombstones"
-            ))));
+            ));
         }
         mark(Mark::PartitionCompacted);
         self.erasure.wanted = true;
@@ -373,7 +373,7 @@ impl Replicas {
             delays.skips = (1 << delays.failures) - 1;
             delays.failures = (delays.failures + 1).min(DOUBLINGS_MAX);
         }
-        self.tell(News::Effect(Effect::Warning(format!("group {group} is not compacted for now: {reason}"))));
+        self.warn(format!("group {group} is not compacted for now: {reason}"));
         self.stop_cleaning(group);
     }
 

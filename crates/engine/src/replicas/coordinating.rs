@@ -10,8 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, Now, hash64};
 use coordinator::{
-    GroupError, GroupsCommand, GroupsReply, InTransaction, Ticket, TransactionError, TransactionsCommand,
-    TransactionsReply,
+    GroupError, GroupsCommand, GroupsReply, Ticket, TransactionError, TransactionsCommand, TransactionsReply,
 };
 use stream::PartitionCommand;
 
@@ -114,17 +113,6 @@ impl Replicas {
         }
     }
 
-    /// A partition has the end of a transaction in its log, or is deleted.
-    pub fn transaction_ended(
-        &mut self,
-        coordinator: GroupId,
-        partition: GroupId,
-        transaction: InTransaction,
-        now: Now,
-    ) {
-        self.coordinate(coordinator, now, CoordinatorEvent::Ended(partition, transaction));
-    }
-
     /// Ticks the coordinators that have a timer due, such as a session, join or transaction timeout.
     pub fn drive_coordinators(&mut self, now: Now) {
         let due = |group: &GroupId| {
@@ -137,7 +125,7 @@ impl Replicas {
     }
 
     /// Passes an event to the coordinator, and carries out the resulting actions.
-    fn coordinate(&mut self, group: GroupId, now: Now, event: CoordinatorEvent) {
+    pub fn coordinate(&mut self, group: GroupId, now: Now, event: CoordinatorEvent) {
         let Some(mut coordinating) = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };

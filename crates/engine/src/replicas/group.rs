@@ -47,10 +47,7 @@ pub(crate) struct Waiter {
 pub(crate) enum Awaited {
     Command(Origin),
     /// The last batch of a produce request; its first offset is the answer.
-    Produced {
-        origin: Origin,
-        base_offset: i64,
-    },
+    Produced(PendingProduce),
     /// The deletion of records.
     Deleted(Origin),
 }
@@ -58,7 +55,8 @@ pub(crate) enum Awaited {
 impl Awaited {
     pub fn origin(&self) -> Origin {
         match self {
-            Awaited::Command(origin) | Awaited::Deleted(origin) | Awaited::Produced { origin, .. } => *origin,
+            Awaited::Command(origin) | Awaited::Deleted(origin) => *origin,
+            Awaited::Produced(produce) => produce.origin,
         }
     }
 }
@@ -164,6 +162,13 @@ impl Group {
     /// The last entry that has left the log.
     pub fn archived_through(&self) -> u64 {
         self.archived.as_ref().map_or(0, |archived| archived.meta.index)
+    }
+
+    /// The replica's state is now that of a checkpoint.
+    pub fn set_applied(&mut self, checkpoint: &SnapshotMeta) {
+        self.applied = checkpoint.index;
+        self.applied_term = checkpoint.term;
+        self.membership = checkpoint.membership.clone();
     }
 
     pub fn partition(&mut self) -> Option<&mut Partition> {

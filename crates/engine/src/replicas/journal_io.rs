@@ -120,11 +120,6 @@ impl Replicas {
         true
     }
 
-    /// How many reads of the journal are under way.
-    pub fn reads_under_way(&self) -> usize {
-        self.reads.under_way()
-    }
-
     /// All rounds up to `round` are durable: tells Raft, and answers the produce requests with acks=1.
     fn persisted(&mut self, round: u64, now: Now) {
         assert!(round < self.next_round, "round {round} is durable, so it must have been appended");

@@ -69,9 +69,7 @@ impl Replicas {
     pub(super) fn on_first_checkpoint_durable(&mut self, group: GroupId, now: Now) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
         let GroupStage::Birth(checkpoint) = std::mem::replace(&mut entry.stage, GroupStage::Running) else { return };
-        entry.applied = checkpoint.meta.index;
-        entry.applied_term = checkpoint.meta.term;
-        entry.membership = checkpoint.meta.membership.clone();
+        entry.set_applied(&checkpoint.meta);
         let hard_state = checkpoint.hard_state.unwrap_or_default();
         entry.stats.begins_in(hard_state.term);
         let preferred = checkpoint.meta.membership.voters.first() == Some(&checkpoint.replica);
@@ -112,7 +110,7 @@ impl Replicas {
 
     /// Takes a whole new state of the cluster; whether this node can live with it.
     pub(super) fn replace_metadata(&mut self, metadata: Metadata) -> bool {
-        let cluster = self.settings.cluster;
+        let cluster = self.config.cluster;
         if metadata.cluster != cluster {
             self.fatal(format!(
                 "the journal belongs to cluster {}, but the data directory's cluster record names cluster {cluster}: the \
@@ -133,7 +131,7 @@ impl Replicas {
 
     /// Why this node cannot go on in a cluster at that version; `None`: it can.
     pub fn outdated(&self, active: base::ClusterVersion) -> Option<String> {
-        let versions = self.settings.versions;
+        let versions = self.config.me.versions;
         (!versions.contains(active)).then(|| {
             format!(
                 "the cluster is at cluster version {active}, and this node supports {versions}: upgrade muster on \
@@ -152,7 +150,7 @@ impl Replicas {
             .metadata
             .partitions
             .values()
-            .filter(|p| self.settings.engines.of_group(p.group) == self.settings.engine)
+            .filter(|p| self.config.engines.of_group(p.group) == self.config.engine)
             .filter_map(|p| p.replicas.iter().find(|r| r.node == me).map(|r| (p.group, r.replica)))
             .filter(|(group, replica)| self.groups.get(group).is_none_or(|g| g.replica != *replica))
             .collect();
@@ -230,9 +228,7 @@ impl Replicas {
         };
         let mut entry = Group::new(recovered.replica, machine, stage);
         entry.spans = self.spans_of(group);
-        entry.applied = recovered.checkpoint.index;
-        entry.applied_term = recovered.checkpoint.term;
-        entry.membership = recovered.checkpoint.membership.clone();
+        entry.set_applied(&recovered.checkpoint);
         self.groups.insert(group, entry);
         if recovered.checkpoint_bytes > 0 {
             return self.load_checkpoint(group, recovered.checkpoint_bytes);

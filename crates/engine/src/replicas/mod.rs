@@ -28,12 +28,11 @@ mod stats;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use archive::Archive;
-use base::{ClusterId, GroupId, Millis, NodeId, Now, ReplicaId, VersionRange};
-use bytes::Bytes;
+use base::{GroupId, Millis, NodeId, Now, ReplicaId};
 use coordinator::Marker;
 use journal::{DiskDone, DiskError, Journal, JournalConfig, OpId, RecoveredGroup};
 use metadata::{CommandResult, NodeRecord};
-use multiraft::{MultiRaft, MultiRaftConfig, Outgoing, RoleChange};
+use multiraft::{MultiRaft, MultiRaftConfig, Outgoing, ReadState, RoleChange};
 use wire::{Entry, PeerMessage, RaftMessage};
 
 pub(crate) use self::archived::{Archived, checkpoint_from, partition_from};
@@ -52,11 +51,11 @@ use self::raft_io::Step;
 use self::retention::RetentionClock;
 pub(crate) use self::stats::Stats;
 use crate::limits::CACHED_SEGMENTS_MAX;
-pub(crate) use crate::machines::coordinators::CoordinatorRequest;
+pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
 use crate::machines::{StateBudget, Tables};
 use crate::node::clocks::Clocks;
 use crate::origin::Origin;
-use crate::{CoreConfig, Effect, EngineId, Engines, Reply, RequestError};
+use crate::{CoreConfig, Effect, Reply, RequestError};
 
 /// Somebody who waited, and what he is told.
 pub(crate) type Answer = (Origin, Result<Reply, RequestError>);
@@ -75,10 +74,7 @@ pub(crate) enum News {
     Members,
     Applied(Applied),
     /// Raft answered a round of reads, or dropped it.
-    ReadPoint {
-        context: Bytes,
-        index: Option<u64>,
-    },
+    ReadPoint(ReadState),
     /// The journal was read; this is what it holds of `__meta`.
     Recovered(Option<RecoveredGroup>),
     /// The whole state of `__meta` is another; these were the members before.
@@ -137,26 +133,11 @@ pub(crate) struct AppliedCommand {
     pub members_before: imbl::OrdMap<NodeId, NodeRecord>,
 }
 
-/// What the replicas need to know of the node's configuration.
-#[derive(Clone, Debug)]
-struct Settings {
-    cluster: ClusterId,
-    engines: Engines,
-    engine: EngineId,
-    versions: VersionRange,
-    segment_bytes: u64,
-    checkpoint_entries: u64,
-    checkpoint_keep_entries: u64,
-    checkpoint_part_bytes: usize,
-    checkpoint_bytes_max: u64,
-    compaction_keys_max: usize,
-}
-
 /// See the module.
 pub(crate) struct Replicas {
-    settings: Settings,
+    config: CoreConfig,
     pub journal: Journal,
-    archive: Archive,
+    pub archive: Archive,
     archiver: Archiver,
     cleaner: Cleaner,
     erasure: Erasure,
@@ -176,7 +157,7 @@ pub(crate) struct Replicas {
     removing: BTreeSet<GroupId>,
     /// Requests for votes to replicas that do not run yet.
     early_votes: BTreeMap<GroupId, RaftMessage>,
-    reads: Reads,
+    pub reads: Reads,
     checkpoints: Checkpoints,
     pulls: Pulls,
     pub clocks: Clocks,
@@ -202,18 +183,6 @@ impl Replicas {
             heartbeat_ticks: ticks(config.heartbeat_interval),
             election_ticks: ticks(config.election_timeout),
         });
-        let settings = Settings {
-            cluster: config.cluster,
-            engines: config.engines,
-            engine: config.engine,
-            versions: config.me.versions,
-            segment_bytes: config.segment_bytes,
-            checkpoint_entries: config.checkpoint_entries,
-            checkpoint_keep_entries: config.checkpoint_keep_entries,
-            checkpoint_part_bytes: config.checkpoint_part_bytes,
-            checkpoint_bytes_max: config.checkpoint_bytes_max,
-            compaction_keys_max: config.compaction_keys_max,
-        };
         Replicas {
             journal: Journal::new(JournalConfig { segment_bytes: config.segment_bytes }),
             archive: Archive::default(),
@@ -243,7 +212,7 @@ impl Replicas {
             unpublished: BTreeSet::new(),
             steps: VecDeque::new(),
             news: Vec::new(),
-            settings,
+            config: config.clone(),
         }
     }
 
@@ -260,7 +229,7 @@ impl Replicas {
     pub fn take_delayed(&mut self, now: Now) -> Vec<Answer> {
         let log = LogState {
             bytes: self.journal.log_bytes(),
-            segment_bytes: self.settings.segment_bytes,
+            segment_bytes: self.config.segment_bytes,
             groups: self.groups.len(),
             archiving: self.archiver.is_busy(),
         };
@@ -294,7 +263,7 @@ impl Replicas {
 
     /// What the readers of partitions have to learn.
     pub fn take_updates(&mut self) -> Vec<(GroupId, stream::Update)> {
-        while let Some(group) = self.cache.next_evicted(CACHED_SEGMENTS_MAX * self.settings.segment_bytes) {
+        while let Some(group) = self.cache.next_evicted(CACHED_SEGMENTS_MAX * self.config.segment_bytes) {
             let Some(entry) = self.groups.get_mut(&group) else { continue };
             entry.evict(entry.applied);
             self.raft.evict(group, entry.applied);
@@ -306,6 +275,10 @@ impl Replicas {
 
     fn tell(&mut self, news: News) {
         self.news.push(news);
+    }
+
+    fn warn(&mut self, warning: String) {
+        self.tell(News::Effect(Effect::Warning(warning)));
     }
 
     fn fatal(&mut self, reason: String) {

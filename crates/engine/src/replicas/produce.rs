@@ -6,7 +6,7 @@ use base::{ErrorCode, GroupId, Now, Wall};
 use coordinator::Marker;
 use journal::ReadError;
 use multiraft::{Proposal, ProposeError, Proposed, Role};
-use stream::{ActiveProducer, StageError};
+use stream::{ActiveProducer, Partition, StageError};
 use wire::{Entry, EntryKind};
 
 use super::Replicas;
@@ -37,9 +37,7 @@ impl Replicas {
     /// partition.
     pub fn produce(&mut self, origin: Origin, produce: &Produce, now: Now) -> Result<(), NotTaken> {
         let group = produce.group;
-        let Some(replica) = self.groups.get_mut(&group) else {
-            return Err(NotTaken::Refused(ProposeError::UnknownGroup));
-        };
+        let replica = self.groups.get_mut(&group).ok_or(NotTaken::Refused(ProposeError::UnknownGroup))?;
         let bytes: usize = produce.batches.iter().map(bytes::Bytes::len).sum();
         if bytes > PARTITION_INFLIGHT_BYTES_MAX {
             // Raft would refuse some of its batches after it took others.
@@ -90,7 +88,7 @@ impl Replicas {
             let proposal = Proposal { group, term, kind: EntryKind::Batch, data: batch.data.clone() };
             let proposed = self.propose(proposal, now);
             if (proposed.is_ok() || planted(Plant::SpeculateThoughRefused))
-                && let Some(partition) = self.groups.get_mut(&group).and_then(Group::partition)
+                && let Some(partition) = self.partition(group)
             {
                 partition.staged(batch);
             }
@@ -109,16 +107,9 @@ impl Replicas {
         Some(self.groups.get_mut(&group).filter(|replica| replica.running())?.partition()?.active_producers())
     }
 
-    /// See [`stream::Partition::highest_producer`].
-    pub fn highest_producer(&mut self, group: GroupId, epoch: i16) -> Option<i64> {
-        self.groups.get_mut(&group)?.partition()?.highest_producer(epoch)
-    }
-
-    /// The coordinator of a producer's transaction says that the partition belongs to it.
-    pub fn verified(&mut self, group: GroupId, producer_id: i64, epoch: i16, number: u64) {
-        if let Some(partition) = self.groups.get_mut(&group).and_then(Group::partition) {
-            partition.verified(producer_id, epoch, number);
-        }
+    /// The state of this node's replica of a partition.
+    pub fn partition(&mut self, group: GroupId) -> Option<&mut Partition> {
+        self.groups.get_mut(&group)?.partition()
     }
 
     /// Writes the end of a transaction to a partition that this node leads.
@@ -133,9 +124,7 @@ impl Replicas {
         now: Now,
     ) -> Result<(), RequestError> {
         let not_leader = || error(ErrorCode::NotLeader, "another node leads the partition");
-        let Some(replica) = self.groups.get_mut(&group).filter(|replica| replica.active) else {
-            return Err(not_leader());
-        };
+        let replica = self.groups.get_mut(&group).filter(|replica| replica.active).ok_or_else(not_leader)?;
         let term = replica.term;
         let Some(partition) = replica.partition() else { return Err(not_leader()) };
         let staged = match partition.stage_marker(marker, now.wall) {
@@ -154,7 +143,7 @@ impl Replicas {
             ProposeError::Busy => error(ErrorCode::Busy, format!("group {group} has too many unfinished writes")),
             _ => not_leader(),
         })?;
-        if let Some(partition) = self.groups.get_mut(&group).and_then(Group::partition) {
+        if let Some(partition) = self.partition(group) {
             partition.staged(&staged);
         }
         self.await_produced(PendingProduce { origin, base_offset: staged.base_offset }, group, Acks::All, proposed);
@@ -171,7 +160,7 @@ impl Replicas {
 
     /// Makes later batches of the same idempotent producers wait until these are sent again.
     pub fn expect_retry(&mut self, produce: &Produce, wall: Wall) {
-        if let Some(partition) = self.groups.get_mut(&produce.group).and_then(Group::partition) {
+        if let Some(partition) = self.partition(produce.group) {
             partition.expect_retry(&produce.batches, wall);
         }
     }
@@ -185,8 +174,7 @@ impl Replicas {
                 replica.unsynced.insert(last.index, produce);
             }
             Acks::All if !planted(Plant::AnsweredBeforeCommit) => {
-                let what = Awaited::Produced { origin: produce.origin, base_offset: produce.base_offset };
-                replica.waiters.insert(last.index, Waiter { term: last.term, what });
+                replica.waiters.insert(last.index, Waiter { term: last.term, what: Awaited::Produced(produce) });
             }
             Acks::None | Acks::Leader | Acks::All => self.answer_produced(produce),
         }

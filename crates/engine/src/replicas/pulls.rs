@@ -16,7 +16,6 @@ use self::records::Records;
 use super::archived::{Origin, checkpoint_from, compacted_in};
 use super::journal_io::ReadFor;
 use super::{News, Replicas};
-use crate::Effect;
 use crate::node::directory::replica_on;
 
 /// A part that does not come is asked for again after this long, ...
@@ -133,7 +132,7 @@ impl Replicas {
         if pull.from != from || pull.meta.index != chunk.index {
             return;
         }
-        if chunk.total == 0 || chunk.total > self.settings.checkpoint_bytes_max {
+        if chunk.total == 0 || chunk.total > self.config.checkpoint_bytes_max {
             return self.give_up_pull(group);
         }
         if chunk.offset != pull.data.len() as u64 || chunk.data.is_empty() || pull.records.is_some() {
@@ -181,10 +180,10 @@ impl Replicas {
     /// for again at one of the next ticks.
     fn pull_anew(&mut self, group: GroupId, pull: Pull) {
         let (index, from) = (pull.meta.index, pull.from);
-        self.tell(News::Effect(Effect::Warning(format!(
+        self.warn(format!(
             "the checkpoint of group {group} at index {index} from node {from} has a wrong checksum: it was damaged on \
              the way and is fetched again"
-        ))));
+        ));
         // Always damaged, it is left alone for a while: the leader offers one again.
         if pull.damaged + 1 < DAMAGED_MAX {
             let anew = Pull { data: Vec::new(), crc: 0, damaged: pull.damaged + 1, ..pull };
@@ -245,7 +244,7 @@ impl Replicas {
         let serve = ReadFor::Serve { to: from, group: pull.group, index: pull.index };
         let Some(token) = self.reads.begin_for_others(serve) else { return };
         self.checkpoints.served(now);
-        self.journal.read_checkpoint(token, pull.group, pull.offset, self.settings.checkpoint_part_bytes);
+        self.journal.read_checkpoint(token, pull.group, pull.offset, self.config.checkpoint_part_bytes);
     }
 
     /// What a partition's log stands on is in memory.
@@ -255,7 +254,7 @@ impl Replicas {
         let part = archived.and_then(|archived| {
             let Origin { meta, state, .. } = &archived.origin;
             let rest = state.get(usize::try_from(offset).ok()?..).filter(|rest| !rest.is_empty())?;
-            let data = state.slice_ref(&rest[..rest.len().min(self.settings.checkpoint_part_bytes)]);
+            let data = state.slice_ref(&rest[..rest.len().min(self.config.checkpoint_part_bytes)]);
             let (total, crc) = (state.len() as u64, crc32c::crc32c(state));
             Some(CheckpointPart { meta: meta.clone(), offset, total, crc, data })
         });

@@ -58,7 +58,7 @@ impl Replicas {
         }
         let bytes: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
         let room = self.journal.room().saturating_sub(self.taken + bytes as u64);
-        if group != GroupId::META && room < self.settings.segment_bytes / 2 {
+        if group != GroupId::META && room < self.config.segment_bytes / 2 {
             mark(Mark::RecordsIgnoredDiskFull);
             return true;
         }
@@ -114,8 +114,7 @@ impl Replicas {
         self.steps.extend(out.committed.into_iter().map(Step::Committed));
         self.steps.extend(out.installs.into_iter().map(Step::Install));
         self.steps.extend(out.reads.into_iter().map(Step::ReadLog));
-        let points = out.read_states.into_iter();
-        self.steps.extend(points.map(|it| Step::Tell(News::ReadPoint { context: it.context, index: it.index })));
+        self.steps.extend(out.read_states.into_iter().map(|read| Step::Tell(News::ReadPoint(read))));
         true
     }
 

@@ -15,7 +15,7 @@ use super::Replicas;
 use super::group::{Awaited, Group, Machine, Waiter};
 use super::spans::{Span, Spans};
 use crate::RequestError;
-use crate::errors::error;
+use crate::errors::{error, too_many_writes};
 use crate::limits::PRODUCER_IDLE_MAX;
 use crate::origin::Origin;
 
@@ -59,8 +59,8 @@ impl Replicas {
         let mut due = Vec::new();
         let mut undated = Vec::new();
         for (group, entry) in led {
-            let Some(retention) = retention_of(&self.metadata, *group) else { continue };
-            let retention = self.retention.due(*group, retention, now.mono);
+            let Some(config) = self.metadata.partition_config(*group) else { continue };
+            let retention = self.retention.due(*group, Retention::of(&config), now.mono);
             let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
             let start = first_kept(entry, &retention, now.wall, self.archive.segments(*group));
             due.extend(start.map(|start| (*group, start)));
@@ -91,14 +91,14 @@ impl Replicas {
     /// In such pieces records are deleted from the log of a partition.
     pub(super) fn spans_of(&self, group: GroupId) -> Spans {
         let mut spans = Spans::default();
-        spans.limit(self.settings.segment_bytes / 64, span_time(&self.metadata, group));
+        spans.limit(self.config.segment_bytes / 64, span_time(&self.metadata, group));
         spans
     }
 
     /// The settings of topics may have changed since the partitions were opened.
     fn limit_spans(&mut self) {
         for (group, entry) in &mut self.groups {
-            entry.spans.limit(self.settings.segment_bytes / 64, span_time(&self.metadata, *group));
+            entry.spans.limit(self.config.segment_bytes / 64, span_time(&self.metadata, *group));
         }
     }
 
@@ -122,18 +122,14 @@ impl Replicas {
             return Err(error(ErrorCode::OffsetOutOfRange, message));
         }
         let term = entry.term;
-        match self.propose_start(group, start, now) {
-            Ok(index) => {
-                if let Some(entry) = self.groups.get_mut(&group) {
-                    entry.waiters.insert(index, Waiter { term, what: Awaited::Deleted(origin) });
-                }
-                Ok(())
-            }
-            Err(ProposeError::Busy) => {
-                Err(error(ErrorCode::Busy, format!("group {group} has too many unfinished writes: try again later")))
-            }
-            Err(_) => Err(not_leader()),
+        let index = self.propose_start(group, start, now).map_err(|refused| match refused {
+            ProposeError::Busy => too_many_writes(group),
+            _ => not_leader(),
+        })?;
+        if let Some(entry) = self.groups.get_mut(&group) {
+            entry.waiters.insert(index, Waiter { term, what: Awaited::Deleted(origin) });
         }
+        Ok(())
     }
 
     fn propose_start(&mut self, group: GroupId, start: i64, now: Now) -> Result<u64, ProposeError> {
@@ -165,10 +161,6 @@ fn silent_below(entry: &mut Group, now: Mono) -> Option<i64> {
         return None;
     }
     partition.has_idle_producers(offset).then_some(offset)
-}
-
-fn retention_of(metadata: &Metadata, group: GroupId) -> Option<Retention> {
-    Some(Retention::of(&metadata.partition_config(group)?))
 }
 
 /// How much time a piece may cover, in milliseconds: its youngest record keeps all others.

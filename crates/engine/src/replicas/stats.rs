@@ -11,8 +11,9 @@ use super::Replicas;
 use crate::consensus_stats::{Arrivals, ConsensusStats, Elections, Queues};
 
 /// Of the whole node.
+#[derive(Default)]
 pub(crate) struct Stats {
-    started: Mono,
+    pub started: Mono,
     elections: Elections,
     heartbeats_sent: Histogram,
     heartbeats_received: Histogram,
@@ -27,7 +28,7 @@ pub(crate) struct Stats {
 /// Of one replica.
 #[derive(Default)]
 pub(crate) struct GroupStats {
-    elections: Elections,
+    pub elections: Elections,
     term: u64,
     /// The last term in which this replica was a candidate, and the last of which it knew a leader.
     candidate_in: u64,
@@ -54,11 +55,6 @@ impl GroupStats {
     /// Proposals that are not committed.
     pub fn proposals(&self) -> usize {
         self.proposed.len()
-    }
-
-    /// What it went through.
-    pub fn elections(&self) -> Elections {
-        self.elections
     }
 
     /// The leader at rest said so to this follower.
@@ -102,16 +98,7 @@ impl GroupStats {
 
 impl Stats {
     pub fn new(now: Mono) -> Self {
-        Stats {
-            started: now,
-            elections: Elections::default(),
-            heartbeats_sent: Histogram::default(),
-            heartbeats_received: Histogram::default(),
-            committed: Histogram::default(),
-            synced: Histogram::default(),
-            rounds: VecDeque::new(),
-            arrivals: None,
-        }
+        Stats { started: now, ..Stats::default() }
     }
 
     /// See [`GroupStats::role_changed`].
@@ -148,11 +135,6 @@ impl Stats {
                 self.committed.observe(at, now);
             }
         }
-    }
-
-    /// When this process began.
-    pub fn started(&self) -> Mono {
-        self.started
     }
 
     /// What was counted, as a part of what the node tells.

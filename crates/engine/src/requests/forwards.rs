@@ -126,13 +126,10 @@ impl NodeCore {
         let outcome = match wire::decode::<ForwardOutcome>(&reply.body) {
             Ok(ForwardOutcome::Done(reply)) => Ok(reply),
             Ok(ForwardOutcome::Failed(failure)) => Err(failure),
-            Err(reason) => Err(error(
-                ErrorCode::UnsupportedVersion,
-                format!(
-                    "the answer of node {from} cannot be read: \
-                     {reason}"
-                ),
-            )),
+            Err(reason) => {
+                let message = format!("the answer of node {from} cannot be read: {reason}");
+                Err(error(ErrorCode::UnsupportedVersion, message))
+            }
         };
         let last = Wait::Forwarded { to: from, send: reply.id };
         // The reply to an earlier try counts only if that try has succeeded.

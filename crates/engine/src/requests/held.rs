@@ -23,10 +23,7 @@ impl NodeCore {
                 self.set_wait(key, Wait::Held);
                 self.requests.held.entry(put).or_default().push(key);
             }
-            None => {
-                self.set_wait(key, Wait::Queued);
-                self.advance(key);
-            }
+            None => self.queue_and_advance(key),
         }
     }
 

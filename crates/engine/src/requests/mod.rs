@@ -31,7 +31,8 @@ use self::reads::{OnceConfirmed, ReadPoints};
 use self::shared::SharedReads;
 use self::transactions::{Unverified, is_marker_written};
 use crate::core::{NodeCore, Stage};
-use crate::errors::{busy, error};
+use crate::engines::Letter;
+use crate::errors::{busy, error, too_many_writes};
 use crate::limits::STEP_DOWN_HOLD;
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
@@ -113,16 +114,6 @@ pub(crate) struct Requests {
 impl Requests {
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty()
-    }
-
-    /// Issues a ticket for a question to the driver. Returns `None` if too many questions are open.
-    fn ticket(&mut self, origin: Origin) -> Option<u64> {
-        if self.tickets.len() >= DRIVER_QUESTIONS_MAX {
-            return None;
-        }
-        self.next_ticket += 1;
-        self.tickets.insert(self.next_ticket, origin);
-        Some(self.next_ticket)
     }
 
     /// Fills in the lengths of the request queues.
@@ -217,10 +208,7 @@ impl NodeCore {
         }
         if self.stage < Stage::Running {
             match pending.request {
-                Request::Status => {
-                    let status = self.status();
-                    self.resolve(key, Ok(Reply::Status(Box::new(status))));
-                }
+                Request::Status => self.resolve(key, Ok(Reply::Status(Box::new(self.status())))),
                 Request::ConsensusStats { listed_max } => {
                     let stats = self.consensus_stats(listed_max as usize);
                     self.resolve(key, Ok(Reply::ConsensusStats(Box::new(stats))));
@@ -236,15 +224,14 @@ impl NodeCore {
             let deadline = pending.deadline;
             let request = pending.request.clone();
             self.set_wait(key, Wait::Executing);
-            return self.ask_first(key, deadline, Target::Leader(group), request);
+            return self
+                .mail(EngineId::FIRST, Letter::Ask { id: key, deadline, target: Target::Leader(group), request });
         }
         if matches!(&pending.request, Request::Command(command) if !matches!(command, Command::OpenSession { .. }))
             && pending.command.is_none()
         {
-            match self.local.session.next() {
-                Some(origin) => pending.command = Some(origin),
-                None => return,
-            }
+            let Some(origin) = self.local.session.next() else { return };
+            pending.command = Some(origin);
         }
         let request = pending.request.clone();
         let command = pending.command;
@@ -289,7 +276,7 @@ impl NodeCore {
     /// Carries a request out on this node, or refuses it.
     fn execute(&mut self, origin: Origin, request: Request, command: Option<CommandOrigin>) {
         if let Some(engine) = self.engine_elsewhere(&request) {
-            return self.delegate(origin, engine, &request);
+            return self.ask_engines(origin, &[engine], &request, None);
         }
         match request {
             Request::Command(body) => self.propose_command(Some(origin), command, body),
@@ -304,13 +291,10 @@ impl NodeCore {
             Request::KeepLease { lease } => self.ask_read_point(origin, OnceConfirmed::KeepLease(lease)),
             Request::RenewVms(starts) => self.ask_read_point(origin, OnceConfirmed::RenewVms(starts)),
             Request::Tasks => self.ask_driver(origin, |ticket| Effect::ListTasks { ticket }),
-            Request::ReadPartition(read) if self.replicas.groups.get(&read.group).is_some_and(|g| g.active) => {
+            Request::ReadPartition(read) if self.replicas.is_active(read.group) => {
                 self.ask_driver(origin, |ticket| Effect::ReadPartition { ticket, read });
             }
-            Request::ReadPartition(read) => {
-                let refusal = self.not_leader(read.group);
-                self.answer(origin, Err(refusal));
-            }
+            Request::ReadPartition(read) => self.answer(origin, Err(self.not_leader(read.group))),
             Request::Barrier => {
                 self.answer(origin, Err(error(ErrorCode::InvalidArgument, "a barrier is not forwarded")));
             }
@@ -319,14 +303,7 @@ impl NodeCore {
                     Some(reason) => Err(error(ErrorCode::UnsupportedVersion, reason)),
                     None => self.with_replicas(|replicas, now| replicas.delete_records(origin, group, offset, now)),
                 };
-                match taken {
-                    Ok(()) => {}
-                    Err(refusal) if refusal.code == ErrorCode::NotLeader => {
-                        let refusal = self.not_leader(group);
-                        self.answer(origin, Err(refusal));
-                    }
-                    Err(refusal) => self.answer(origin, Err(refusal)),
-                }
+                self.answer_if_refused(origin, group, taken);
             }
             Request::Groups { group, request } => {
                 self.ask_coordinator(origin, group, CoordinatorRequest::Groups(request));
@@ -429,10 +406,15 @@ impl NodeCore {
         {
             return self.answer(origin, Err(refusal));
         }
-        if self.with_replicas(|replicas, now| replicas.ask_coordinator(origin, group, request, now)).is_err() {
-            let refusal = self.not_leader(group);
-            self.answer(origin, Err(refusal));
-        }
+        let taken = self.with_replicas(|replicas, now| replicas.ask_coordinator(origin, group, request, now));
+        self.answer_if_refused(origin, group, taken);
+    }
+
+    /// Answers a request that a replica has not taken. Replicas do not know which node leads, so that is added here.
+    fn answer_if_refused(&mut self, origin: Origin, group: GroupId, taken: Result<(), RequestError>) {
+        let Err(refusal) = taken else { return };
+        let refusal = if refusal.code == ErrorCode::NotLeader { self.not_leader(group) } else { refusal };
+        self.answer(origin, Err(refusal));
     }
 
     /// The error for a proposal that Raft has refused.
@@ -440,9 +422,7 @@ impl NodeCore {
         match refused {
             ProposeError::UnknownGroup | ProposeError::NotLeader => self.not_leader(group),
             ProposeError::Invalid(reason) => error(ErrorCode::InvalidArgument, reason),
-            ProposeError::Busy => {
-                error(ErrorCode::Busy, format!("group {group} has too many unfinished writes: try again later"))
-            }
+            ProposeError::Busy => too_many_writes(group),
         }
     }
 
@@ -468,10 +448,12 @@ impl NodeCore {
     }
 
     fn ask_driver(&mut self, origin: Origin, question: impl FnOnce(u64) -> Effect) {
-        match self.requests.ticket(origin) {
-            Some(ticket) => self.effects.push(question(ticket)),
-            None => self.answer(origin, Err(busy(DRIVER_QUESTIONS_MAX, "questions to the node"))),
+        if self.requests.tickets.len() >= DRIVER_QUESTIONS_MAX {
+            return self.answer(origin, Err(busy(DRIVER_QUESTIONS_MAX, "questions to the node")));
         }
+        self.requests.next_ticket += 1;
+        self.requests.tickets.insert(self.requests.next_ticket, origin);
+        self.effects.push(question(self.requests.next_ticket));
     }
 
     pub(crate) fn driver_answered(&mut self, ticket: u64, outcome: Result<Reply, RequestError>) {
@@ -592,7 +574,7 @@ impl NodeCore {
         match client {
             Client::Request(id) => self.effects.push(Effect::Reply { id, outcome: refusal_as_error(outcome) }),
             Client::Internal(what) => self.internal_done(what, request, outcome),
-            Client::Engine(engine, id) => self.answer_engine(engine, id, outcome),
+            Client::Engine(engine, id) => self.mail(engine, Letter::Answer { id, outcome }),
         }
     }
 
@@ -609,11 +591,9 @@ impl NodeCore {
             Internal::MembersTold(group) => self.controllers.membership.told(group),
             // Success shows in the tables or the log. Otherwise the controller asks again.
             Internal::DamageTold | Internal::EntryWanted => {}
-            Internal::Verified { group, producer_id, epoch } => self.verified((group, producer_id, epoch), outcome),
+            Internal::Verified { group, producer_id, epoch } => self.verified(group, producer_id, epoch, outcome),
             Internal::EndTold { coordinator, partition, transaction } if is_marker_written(&outcome) => {
-                self.with_replicas(|replicas, now| {
-                    replicas.transaction_ended(coordinator, partition, transaction, now);
-                });
+                self.transaction_ended(coordinator, partition, transaction);
             }
             Internal::EndTold { .. } => {}
         }
@@ -623,7 +603,7 @@ impl NodeCore {
     pub(crate) fn requests_tick(&mut self) {
         let now = self.now.mono;
         self.requests.reads.drop_overdue(now);
-        self.requests.tickets.retain(|_, origin| origin.deadline().is_none_or(|deadline| deadline > now));
+        self.requests.tickets.retain(|_, origin| !origin.is_overdue(now));
         while let Some((deadline, key)) = self.requests.deadlines.first().copied()
             && deadline <= self.now.mono
         {

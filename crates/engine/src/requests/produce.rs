@@ -59,8 +59,8 @@ impl NodeCore {
             return None;
         };
         let running = tables.vm(vm).filter(|vm| vm.phase == VmPhase::Running).map(|vm| vm.epoch);
-        let written = self.replicas.highest_producer(produce.group, CONSOLE_PRODUCER_EPOCH).map(console_epoch);
-        let newest = running.max(written)?;
+        let written = self.replicas.partition(produce.group).and_then(|it| it.highest_producer(CONSOLE_PRODUCER_EPOCH));
+        let newest = running.max(written.map(console_epoch))?;
         let epoch = console_epoch(header.producer_id);
         if epoch >= newest {
             return None;

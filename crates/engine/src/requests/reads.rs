@@ -55,18 +55,17 @@ impl ReadPoints {
 
     /// Forgets whoever asked for another node and has given up by now.
     pub fn drop_overdue(&mut self, now: Mono) {
-        let waits = |asker: &Asker| asker.origin.deadline().is_none_or(|deadline| deadline > now);
+        let waits = |asker: &Asker| !asker.origin.is_overdue(now);
         self.next.retain(waits);
         self.rounds.values_mut().for_each(|askers| askers.retain(waits));
-        self.answers.retain(|_, it| it.origin.deadline().is_none_or(|deadline| deadline > now));
+        self.answers.retain(|_, it| !it.origin.is_overdue(now));
     }
 }
 
 impl NodeCore {
     pub(super) fn ask_read_point(&mut self, origin: Origin, then: OnceConfirmed) {
         if !self.replicas.raft.leads(GroupId::META) {
-            let refusal = self.not_leader(GroupId::META);
-            return self.answer(origin, Err(refusal));
+            return self.answer(origin, Err(self.not_leader(GroupId::META)));
         }
         if self.requests.reads.len() >= READ_POINTS_MAX {
             return self.answer(origin, Err(busy(READ_POINTS_MAX, "reads")));
@@ -130,23 +129,6 @@ impl NodeCore {
         }
     }
 
-    /// A quorum has confirmed that this node led when the renewal was asked for.
-    fn keep_lease(&mut self, lease: LeaseId) -> Result<Reply, RequestError> {
-        if !self.replicas.groups.get(&GroupId::META).is_some_and(|meta| meta.active) {
-            return Err(self.not_leader(GroupId::META));
-        }
-        self.controllers.leases.keep(lease, &self.replicas.metadata, self.now.mono)
-    }
-
-    /// The same for VMs.
-    fn renew_vms(&mut self, starts: Vec<StartId>) -> Result<Reply, RequestError> {
-        // Only then has it applied every expiry that its predecessors proposed.
-        if !self.replicas.is_active(GroupId::META) {
-            return Err(self.not_leader(GroupId::META));
-        }
-        Ok(Reply::VmsRenewed(self.controllers.vm_leases.renew(starts, &self.replicas.metadata, self.now.mono)))
-    }
-
     /// Raft answered a round, or dropped it.
     pub(crate) fn read_point(&mut self, context: &[u8], index: Option<u64>) {
         let Some(context) = context.try_into().ok().map(u64::from_le_bytes) else { return };
@@ -157,8 +139,15 @@ impl NodeCore {
         for asker in self.requests.reads.rounds.remove(&context).unwrap_or_default() {
             let outcome = match (index, asker.then) {
                 (Some(index), OnceConfirmed::TellIndex) => Ok(Reply::ReadPoint { index }),
-                (Some(_), OnceConfirmed::KeepLease(lease)) => self.keep_lease(lease),
-                (Some(_), OnceConfirmed::RenewVms(starts)) => self.renew_vms(starts),
+                // Only an active leader has applied every expiry that its predecessors proposed.
+                (Some(_), _) if !self.replicas.is_active(GroupId::META) => Err(self.not_leader(GroupId::META)),
+                (Some(_), OnceConfirmed::KeepLease(lease)) => {
+                    self.controllers.leases.keep(lease, &self.replicas.metadata, self.now.mono)
+                }
+                (Some(_), OnceConfirmed::RenewVms(starts)) => {
+                    let granted = self.controllers.vm_leases.renew(starts, &self.replicas.metadata, self.now.mono);
+                    Ok(Reply::VmsRenewed(granted))
+                }
                 (None, _) => {
                     mark(Mark::ReadPointDropped);
                     Err(error(ErrorCode::LeaderChanged, "the leader changed during the read"))

@@ -84,15 +84,15 @@ impl NodeCore {
             let Some(longest) = next.iter().copied().max_by_key(deadline) else { return };
             next.retain(|key| *key != longest);
             let sent = self.requests.shared.carriers.len();
-            self.ask_by_itself(longest);
+            self.queue_and_advance(longest);
             if self.requests.shared.carriers.len() == sent {
                 // There is nobody to send it to: this node leads by now, or knows of no leader.
-                std::mem::take(&mut self.requests.shared.next).into_iter().for_each(|key| self.ask_by_itself(key));
+                std::mem::take(&mut self.requests.shared.next).into_iter().for_each(|key| self.queue_and_advance(key));
             }
         }
     }
 
-    fn ask_by_itself(&mut self, key: u64) {
+    pub(super) fn queue_and_advance(&mut self, key: u64) {
         self.set_wait(key, Wait::Queued);
         self.advance(key);
     }

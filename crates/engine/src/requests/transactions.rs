@@ -21,7 +21,7 @@ use crate::core::NodeCore;
 use crate::errors::{busy, error};
 use crate::limits::TRANSACTION_VERIFY_WAIT;
 use crate::origin::Origin;
-use crate::replicas::{CoordinatorRequest, NotTaken};
+use crate::replicas::{CoordinatorEvent, CoordinatorRequest, NotTaken};
 use crate::{Produce, Reply, Request, RequestError, Target, Transactional};
 
 /// Records that wait for a coordinator's word, by partition and producer.
@@ -54,11 +54,10 @@ impl NodeCore {
             Ok(()) => {}
             Err(NotTaken::Unverified { producer_id, epoch }) => {
                 let (group, id) = (produce.group, transaction.clone());
-                let name = Internal::Verified { group, producer_id, epoch };
                 // Before the question: a coordinator on this node answers at once.
                 let key = (group, producer_id);
                 self.requests.unverified.0.insert(key, vec![Waiting { origin, produce, transaction }]);
-                if let Err(refusal) = self.ask_whether_it_belongs(name, &id, Producer { id: producer_id, epoch }) {
+                if let Err(refusal) = self.ask_whether_it_belongs(group, &id, Producer { id: producer_id, epoch }) {
                     self.requests.unverified.0.remove(&key);
                     self.answer(origin, Err(refusal));
                 }
@@ -69,11 +68,11 @@ impl NodeCore {
 
     fn ask_whether_it_belongs(
         &mut self,
-        name: Internal,
+        partition: GroupId,
         transaction: &Transactional,
         producer: Producer,
     ) -> Result<(), RequestError> {
-        let Internal::Verified { group: partition, .. } = name else { return Ok(()) };
+        let name = Internal::Verified { group: partition, producer_id: producer.id, epoch: producer.epoch };
         let coordinator = self.replicas.metadata.coordinator(CoordinatorKind::Transactions, &transaction.id);
         let Some(group) = coordinator else {
             return Err(error(ErrorCode::FailedPrecondition, "the producer has not begun a transaction"));
@@ -92,13 +91,17 @@ impl NodeCore {
     /// The coordinator has answered, or did not in time.
     pub(super) fn verified(
         &mut self,
-        (group, producer_id, epoch): (GroupId, i64, i16),
+        group: GroupId,
+        producer_id: i64,
+        epoch: i16,
         outcome: Result<Reply, RequestError>,
     ) {
         let waiting = self.requests.unverified.0.remove(&(group, producer_id)).unwrap_or_default();
         let refusal = match outcome {
             Ok(Reply::Transactions(TransactionsReply::Belongs { number })) => {
-                self.replicas.verified(group, producer_id, epoch, number);
+                if let Some(partition) = self.replicas.partition(group) {
+                    partition.verified(producer_id, epoch, number);
+                }
                 for Waiting { origin, produce, transaction } in waiting {
                     self.produce_in_transaction(origin, produce, transaction);
                 }
@@ -129,14 +132,7 @@ impl NodeCore {
             }
             false => replicas.end_transaction(origin, group, &marker, now),
         });
-        match taken {
-            Err(refusal) if refusal.code == ErrorCode::NotLeader => {
-                let refusal = self.not_leader(group);
-                self.answer(origin, Err(refusal));
-            }
-            Err(refusal) => self.answer(origin, Err(refusal)),
-            Ok(()) => {}
-        }
+        self.answer_if_refused(origin, group, taken);
     }
 
     /// A coordinator here wants a transaction to end in a partition. If that fails, it says so again.
@@ -146,14 +142,17 @@ impl NodeCore {
         let metadata = &self.replicas.metadata;
         let deleted = partition.0 <= metadata.groups_given_out() && !metadata.partitions.contains_key(&partition);
         if deleted {
-            return self.with_replicas(|replicas, now| {
-                replicas.transaction_ended(coordinator, partition, transaction, now);
-            });
+            return self.transaction_ended(coordinator, partition, transaction);
         }
         let name = Internal::EndTold { coordinator, partition, transaction };
         let deadline = self.now.mono.plus(TRANSACTION_MARKER_RETRY);
         let request = Request::EndTransaction { group: partition, marker };
         self.submit(Client::Internal(name), deadline, Target::Leader(partition), request);
+    }
+
+    pub(super) fn transaction_ended(&mut self, coordinator: GroupId, partition: GroupId, transaction: InTransaction) {
+        let ended = CoordinatorEvent::Ended(partition, transaction);
+        self.with_replicas(|replicas, now| replicas.coordinate(coordinator, now, ended));
     }
 }
 

@@ -96,7 +96,7 @@ impl Replicas {
         };
         // Without room for another read it is not answered, and asks again.
         let Some(token) = self.reads.begin_for_others(ReadFor::ServeRecords { to, pull }) else { return };
-        let (low, bytes_max) = (from.max(first.first), self.settings.checkpoint_part_bytes);
+        let (low, bytes_max) = (from.max(first.first), self.config.checkpoint_part_bytes);
         self.archive.read(token, archive::Range { group, low, high: index, seek: None, bytes_max });
         if let Some(entry) = self.groups.get_mut(&group) {
             entry.delays.serves(from);
