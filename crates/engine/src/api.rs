@@ -477,6 +477,9 @@ pub struct RequestError {
     pub leader: Option<NodeId>,
 }
 
+/// How a request ended.
+pub(crate) type Outcome = Result<Reply, RequestError>;
+
 /// One node's view of itself and of its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
 pub struct NodeStatus {

@@ -13,7 +13,7 @@ use metadata::{Command, CommandResult, Metadata, no_lease};
 
 use crate::errors::error;
 use crate::view::{Action, View};
-use crate::{Reply, RequestError};
+use crate::{Outcome, Reply};
 
 /// Leases ended per flush, so that its work is bounded.
 const ENDED_AT_ONCE_MAX: usize = 64;
@@ -99,7 +99,7 @@ impl Leases {
     }
 
     /// A quorum has confirmed that this node led when the renewal was asked for.
-    pub fn keep(&mut self, lease: LeaseId, metadata: &Metadata, now: Mono) -> Result<Reply, RequestError> {
+    pub fn keep(&mut self, lease: LeaseId, metadata: &Metadata, now: Mono) -> Outcome {
         let known = metadata.kv.leases.get(&lease);
         let Some(record) = known.filter(|_| !self.ending.contains(&lease)) else {
             mark(Mark::LeaseKeptTooLate);

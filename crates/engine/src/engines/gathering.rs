@@ -1,6 +1,6 @@
 //! One answer for a node, from those of its engines.
 
-use crate::{Arrivals, ConsensusStats, Elections, GroupTotals, NodeStatus, Queues, Reply, Request, RequestError};
+use crate::{Arrivals, ConsensusStats, Elections, GroupTotals, NodeStatus, Outcome, Queues, Reply, Request};
 
 /// The answers to one request so far.
 pub(super) struct Gathering {
@@ -16,7 +16,7 @@ impl Gathering {
     }
 
     /// The outcome, after the last answer or the first failure.
-    pub fn add(&mut self, outcome: Result<Reply, RequestError>) -> Option<Result<Reply, RequestError>> {
+    pub fn add(&mut self, outcome: Outcome) -> Option<Outcome> {
         match (&mut self.reply, outcome) {
             (_, Err(failure)) => return Some(Err(failure)),
             (Some(Reply::Status(all)), Ok(Reply::Status(one))) => all.absorb(*one),

@@ -12,7 +12,7 @@ use super::gathering::Gathering;
 use crate::core::{NodeCore, Stage};
 use crate::origin::Origin;
 use crate::requests::Client;
-use crate::{Effect, LeaderInfo, Reply, Request, RequestError, Target};
+use crate::{Effect, LeaderInfo, Outcome, Reply, Request, Target};
 
 /// From one engine to another. None is lost, and those of one sender keep their order.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,7 +36,7 @@ pub(crate) enum Letter {
     },
     Answer {
         id: u64,
-        outcome: Result<Reply, RequestError>,
+        outcome: Outcome,
     },
     /// To the first, which alone tells clients who leads.
     Leaders(Vec<LeaderInfo>),
@@ -186,7 +186,7 @@ impl NodeCore {
         }
     }
 
-    fn gather(&mut self, id: u64, outcome: Result<Reply, RequestError>) {
+    fn gather(&mut self, id: u64, outcome: Outcome) {
         let Some((origin, gathering)) = self.siblings.delegated.get_mut(&id) else { return };
         if let Some(outcome) = gathering.add(outcome) {
             let origin = *origin;

@@ -16,7 +16,7 @@ use stream::PartitionCommand;
 
 use crate::errors::error;
 use crate::origin::Origin;
-use crate::{Reply, RequestError};
+use crate::{Outcome, Reply};
 
 /// The state that the leader of a coordinating partition keeps in memory.
 pub(crate) struct Coordinating {
@@ -79,7 +79,7 @@ pub(crate) enum CoordinatorEvent {
 
 /// An output of a coordinator, which the engine carries out.
 pub(crate) enum CoordinatorAction {
-    Answer(Ticket, Result<Reply, RequestError>),
+    Answer(Ticket, Outcome),
     Propose(Token, PartitionCommand),
     EndIn { partition: GroupId, marker: Marker },
 }

@@ -8,7 +8,7 @@ use metadata::{Command, CommandOrigin, CommandResult};
 use crate::origin::Internal;
 use crate::producer_ids::{ProducerIdFrom, producer_id};
 use crate::view::{Action, View};
-use crate::{CoreConfig, Reply, Request, RequestError, Target};
+use crate::{CoreConfig, Outcome, Reply, Request, Target};
 
 /// Between two tries to open it.
 const RETRY: Millis = Millis(500);
@@ -114,7 +114,7 @@ impl Session {
         Some(Action::Ask(name, Target::Leader(GroupId::META), Request::Command(command)))
     }
 
-    pub fn opened(&mut self, outcome: Result<Reply, RequestError>, now: Mono) -> Option<Action> {
+    pub fn opened(&mut self, outcome: Outcome, now: Mono) -> Option<Action> {
         match outcome {
             Ok(Reply::Command { result: CommandResult::SessionOpened { session }, .. }) => {
                 self.open = Open::Yes(session);
@@ -131,7 +131,7 @@ impl Session {
         }
     }
 
-    pub fn node_updated(&mut self, outcome: Result<Reply, RequestError>, now: Mono) -> Option<Action> {
+    pub fn node_updated(&mut self, outcome: Outcome, now: Mono) -> Option<Action> {
         match outcome {
             Ok(Reply::Command { result: CommandResult::Done, .. }) => None,
             Ok(Reply::Command { result: CommandResult::Refused { code, message }, .. })

@@ -9,7 +9,7 @@ use metadata::{Command, CommandResult};
 
 use crate::origin::Internal;
 use crate::view::{Action, View};
-use crate::{Effect, Reply, Request, RequestError, Target};
+use crate::{Effect, Outcome, Reply, Request, Target};
 
 /// The delay before a report that the cluster did not take is sent again.
 const RETRY: Millis = Millis(200);
@@ -125,12 +125,7 @@ impl VmSide {
 
     /// Handles the outcome of a report. A report that was applied or refused as stale is finished. Any other is sent
     /// again.
-    pub fn report_done(
-        &mut self,
-        request: Request,
-        outcome: &Result<Reply, RequestError>,
-        view: &View<'_>,
-    ) -> Option<Action> {
+    pub fn report_done(&mut self, request: Request, outcome: &Outcome, view: &View<'_>) -> Option<Action> {
         self.reporting = false;
         self.dirty = true;
         let Request::Command(Command::ReportVm { report, .. }) = request else { return None };
@@ -155,7 +150,7 @@ impl VmSide {
 
     /// Extends the leases that the leader has renewed. The leader's answer counts even if this node's tables are
     /// behind.
-    pub fn renewed(&mut self, outcome: Result<Reply, RequestError>, view: &View<'_>) -> Vec<Action> {
+    pub fn renewed(&mut self, outcome: Outcome, view: &View<'_>) -> Vec<Action> {
         let granted = if let Ok(Reply::VmsRenewed(granted)) = outcome { granted } else { Vec::new() };
         let Some(until) = self.reconciler.leases.answered(&granted, view.now.mono) else { return Vec::new() };
         self.dirty = true;

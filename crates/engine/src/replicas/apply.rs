@@ -11,7 +11,7 @@ use wire::{Entry, EntryKind, MembershipChange};
 use super::group::{Awaited, Machine, PendingProduce, Waiter};
 use super::{Answer, Applied, AppliedCommand, News, Replicas};
 use crate::errors::{EntryError, error};
-use crate::{Reply, RequestError};
+use crate::{Outcome, Reply};
 
 impl Replicas {
     /// Applies one committed entry. An error is fatal: an entry is never skipped.
@@ -112,7 +112,7 @@ impl Replicas {
 /// The answer for the request that waits for the entry at `index`, now that `entry` is applied.
 fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandResult>, log_start_offset: i64) -> Answer {
     let kept = index == entry.index && waiter.term == entry.term || planted(Plant::ReplacedEntryAnswered);
-    let lost = |what: &str| -> Result<Reply, RequestError> {
+    let lost = |what: &str| -> Outcome {
         Err(error(ErrorCode::LeaderChanged, format!("leadership changed before the {what} committed")))
     };
     match waiter.what {

@@ -55,10 +55,10 @@ pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequ
 use crate::machines::{StateBudget, Tables};
 use crate::node::clocks::Clocks;
 use crate::origin::Origin;
-use crate::{CoreConfig, Effect, Reply, RequestError};
+use crate::{CoreConfig, Effect, Outcome, Reply};
 
 /// Somebody who waited, and what he is told.
-pub(crate) type Answer = (Origin, Result<Reply, RequestError>);
+pub(crate) type Answer = (Origin, Outcome);
 
 /// What the rest of the node has to know or to do.
 pub(crate) enum News {
@@ -285,7 +285,7 @@ impl Replicas {
         self.news.push(News::Fatal(reason));
     }
 
-    fn answer(&mut self, origin: Origin, outcome: Result<Reply, RequestError>) {
+    fn answer(&mut self, origin: Origin, outcome: Outcome) {
         self.news.push(News::Answer((origin, outcome)));
     }
 }

@@ -14,7 +14,7 @@ use super::{Pending, Wait};
 use crate::core::{NodeCore, Stage};
 use crate::errors::error;
 use crate::origin::Origin;
-use crate::{Reply, Request, RequestError, Target};
+use crate::{Outcome, Reply, Request, RequestError, Target};
 
 /// Forwarded requests above this size take the bulk channel.
 const CONTROL_BYTES_MAX: usize = 16 << 10;
@@ -109,7 +109,7 @@ impl NodeCore {
     }
 
     /// Tells another node how its request ended.
-    pub(super) fn answer_forward(&mut self, to: NodeId, id: u64, outcome: Result<Reply, RequestError>) {
+    pub(super) fn answer_forward(&mut self, to: NodeId, id: u64, outcome: Outcome) {
         let body = wire::encode(&match outcome {
             Ok(reply) => ForwardOutcome::Done(reply),
             Err(failure) => ForwardOutcome::Failed(failure),

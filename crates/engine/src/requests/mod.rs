@@ -37,7 +37,7 @@ use crate::limits::STEP_DOWN_HOLD;
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
 use crate::replicas::CoordinatorRequest;
-use crate::{Effect, EngineId, Event, Reply, Request, RequestError, Target};
+use crate::{Effect, EngineId, Event, Outcome, Reply, Request, RequestError, Target};
 
 /// A node that has been silent for this long gets no new replicas. It is a few [`crate::limits::GOSSIP_INTERVAL`]s.
 const BIRTH_SILENCE: Millis = Millis(500);
@@ -456,7 +456,7 @@ impl NodeCore {
         self.effects.push(question(self.requests.next_ticket));
     }
 
-    pub(crate) fn driver_answered(&mut self, ticket: u64, outcome: Result<Reply, RequestError>) {
+    pub(crate) fn driver_answered(&mut self, ticket: u64, outcome: Outcome) {
         if let Some(origin) = self.requests.tickets.remove(&ticket) {
             self.answer(origin, outcome);
         }
@@ -476,7 +476,7 @@ impl NodeCore {
     // ---- Answers ----
 
     /// Sends the outcome of a request that was carried out here to its origin.
-    pub(crate) fn answer(&mut self, origin: Origin, outcome: Result<Reply, RequestError>) {
+    pub(crate) fn answer(&mut self, origin: Origin, outcome: Outcome) {
         match origin {
             Origin::Local(key) => self.resolve(key, outcome),
             Origin::Remote { node, id, .. } => self.answer_forward(node, id, outcome),
@@ -484,7 +484,7 @@ impl NodeCore {
     }
 
     /// A pending request has an outcome: final, or a reason to try again.
-    fn resolve(&mut self, key: u64, outcome: Result<Reply, RequestError>) {
+    fn resolve(&mut self, key: u64, outcome: Outcome) {
         let Some(pending) = self.requests.pending.get(&key) else { return };
         if matches!(pending.wait, Wait::Applied { .. }) {
             // The command has committed and only waits to be applied locally. A late reply must not trigger a retry.
@@ -541,7 +541,7 @@ impl NodeCore {
         }
     }
 
-    pub(crate) fn finish(&mut self, key: u64, outcome: Result<Reply, RequestError>) {
+    pub(crate) fn finish(&mut self, key: u64, outcome: Outcome) {
         let Some(pending) = self.requests.pending.remove(&key) else { return };
         let outcome = if pending.tried { no_certain_refusal(&pending.request, outcome) } else { outcome };
         for send in &pending.sends {
@@ -570,7 +570,7 @@ impl NodeCore {
         self.read_point_lost(key);
     }
 
-    fn tell_client(&mut self, client: Client, request: Request, outcome: Result<Reply, RequestError>) {
+    fn tell_client(&mut self, client: Client, request: Request, outcome: Outcome) {
         match client {
             Client::Request(id) => self.effects.push(Effect::Reply { id, outcome: refusal_as_error(outcome) }),
             Client::Internal(what) => self.internal_done(what, request, outcome),
@@ -578,7 +578,7 @@ impl NodeCore {
         }
     }
 
-    fn internal_done(&mut self, what: Internal, request: Request, outcome: Result<Reply, RequestError>) {
+    fn internal_done(&mut self, what: Internal, request: Request, outcome: Outcome) {
         match what {
             Internal::OpenSession => self.run_local(|local, view| local.session.opened(outcome, view.now.mono)),
             Internal::UpdateNode => self.run_local(|local, view| local.session.node_updated(outcome, view.now.mono)),

@@ -6,7 +6,7 @@ use metadata::CommandResult;
 
 use super::{Client, Pending};
 use crate::errors::error;
-use crate::{Produce, Reply, Request, RequestError, Target};
+use crate::{Outcome, Produce, Reply, Request, RequestError, Target};
 
 /// Whether a failed request can be tried again without a risk of doing it twice.
 pub(super) fn may_retry(pending: &Pending, failure: &RequestError) -> bool {
@@ -51,10 +51,7 @@ pub(super) fn stamped(produce: &Produce) -> bool {
 }
 
 /// What the last try was refused for says nothing of a change whose earlier try may have been carried out.
-pub(super) fn no_certain_refusal(
-    request: &Request,
-    outcome: Result<Reply, RequestError>,
-) -> Result<Reply, RequestError> {
+pub(super) fn no_certain_refusal(request: &Request, outcome: Outcome) -> Outcome {
     let changes = matches!(request, Request::Command(_) | Request::Produce(_));
     let open = |code, last: &str| {
         Err(error(
@@ -76,7 +73,7 @@ pub(super) fn no_certain_refusal(
 }
 
 /// To the outside, a command that was refused is an error.
-pub(super) fn refusal_as_error(outcome: Result<Reply, RequestError>) -> Result<Reply, RequestError> {
+pub(super) fn refusal_as_error(outcome: Outcome) -> Outcome {
     match outcome {
         Ok(Reply::Command { result: CommandResult::Refused { code, message }, .. }) => Err(error(code, message)),
         other => other,

@@ -16,7 +16,7 @@ use crate::core::NodeCore;
 use crate::errors::{busy, error};
 use crate::limits::{READ_POINTS_MAX, READ_ROUNDS_MAX};
 use crate::origin::Origin;
-use crate::{Reply, RequestError};
+use crate::{Outcome, Reply};
 
 /// What is done once the quorum has spoken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(crate) struct ReadPoints {
 struct Unconfirmed {
     group: GroupId,
     origin: Origin,
-    outcome: Result<Reply, RequestError>,
+    outcome: Outcome,
 }
 
 impl ReadPoints {
@@ -104,7 +104,7 @@ impl NodeCore {
         &mut self,
         origin: Origin,
         group: GroupId,
-        outcome: Result<Reply, RequestError>,
+        outcome: Outcome,
     ) -> Result<(), ProposeError> {
         let reads = &mut self.requests.reads;
         reads.last += 1;

@@ -22,7 +22,7 @@ use crate::errors::{busy, error};
 use crate::limits::TRANSACTION_VERIFY_WAIT;
 use crate::origin::Origin;
 use crate::replicas::{CoordinatorEvent, CoordinatorRequest, NotTaken};
-use crate::{Produce, Reply, Request, RequestError, Target, Transactional};
+use crate::{Outcome, Produce, Reply, Request, RequestError, Target, Transactional};
 
 /// Records that wait for a coordinator's word, by partition and producer.
 #[derive(Default)]
@@ -89,13 +89,7 @@ impl NodeCore {
     }
 
     /// The coordinator has answered, or did not in time.
-    pub(super) fn verified(
-        &mut self,
-        group: GroupId,
-        producer_id: i64,
-        epoch: i16,
-        outcome: Result<Reply, RequestError>,
-    ) {
+    pub(super) fn verified(&mut self, group: GroupId, producer_id: i64, epoch: i16, outcome: Outcome) {
         let waiting = self.requests.unverified.0.remove(&(group, producer_id)).unwrap_or_default();
         let refusal = match outcome {
             Ok(Reply::Transactions(TransactionsReply::Belongs { number })) => {
@@ -157,7 +151,7 @@ impl NodeCore {
 }
 
 /// Whether the answer to a marker says that it is in the log. Coordinators of groups refuse with a reply, not with an error.
-pub(super) fn is_marker_written(outcome: &Result<Reply, RequestError>) -> bool {
+pub(super) fn is_marker_written(outcome: &Outcome) -> bool {
     match outcome {
         Ok(Reply::Groups(GroupsReply::Refused(_))) => planted(Plant::RefusedMarkerCounts),
         outcome => outcome.is_ok(),
