@@ -490,7 +490,7 @@ impl NodeCore {
     /// Cleans up after this node has lost the leadership of a group.
     fn stepped_down(&mut self, group: GroupId) {
         if group == GroupId::META {
-            self.controllers.leave_meta();
+            self.controllers.reset_meta();
         }
         self.controllers.throttle.forget(group);
         if self.leaders.leader(group) == Some(self.me()) {

@@ -169,6 +169,20 @@ pub struct Checkpoint {
     pub hard_state: Option<HardState>,
 }
 
+impl Checkpoint {
+    /// A checkpoint that replaces the group's whole log: a birth, or a snapshot from another replica.
+    #[must_use]
+    pub fn install(
+        group: GroupId,
+        replica: ReplicaId,
+        meta: SnapshotMeta,
+        state: Bytes,
+        hard_state: Option<HardState>,
+    ) -> Checkpoint {
+        Checkpoint { group, replica, keep_from: meta.index + 1, meta, state, install: true, hard_state }
+    }
+}
+
 /// What recovery found of one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredGroup {

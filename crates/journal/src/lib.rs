@@ -247,7 +247,7 @@ impl Journal {
     /// in the oldest segment are too large to be moved.
     #[must_use]
     pub fn large_log(&self) -> Option<GroupId> {
-        self.running()?.relocation.large()
+        self.running()?.relocation.large
     }
 
     /// Nothing of [`Journal::large_log`] can be archived, so it is written again at the end of the log, if it has at most three

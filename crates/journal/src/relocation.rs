@@ -102,7 +102,7 @@ pub(crate) struct Relocation {
     step: Step,
     looked: Option<Looked>,
     /// The largest of the logs that begin in the oldest segment, if they are too large to move.
-    large: Option<GroupId>,
+    pub large: Option<GroupId>,
     /// Groups that need the oldest segment for what they keep behind their checkpoints.
     blocked: Vec<GroupId>,
     /// Since when that segment is the oldest, or when they last had a checkpoint.
@@ -113,11 +113,6 @@ impl Relocation {
     pub(crate) fn new(segment_bytes: u64, log_bytes: u64) -> Self {
         let bytes_max = usize::try_from(segment_bytes / SHARE).unwrap_or(usize::MAX);
         Relocation { bytes_max, credit: log_bytes, ..Relocation::default() }
-    }
-
-    /// See [`crate::Journal::large_log`].
-    pub(crate) fn large(&self) -> Option<GroupId> {
-        self.large
     }
 
     /// A segment of `bytes` was opened; the log has `log_bytes` with it.

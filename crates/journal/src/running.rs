@@ -318,7 +318,7 @@ impl Running {
         let old = old.expect("what is queued was checked against the view, which runs ahead of the table");
         old.into_iter().for_each(|file| self.files.doom(file));
         self.views.checkpoint_durable(group, order, first);
-        let archived = self.relocation.large() == Some(group);
+        let archived = self.relocation.large == Some(group);
         self.relocation.checkpointed(group, io.now);
         if archived {
             // With many partitions, one for each tick would be too few.

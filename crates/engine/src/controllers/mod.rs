@@ -36,16 +36,15 @@ pub(crate) struct Controllers {
 impl Controllers {
     /// This node leads `__meta` from now on.
     pub fn lead_meta(&mut self, metadata: &Metadata, now: Now) {
-        self.planner.reset();
-        self.membership.look_again();
-        self.outbox.reset();
+        self.reset_meta();
         self.leases.adopt(metadata, now.mono);
         self.vm_leases = vm_leases::VmLeases::default();
     }
 
-    /// This node leads `__meta` no more.
-    pub fn leave_meta(&mut self) {
-        self.outbox.reset();
+    /// Forgets the work in progress, when a leadership of `__meta` begins or ends.
+    pub fn reset_meta(&mut self) {
+        // The events in flight are published again, which does no harm.
+        self.outbox = outbox::Outbox::default();
         self.planner.reset();
         self.membership.look_again();
     }

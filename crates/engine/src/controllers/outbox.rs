@@ -41,11 +41,6 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Forgets the events in flight after a change of leadership. Publishing them again does no harm.
-    pub fn reset(&mut self) {
-        *self = Outbox::default();
-    }
-
     /// Publishes the next events, if this node leads `__meta`.
     pub fn drive(&mut self, view: &View<'_>) -> Vec<Action> {
         let metadata = view.metadata;

@@ -58,15 +58,8 @@ fn write_meta(survivor: &Survivor, state: &Metadata, new: &mut SyncJournal<'_>) 
     let (replica, index) = (member.meta_replica, state.applied);
     let hard_state = hard_state(survivor.meta.term, replica, index);
     let membership = Membership { voters: vec![replica], ..Membership::default() };
-    new.checkpoint(Checkpoint {
-        group: GroupId::META,
-        replica,
-        meta: SnapshotMeta { index, term: hard_state.term, membership },
-        state: state.encode(),
-        install: true,
-        keep_from: index + 1,
-        hard_state: Some(hard_state),
-    })
+    let meta = SnapshotMeta { index, term: hard_state.term, membership };
+    new.checkpoint(Checkpoint::install(GroupId::META, replica, meta, state.encode(), Some(hard_state)))
 }
 
 /// A partition keeps its whole log, from which replicas are made, and gets two entries more: with them the
@@ -85,15 +78,7 @@ fn write_partition(
         true => Bytes::new(),
         false => checkpoint_from(&remains.origin, &compacted).map_err(|why| OfflineError::group(group, why))?,
     };
-    new.checkpoint(Checkpoint {
-        group,
-        replica,
-        meta: begins.clone(),
-        state,
-        install: true,
-        keep_from: begins.index + 1,
-        hard_state: Some(first),
-    })?;
+    new.checkpoint(Checkpoint::install(group, replica, begins.clone(), state, Some(first)))?;
     let mut next = begins.index + 1;
     while next <= remains.end.last_index {
         let entries = old.read(group, next, remains.end.last_index)?;

@@ -7,7 +7,7 @@ use base::{Mono, ReplicaId};
 use journal::Checkpoint;
 use multiraft::Role;
 use stream::{ArchivedRange, CommittedBatch, Partition, Update};
-use wire::{Entry, HardState, Membership, SnapshotMeta};
+use wire::{Entry, Membership, SnapshotMeta};
 
 use super::archived::Archived;
 use super::cleaner::Delays;
@@ -28,12 +28,7 @@ pub(crate) enum GroupStage {
     /// Its birth checkpoint is being written.
     Birth(Box<Checkpoint>),
     /// What the journal holds is being applied.
-    Replay {
-        hard_state: HardState,
-        checkpoint: SnapshotMeta,
-        recovered: Box<journal::RecoveredGroup>,
-        unapplied: Vec<Entry>,
-    },
+    Replay { checkpoint: SnapshotMeta, recovered: Box<journal::RecoveredGroup>, unapplied: Vec<Entry> },
     /// Raft runs it.
     Running,
 }

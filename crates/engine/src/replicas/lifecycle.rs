@@ -19,15 +19,7 @@ const BIRTH: u64 = 1;
 impl Replicas {
     /// A joiner's replica of `__meta`: it has nothing and is told everything.
     pub fn await_checkpoint(&mut self, replica: ReplicaId) {
-        let checkpoint = Checkpoint {
-            group: GroupId::META,
-            replica,
-            meta: SnapshotMeta::default(),
-            state: Bytes::new(),
-            install: true,
-            keep_from: 1,
-            hard_state: None,
-        };
+        let checkpoint = Checkpoint::install(GroupId::META, replica, SnapshotMeta::default(), Bytes::new(), None);
         self.write_birth(checkpoint, Machine::Meta);
     }
 
@@ -45,16 +37,9 @@ impl Replicas {
         state: Bytes,
     ) {
         let membership = Membership { voters, ..Membership::default() };
-        let checkpoint = Checkpoint {
-            group,
-            replica,
-            meta: SnapshotMeta { index: BIRTH, term: BIRTH, membership },
-            state,
-            install: true,
-            keep_from: BIRTH + 1,
-            hard_state: Some(HardState { term: BIRTH, vote: ReplicaId(0), commit: BIRTH }),
-        };
-        self.write_birth(checkpoint, machine);
+        let meta = SnapshotMeta { index: BIRTH, term: BIRTH, membership };
+        let hard_state = HardState { term: BIRTH, vote: ReplicaId(0), commit: BIRTH };
+        self.write_birth(Checkpoint::install(group, replica, meta, state, Some(hard_state)), machine);
     }
 
     fn write_birth(&mut self, checkpoint: Checkpoint, machine: Machine) {
@@ -221,7 +206,6 @@ impl Replicas {
     pub fn recover_group(&mut self, recovered: RecoveredGroup, machine: Machine, now: Now) {
         let group = recovered.group;
         let stage = GroupStage::Replay {
-            hard_state: recovered.hard_state,
             checkpoint: recovered.checkpoint.clone(),
             unapplied: Vec::new(),
             recovered: Box::new(recovered.clone()),

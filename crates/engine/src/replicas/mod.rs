@@ -135,6 +135,7 @@ pub(crate) struct AppliedCommand {
 
 /// See the module.
 pub(crate) struct Replicas {
+    /// As it was at the start.
     config: CoreConfig,
     pub journal: Journal,
     pub archive: Archive,

@@ -216,8 +216,7 @@ impl Replicas {
             self.stop_archiving(group);
         }
         self.pulls.installing.insert(group, (meta.clone(), pulled));
-        let keep_from = meta.index + 1;
-        self.journal.checkpoint(Checkpoint { group, replica, meta, state, install: true, keep_from, hard_state });
+        self.journal.checkpoint(Checkpoint::install(group, replica, meta, state, hard_state));
     }
 
     /// Whether a checkpoint from another node is being installed.

@@ -45,8 +45,8 @@ impl Replicas {
     /// Takes the first entry of a chunk; the others follow in steps of their own.
     pub(super) fn replay(&mut self, group: GroupId, mut entries: VecDeque<Entry>, now: Now) {
         let Some(log_entry) = entries.pop_front() else { return self.replay_next(group, now) };
-        let Some(GroupStage::Replay { hard_state, .. }) = self.groups.get(&group).map(|it| &it.stage) else { return };
-        let committed = log_entry.index <= hard_state.commit;
+        let Some(GroupStage::Replay { recovered, .. }) = self.groups.get(&group).map(|it| &it.stage) else { return };
+        let committed = log_entry.index <= recovered.hard_state.commit;
         if !self.may_replay(group, &log_entry, committed) {
             return;
         }
@@ -73,17 +73,17 @@ impl Replicas {
 
     fn replay_done(&mut self, group: GroupId, now: Now) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
-        let GroupStage::Replay { hard_state, checkpoint, recovered, unapplied } =
+        let GroupStage::Replay { checkpoint, recovered, unapplied } =
             std::mem::replace(&mut entry.stage, GroupStage::Running)
         else {
             return;
         };
-        entry.stats.begins_in(hard_state.term);
+        entry.stats.begins_in(recovered.hard_state.term);
         let single = entry.membership.voters == [entry.replica] && entry.membership.voters_outgoing.is_empty();
         self.raft.create(GroupInit {
             group,
             replica: entry.replica,
-            hard_state,
+            hard_state: recovered.hard_state,
             checkpoint,
             membership: entry.membership.clone(),
             first_index: recovered.first_index,

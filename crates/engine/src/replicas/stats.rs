@@ -13,6 +13,7 @@ use crate::consensus_stats::{Arrivals, ConsensusStats, Elections, Queues};
 /// Of the whole node.
 #[derive(Default)]
 pub(crate) struct Stats {
+    /// When this process began.
     pub started: Mono,
     elections: Elections,
     heartbeats_sent: Histogram,

@@ -221,11 +221,10 @@ impl NodeCore {
             && self.config.engine != EngineId::FIRST
             && !self.replicas.is_active(group)
         {
-            let deadline = pending.deadline;
             let request = pending.request.clone();
+            let ask = Letter::Ask { id: key, deadline: pending.deadline, target: pending.target, request };
             self.set_wait(key, Wait::Executing);
-            return self
-                .mail(EngineId::FIRST, Letter::Ask { id: key, deadline, target: Target::Leader(group), request });
+            return self.mail(EngineId::FIRST, ask);
         }
         if matches!(&pending.request, Request::Command(command) if !matches!(command, Command::OpenSession { .. }))
             && pending.command.is_none()
@@ -498,8 +497,7 @@ impl NodeCore {
                     && self.leaders.leader(group) == Some(to)
                 {
                     mark(Mark::LeaderUnlearned);
-                    let term = self.leaders.term(group);
-                    self.leaders.unlearn(group, term);
+                    self.leaders.unlearn(group, self.leaders.term(group));
                 }
                 self.try_again(key, failure.code == ErrorCode::LeaderChanged);
                 if let Some(pending) = self.requests.pending.get_mut(&key) {
@@ -533,11 +531,9 @@ impl NodeCore {
             && index <= self.replicas.metadata.applied
         {
             self.requests.applied.pop_first();
-            let reply = match self.requests.pending.get(&key).map(|p| &p.wait) {
-                Some(Wait::Applied { reply, .. }) => reply.clone(),
-                _ => continue,
-            };
-            self.finish(key, Ok(reply));
+            if let Some(Pending { wait: Wait::Applied { reply, .. }, .. }) = self.requests.pending.get(&key) {
+                self.finish(key, Ok(reply.clone()));
+            }
         }
     }
 
