@@ -20,7 +20,7 @@ use crate::limits::STOP_GRACE;
 use crate::network::{Network, own_addresses};
 use crate::process::output::tee;
 use crate::process::{Children, StopSignals, exit_code};
-use crate::{RunDirectory, cannot, failure};
+use crate::{RunDirectory, cannot};
 
 /// What tests and clusters have in common.
 #[derive(Clone, Debug)]
@@ -138,7 +138,7 @@ impl Lab {
         });
         tokio::select! {
             connected = cluster.connect() => connected?,
-            () = &mut stopped => return Err(failure("the cluster was stopped before it was ready")),
+            () = &mut stopped => return Err(OpError::failed_precondition("the cluster was stopped before it was ready")),
         }
         on_ready(&control.status()).map_err(cannot("report that the cluster is ready"))?;
         stopped.await;

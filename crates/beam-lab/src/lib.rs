@@ -21,17 +21,11 @@ pub use environment::URL_VARIABLE;
 pub use lab::{Lab, Settings};
 pub use process::{guard, start_detached};
 
-use base::ErrorCode;
 use rpc::OpError;
-
-/// A failure whose cause is on this machine.
-fn failure(message: impl Into<String>) -> OpError {
-    OpError::new(ErrorCode::FailedPrecondition, message)
-}
 
 /// For `map_err`.
 fn cannot<E: std::fmt::Display>(action: impl std::fmt::Display) -> impl FnOnce(E) -> OpError {
-    move |error| failure(format!("cannot {action}: {error}"))
+    move |error| OpError::failed_precondition(format!("cannot {action}: {error}"))
 }
 
 fn random_token() -> Result<String, OpError> {

@@ -1,6 +1,5 @@
 //! How an operation's input travels in an HTTP request: fields in the path, then the query (GET, DELETE) or a JSON body.
 
-use base::ErrorCode;
 use rpc::{OpError, Spec};
 use serde_json::{Map, Number, Value};
 
@@ -105,10 +104,7 @@ pub fn coerce(name: &str, schema: &Value, texts: &[String]) -> Result<Value, OpE
     }
     match texts {
         [text] => Ok(scalar(wants, text)),
-        _ => Err(OpError::new(
-            ErrorCode::InvalidArgument,
-            format!("`{name}` is given {} times, but takes one value", texts.len()),
-        )),
+        _ => Err(OpError::invalid_argument(format!("`{name}` is given {} times, but takes one value", texts.len()))),
     }
 }
 

@@ -47,9 +47,9 @@ pub async fn serve(tools: Tools, backend: impl Backend) -> Result<(), OpError> {
         Err(ServerInitializeError::ConnectionClosed(_)) => Ok(()),
         // Its text would quote the message, with any secret in it.
         Err(ServerInitializeError::ExpectedInitializeRequest(_)) => {
-            Err(OpError::new(ErrorCode::InvalidArgument, "the MCP client must begin with `initialize`"))
+            Err(OpError::invalid_argument("the MCP client must begin with `initialize`"))
         }
-        Err(error) => Err(OpError::new(ErrorCode::FailedPrecondition, format!("no MCP session: {error}"))),
+        Err(error) => Err(OpError::failed_precondition(format!("no MCP session: {error}"))),
     }
 }
 

@@ -72,7 +72,7 @@ impl Tools {
             if known().any(|known| known == selector) {
                 return Ok(selector);
             }
-            let error = OpError::new(ErrorCode::InvalidArgument, format!("{flag} {given:?} matches no tool"));
+            let error = OpError::invalid_argument(format!("{flag} {given:?} matches no tool"));
             Err(error.hint(suggestion(&selector, known())))
         };
         given.iter().map(checked).collect()
@@ -124,7 +124,7 @@ impl Tools {
             None => {
                 let name = rpc::human::shorten(name, 80);
                 let hint = suggestion(&name, self.offered().map(|tool| tool.name.as_str()));
-                Err(OpError::new(ErrorCode::NotFound, format!("there is no tool {name:?}")).hint(hint))
+                Err(OpError::not_found(format!("there is no tool {name:?}")).hint(hint))
             }
         }
     }

@@ -75,7 +75,7 @@ fn report(text: &str) {
 }
 
 fn refused(reason: &str, hint: &str) -> OpError {
-    OpError::new(ErrorCode::FailedPrecondition, format!("nothing was changed: {reason}")).hint(hint)
+    OpError::failed_precondition(format!("nothing was changed: {reason}")).hint(hint)
 }
 
 fn refuse_data_loss(plan: &Plan) -> Result<(), OpError> {

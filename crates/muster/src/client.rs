@@ -203,11 +203,10 @@ impl Client {
         let refused = matches!(error, HttpError::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused);
         let address = &self.route.address;
         match error {
-            HttpError::InvalidRequest(error) => OpError::new(
-                ErrorCode::InvalidArgument,
-                format!("{address:?} is not an address for --api (or MUSTER_API): {error}"),
-            )
-            .hint("write HOST:PORT, such as 127.0.0.1:7400"),
+            HttpError::InvalidRequest(error) => {
+                OpError::invalid_argument(format!("{address:?} is not an address for --api (or MUSTER_API): {error}"))
+                    .hint("write HOST:PORT, such as 127.0.0.1:7400")
+            }
             _ if refused && self.route.stored => {
                 OpError::new(ErrorCode::Unreachable, format!("no node answers at {address}"))
                     .hint("your login works on every node of its cluster: name one with --api, or run `muster logout`")

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use base::ErrorCode;
 use frontends::render::{self, Format};
 use rpc::{OpError, Spec};
 use serde_json::Value;
@@ -16,7 +15,7 @@ use crate::{remote, terminal};
 /// Saves the PEM files, and prints settings that refer to them.
 pub(crate) fn run(client: &Client, spec: &Spec, input: &Value) -> Result<(), OpError> {
     let cannot_save = |error: io::Error| {
-        OpError::new(ErrorCode::FailedPrecondition, format!("cannot save files in the current directory: {error}"))
+        OpError::failed_precondition(format!("cannot save files in the current directory: {error}"))
             .hint("change to another directory, or use `--output json`")
     };
     // Before the call, which may replace a password.

@@ -110,14 +110,12 @@ fn print_records(log: &LogInspection, of: &str, format: Format) -> anyhow::Resul
     let group = match of {
         "all" => None,
         number if number.parse::<u64>().is_ok() => number.parse().ok().map(GroupId),
-        name => match names.iter().find(|(_, known)| *known == name) {
-            Some((group, _)) => Some(*group),
-            None => {
-                return Err(terminal::misuse(format!(
-                    "the log knows no {name}: name __meta, TOPIC/PARTITION, the number of a group, or all"
-                )));
-            }
-        },
+        name => {
+            let unknown =
+                format!("the log knows no {name}: name __meta, TOPIC/PARTITION, the number of a group, or all");
+            let (group, _) = names.iter().find(|(_, known)| *known == name).ok_or_else(|| terminal::misuse(unknown))?;
+            Some(*group)
+        }
     };
     let (mut text, mut items) = (String::new(), Items::default());
     let mut outcome = Ok(());

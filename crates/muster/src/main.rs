@@ -60,11 +60,10 @@ fn main() -> ExitCode {
         Ok(matches) => matches,
         Err(error) => return terminal::misused(&error, &words),
     };
-    if let Some(status) = guest::dispatch(&matches).or_else(|| lab::dispatch(&matches)) {
-        return status;
-    }
-    if let Some(status) = diagnose::dispatch(&matches) {
-        return status;
+    for dispatch in [guest::dispatch, lab::dispatch, diagnose::dispatch] {
+        if let Some(status) = dispatch(&matches) {
+            return status;
+        }
     }
     let outcome = match matches.subcommand() {
         Some(("up", args)) => start::up(args),

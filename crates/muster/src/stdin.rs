@@ -72,12 +72,11 @@ pub(crate) fn password(stdin: impl Read) -> Result<String, OpError> {
 }
 
 fn empty() -> OpError {
-    OpError::new(ErrorCode::InvalidArgument, "standard input is empty")
-        .hint("check the file or command that provides it")
+    OpError::invalid_argument("standard input is empty").hint("check the file or command that provides it")
 }
 
 fn unreadable(error: io::Error) -> OpError {
-    OpError::new(ErrorCode::InvalidArgument, format!("cannot read standard input: {error}"))
+    OpError::invalid_argument(format!("cannot read standard input: {error}"))
 }
 
 /// Reads half as much again as the operation can take, which leaves room for base64. The node knows the exact limit.

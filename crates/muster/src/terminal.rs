@@ -90,13 +90,13 @@ fn colours_are_welcome(variable: impl Fn(&str) -> Option<OsString>) -> bool {
 
 /// A mistake in what the user wrote: a flag, an argument, a configuration file, a variable.
 pub(crate) fn misuse(problem: impl std::fmt::Display) -> anyhow::Error {
-    OpError::new(ErrorCode::InvalidArgument, problem.to_string()).into()
+    OpError::invalid_argument(problem.to_string()).into()
 }
 
 /// Tells of a failure, with the chain of its causes.
 pub(crate) fn fail(error: &anyhow::Error, format: Format) -> ExitCode {
     // What could not be started has a reason outside: a port in use, a directory that is another's.
-    let outside = OpError::new(ErrorCode::FailedPrecondition, format!("{error:#}"));
+    let outside = OpError::failed_precondition(format!("{error:#}"));
     let error = error.downcast_ref::<OpError>().unwrap_or(&outside);
     complain(&render::failure(error, format));
     ExitCode::from(exit_status(error.code))
@@ -124,7 +124,7 @@ pub(crate) fn misused(error: &clap::Error, words: &[OsString]) -> ExitCode {
     let message = message.strip_prefix("error: ").unwrap_or(&message);
     let rest: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
     let hint = rest.iter().find_map(|part| part.strip_prefix("tip: ")).or(rest.last().map(String::as_str));
-    let told = OpError { hint: hint.map(str::to_owned), ..OpError::new(ErrorCode::InvalidArgument, message) };
+    let told = OpError { hint: hint.map(str::to_owned), ..OpError::invalid_argument(message) };
     complain(&render::failure(&told, Format::Json));
     ExitCode::from(2)
 }

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::limits::CHUNK_BYTES;
 use crate::process::{Child, Children};
-use crate::{RunDirectory, cannot, failure};
+use crate::{RunDirectory, cannot};
 
 pub(super) const SCRIPT: &str = include_str!("node.script");
 /// Begins an answer of the script.
@@ -74,7 +74,7 @@ impl Node {
         }
         let status = self.process.ended().await;
         let said = rpc::human::many_lines(self.output.borrow().beginning.trim());
-        Err(failure(format!("node {} has ended ({status}): {said}", self.name))
+        Err(OpError::failed_precondition(format!("node {} has ended ({status}): {said}", self.name))
             .hint(format!("its log is {:?}", self.log)))
     }
 }

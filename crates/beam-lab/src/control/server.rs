@@ -23,7 +23,7 @@ use crate::cluster::Cluster;
 use crate::lab::Shared;
 use crate::limits::{FIRST_MESSAGE_TIMEOUT, REQUEST_BYTES_MAX};
 use crate::network::Listener;
-use crate::{URL_VARIABLE, cannot, failure, random_token};
+use crate::{URL_VARIABLE, cannot, random_token};
 
 /// Where the API is served.
 pub(crate) struct Endpoint {
@@ -76,7 +76,7 @@ impl Exchange {
             Ok(body) => {
                 self.carry_out(head.method.as_str(), head.uri.path().strip_prefix(&self.prefix), &body.to_bytes()).await
             }
-            Err(error) => Err(OpError::new(ErrorCode::InvalidArgument, format!("cannot read the body: {error}"))),
+            Err(error) => Err(OpError::invalid_argument(format!("cannot read the body: {error}"))),
         };
         let status = match outcome.as_ref().map_err(|error| error.code) {
             Ok(()) => StatusCode::OK,
@@ -93,7 +93,9 @@ impl Exchange {
         let network = &self.control.lab.network;
         let cluster = || {
             self.control.cluster.as_ref().ok_or_else(|| {
-                failure("this needs `muster beam cluster start`: a test starts and stops its nodes itself")
+                OpError::failed_precondition(
+                    "this needs `muster beam cluster start`: a test starts and stops its nodes itself",
+                )
             })
         };
         match (method, path) {
@@ -112,7 +114,7 @@ impl Exchange {
             _ => {
                 let routes = "GET /status and POST /partition, /delay, /heal, /kill, /restart and /stop";
                 let hint = format!("below ${URL_VARIABLE}, there are {routes}");
-                return Err(OpError::new(ErrorCode::NotFound, "there is no such route").hint(hint));
+                return Err(OpError::not_found("there is no such route").hint(hint));
             }
         }
         Ok(())
@@ -139,7 +141,6 @@ impl Control {
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, OpError> {
-    serde_json::from_str(&rpc::decode_text(body)).map_err(|error| {
-        OpError::new(ErrorCode::InvalidArgument, format!("the body is not the expected JSON: {error}"))
-    })
+    serde_json::from_str(&rpc::decode_text(body))
+        .map_err(|error| OpError::invalid_argument(format!("the body is not the expected JSON: {error}")))
 }

@@ -69,7 +69,7 @@ impl Network {
     pub fn delay(&self, mut delay: Delay) -> Result<(), OpError> {
         if delay.delay_ms > DELAY_MS_MAX {
             let message = format!("the longest delay is {}", rpc::human::duration(DELAY_MS_MAX));
-            return Err(OpError::new(base::ErrorCode::InvalidArgument, message));
+            return Err(OpError::invalid_argument(message));
         }
         if !delay.groups.is_empty() {
             delay.groups = check_groups(&delay.groups, &self.state.lock().known)?;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base::ErrorCode;
 use rpc::OpError;
 
 use crate::control::{Delay, Groups, Partition};
@@ -73,9 +72,8 @@ pub(crate) fn without_host(name: &str) -> &str {
 
 /// The groups without hosts. Unknown names are refused: a typing error would let a test pass without any partition.
 pub(crate) fn check_groups(groups: &Groups, known: &BTreeSet<String>) -> Result<Groups, OpError> {
-    let invalid = |message: String| OpError::new(ErrorCode::InvalidArgument, message);
     if groups.len() < 2 || groups.iter().any(Vec::is_empty) {
-        return Err(invalid("name at least two groups, each with at least one node, such as a,b c".into()));
+        return Err(OpError::invalid_argument("name at least two groups, each with at least one node, such as a,b c"));
     }
     let mut seen = BTreeSet::new();
     for name in groups.iter().flatten().map(|name| without_host(name)) {
@@ -83,7 +81,7 @@ pub(crate) fn check_groups(groups: &Groups, known: &BTreeSet<String>) -> Result<
             return Err(unknown_node(name, known));
         }
         if !seen.insert(name) {
-            return Err(invalid(format!("node {name:?} is named twice")));
+            return Err(OpError::invalid_argument(format!("node {name:?} is named twice")));
         }
     }
     Ok(groups.iter().map(|group| group.iter().map(|name| without_host(name).to_owned()).collect()).collect())
@@ -93,7 +91,7 @@ pub(crate) fn unknown_node<'a>(name: &str, known: impl IntoIterator<Item = &'a S
     let known: Vec<&str> = known.into_iter().map(String::as_str).collect();
     let hint =
         if known.is_empty() { "no node has started yet".into() } else { format!("the nodes are {}", known.join(", ")) };
-    OpError::new(ErrorCode::NotFound, format!("there is no node {name:?}")).hint(rpc::human::shorten(&hint, 400))
+    OpError::not_found(format!("there is no node {name:?}")).hint(rpc::human::shorten(&hint, 400))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use tokio::signal::unix::{self, SignalKind};
 
 pub(crate) use self::children::{Child, Children};
 pub(crate) use self::tree::descendants;
-use crate::{RunDirectory, cannot, failure};
+use crate::{RunDirectory, cannot};
 
 /// Runs the process of a lab, and cleans up if it crashes. Gives its exit code.
 ///
@@ -43,7 +43,7 @@ pub async fn guard(lab: Command, directory: &RunDirectory) -> Result<u8, OpError
     }
     children.kill_all();
     directory.clean_up();
-    Err(failure(format!("muster's helper process ended ({status}); all nodes were stopped")))
+    Err(OpError::failed_precondition(format!("muster's helper process ended ({status}); all nodes were stopped")))
 }
 
 /// Starts a process that outlives this one and its terminal. Its outputs are pipes.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderMap, header};
-use base::ErrorCode;
 use futures::{Stream, StreamExt};
 use rpc::{OpError, Spec};
 use serde_json::Value;
@@ -82,7 +81,7 @@ async fn ends_within(
 ) -> Result<bool, OpError> {
     while bytes.len() <= limit {
         let Some(chunk) = chunks.next().await else { return Ok(true) };
-        let early = |error| OpError::new(ErrorCode::InvalidArgument, format!("the request body ended early: {error}"));
+        let early = |error| OpError::invalid_argument(format!("the request body ended early: {error}"));
         bytes.extend_from_slice(&chunk.map_err(early)?);
     }
     Ok(false)
@@ -100,7 +99,7 @@ pub(super) fn parse(spec: &Spec, headers: &HeaderMap, bytes: &[u8]) -> Result<Op
             return Ok(None);
         }
         let message = format!("{} takes no request body: pass its input in the path and the query", spec.name);
-        return Err(OpError::new(ErrorCode::InvalidArgument, message).into());
+        return Err(OpError::invalid_argument(message).into());
     }
     let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_json = kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json");
@@ -120,11 +119,9 @@ pub(super) fn parse(spec: &Spec, headers: &HeaderMap, bytes: &[u8]) -> Result<Op
                 .problem(format!("the request body has more than {API_JSON_VALUES_MAX} values"), SEND_LESS))
         }
         // A file that `curl --data-binary` sends may begin with a byte order mark.
-        (false, true) => {
-            serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).map(Some).map_err(|error| {
-                OpError::new(ErrorCode::InvalidArgument, format!("the body is not valid JSON: {error}")).into()
-            })
-        }
+        (false, true) => serde_json::from_slice(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes))
+            .map(Some)
+            .map_err(|error| OpError::invalid_argument(format!("the body is not valid JSON: {error}")).into()),
     }
 }
 

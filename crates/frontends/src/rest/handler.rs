@@ -139,10 +139,7 @@ pub(super) fn text_header(headers: &HeaderMap, name: &str) -> Result<Option<Stri
     let Some(value) = headers.get(name) else { return Ok(None) };
     match value.to_str() {
         Ok(text) => Ok(Some(text.to_owned())),
-        Err(_) => Err(OpError::new(
-            ErrorCode::InvalidArgument,
-            format!("the header {name} contains characters other than ASCII"),
-        )),
+        Err(_) => Err(OpError::invalid_argument(format!("the header {name} contains characters other than ASCII"))),
     }
 }
 
@@ -150,16 +147,15 @@ fn deadline(headers: &HeaderMap) -> Result<Option<Millis>, OpError> {
     let Some(text) = text_header(headers, DEADLINE_HEADER)? else { return Ok(None) };
     match text.parse() {
         Ok(ms) if ms > 0 => Ok(Some(Millis(ms))),
-        _ => Err(OpError::new(
-            ErrorCode::InvalidArgument,
-            format!("the header {DEADLINE_HEADER} must be a positive number of milliseconds, is {text:?}"),
-        )),
+        _ => Err(OpError::invalid_argument(format!(
+            "the header {DEADLINE_HEADER} must be a positive number of milliseconds, is {text:?}"
+        ))),
     }
 }
 
 fn query(uri: &Uri) -> Result<Vec<(String, String)>, OpError> {
     let Query(pairs) = Query::try_from_uri(uri)
-        .map_err(|error| OpError::new(ErrorCode::InvalidArgument, format!("the query cannot be read: {error}")))?;
+        .map_err(|error| OpError::invalid_argument(format!("the query cannot be read: {error}")))?;
     Ok(pairs)
 }
 
@@ -200,7 +196,7 @@ async fn exposition<C: Send + Sync + 'static>(
 
 async fn no_such_route(request: Request) -> Response {
     let path: String = request.uri().path().chars().take(200).collect();
-    let error = OpError::new(ErrorCode::NotFound, format!("there is nothing at {path}"));
+    let error = OpError::not_found(format!("there is nothing at {path}"));
     Problem::from(error.hint("`GET /openapi.json` lists all paths and methods")).into_response()
 }
 

@@ -3,7 +3,6 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use base::ErrorCode;
 use rpc::OpError;
 use tls::Trust;
 
@@ -60,7 +59,9 @@ impl Route {
             return Err(set_but_empty(TOKEN_ENV, "act with your own rights"));
         }
         if token.as_ref().is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic())) {
-            return Err(invalid(format!("{TOKEN_ENV} must contain only the token, without spaces or line breaks")));
+            return Err(OpError::invalid_argument(format!(
+                "{TOKEN_ENV} must contain only the token, without spaces or line breaks"
+            )));
         }
         Ok(Route::anonymous(api).choose(token.as_deref(), trust_from_environment()?, &store::load()?, is_local))
     }
@@ -118,14 +119,15 @@ pub(crate) fn check_address(api: &str) -> Result<(), OpError> {
 }
 
 fn set_but_empty(name: &str, otherwise: &str) -> OpError {
-    invalid(format!("{name} is set, but empty"))
+    OpError::invalid_argument(format!("{name} is set, but empty"))
         .hint(format!("check where its value comes from, or unset it to {otherwise}"))
 }
 
 pub(crate) fn trust_from_environment() -> Result<Option<Trust>, OpError> {
     if let Some(list) = variable(FINGERPRINT_ENV) {
         let pins = list.split(',').map(str::parse).collect::<Result<_, _>>();
-        return Ok(Some(Trust::Pinned(pins.map_err(|error| invalid(format!("{FINGERPRINT_ENV}: {error}")))?)));
+        let pins = pins.map_err(|error| OpError::invalid_argument(format!("{FINGERPRINT_ENV}: {error}")))?;
+        return Ok(Some(Trust::Pinned(pins)));
     }
     if variable(AUTHORITY_ENV).is_none()
         && let Some(name) = [FINGERPRINT_ENV, AUTHORITY_ENV].into_iter().find(|name| setting(name).is_some())
@@ -133,11 +135,7 @@ pub(crate) fn trust_from_environment() -> Result<Option<Trust>, OpError> {
         return Err(set_but_empty(name, "trust your stored login or this host's authorities"));
     }
     let pem = variable(AUTHORITY_ENV).map(|path| node::read_pem(path.as_ref())).transpose();
-    Ok(pem.map_err(|error| invalid(format!("{AUTHORITY_ENV}: {error}")))?.map(Trust::Authorities))
-}
-
-fn invalid(message: String) -> OpError {
-    OpError::new(ErrorCode::InvalidArgument, message)
+    Ok(pem.map_err(|error| OpError::invalid_argument(format!("{AUTHORITY_ENV}: {error}")))?.map(Trust::Authorities))
 }
 
 #[cfg(test)]

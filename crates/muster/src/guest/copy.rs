@@ -3,7 +3,7 @@
 use std::io::{self, BufReader, BufWriter};
 use std::path::Path;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use clap::ArgMatches;
 use frontends::render::Format;
 use guest_protocol::AGENT_COMMAND;
@@ -25,11 +25,7 @@ pub(super) fn run(api: &Api, args: &ArgMatches) -> anyhow::Result<()> {
     let (vm, transfer, from, to) = match (in_guest(source), in_guest(target)) {
         (None, Some((vm, path))) => (vm, upload as Transfer, source, path),
         (Some((vm, path)), None) => (vm, download as Transfer, path, target),
-        _ => {
-            return Err(terminal::misuse(
-                "exactly one path must be VM:PATH; begin a local one with ./ if it has a colon",
-            ));
-        }
+        _ => bail!(terminal::misuse("exactly one path must be VM:PATH; begin a local one with ./ if it has a colon")),
     };
     let process = Process::new(api, vm)?;
     let (copier, from, to) = (process.clone(), from.to_owned(), to.to_owned());

@@ -6,7 +6,6 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use base::ErrorCode;
 use frontends::files;
 use images::IDENTITY_TOKEN_USER;
 use rpc::{OpError, human};
@@ -37,7 +36,7 @@ enum Source {
 pub(super) fn add(input: &mut Value) -> Result<Vec<String>, OpError> {
     let reference = input["reference"].as_str().unwrap_or_default();
     let repository = images::repository_of(reference)
-        .map_err(|error| OpError::new(ErrorCode::InvalidArgument, format!("cannot pull {reference:?}: {error}")))?;
+        .map_err(|error| OpError::invalid_argument(format!("cannot pull {reference:?}: {error}")))?;
     if input["password"] == "-" {
         input["password"] = crate::stdin::password(io::stdin())?.into();
     }

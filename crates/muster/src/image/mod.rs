@@ -100,5 +100,5 @@ impl Importer<'_> {
 }
 
 fn unreadable(path: &str, error: &std::io::Error) -> OpError {
-    OpError::new(ErrorCode::InvalidArgument, format!("cannot read {path}: {error}"))
+    OpError::invalid_argument(format!("cannot read {path}: {error}"))
 }

@@ -3,7 +3,6 @@
 use std::os::unix::process::CommandExt;
 
 use anyhow::Context;
-use base::ErrorCode;
 use beam_lab::control::{Delay, Groups, NodeStatus, Partition, Status};
 use beam_lab::{RunDirectory, URL_VARIABLE};
 use clap::ArgMatches;
@@ -32,7 +31,8 @@ pub(super) fn node(route: &str, args: &ArgMatches) -> anyhow::Result<u8> {
 }
 
 pub(super) fn status(args: &ArgMatches) -> anyhow::Result<u8> {
-    show(args, &call(args, "status", None)?, describe_in_full)
+    let status = call(args, "status", None)?;
+    output::print_result(remote::format(args), &json!(status), describe_in_full(&status)).map(|()| 0)
 }
 
 pub(super) fn exec(args: &ArgMatches) -> anyhow::Result<u8> {
@@ -60,7 +60,8 @@ fn groups(args: &ArgMatches) -> Groups {
 }
 
 fn change(args: &ArgMatches, route: &str, body: Value) -> anyhow::Result<u8> {
-    show(args, &call(args, route, Some(body))?, describe)
+    let status = call(args, route, Some(body))?;
+    output::print_result(remote::format(args), &json!(status), describe(&status)).map(|()| 0)
 }
 
 /// That of the test in which this runs, unless `--dir` names a cluster.
@@ -71,7 +72,7 @@ fn url(args: &ArgMatches) -> Option<String> {
 
 fn call(args: &ArgMatches, route: &str, body: Option<Value>) -> anyhow::Result<Status> {
     let url = url(args).map(|url| format!("{url}/{route}")).ok_or_else(|| {
-        OpError::new(ErrorCode::FailedPrecondition, format!("no cluster runs in {:?}", directory(args)))
+        OpError::failed_precondition(format!("no cluster runs in {:?}", directory(args)))
             .hint("start one with `muster beam cluster start`, or run this from a test under `muster beam test`")
     })?;
     let no_answer = || format!("the test or cluster does not answer (is {URL_VARIABLE} left from an earlier one?)");
@@ -81,10 +82,6 @@ fn call(args: &ArgMatches, route: &str, body: Option<Value>) -> anyhow::Result<S
         Some(error) => Err(crate::client::failure(error, "message").into()),
         None => serde_json::from_value(answer).with_context(no_answer),
     }
-}
-
-fn show(args: &ArgMatches, status: &Status, describe: fn(&Status) -> String) -> anyhow::Result<u8> {
-    output::print_result(remote::format(args), &json!(status), describe(status)).map(|()| 0)
 }
 
 fn describe(status: &Status) -> String {

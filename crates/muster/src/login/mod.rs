@@ -9,8 +9,8 @@ use base::ErrorCode;
 use clap::ArgMatches;
 use frontends::render::Format;
 use operations::outputs::IssuedLogin;
-use rpc::OpError;
-use serde_json::{Value, json};
+use rpc::{OpError, human};
+use serde_json::json;
 use tls::{Fingerprint, Trust};
 
 #[cfg(test)]
@@ -22,6 +22,7 @@ use crate::requests::{AccessLogin, AccessLogout, AccessRedeem, AccessWhoami};
 use crate::{output, remote, terminal};
 
 pub(crate) fn login(args: &ArgMatches) -> anyhow::Result<()> {
+    let format = remote::format(args);
     let address = address(args)?;
     let known = store::load()?.into_iter().find(|login| login.address == address);
     // An invitation works only once, so find out first whether the login can be stored.
@@ -48,28 +49,29 @@ pub(crate) fn login(args: &ArgMatches) -> anyhow::Result<()> {
         logins.insert(0, login.clone());
     })?;
     for name in [route::TOKEN_ENV, crate::command::API_ENV] {
-        if route::setting(name).is_some_and(|value| value != address) && remote::format(args) == Format::Human {
+        if route::setting(name).is_some_and(|value| value != address) && format == Format::Human {
             terminal::complain(&format!("note: {name} is set, and takes precedence over this login"));
         }
     }
     let text = format!("logged in to {address} as {}; commands now go to this cluster", login.user);
-    report(args, json!({ "address": address, "user": login.user }), &text)
+    output::print_result(format, &json!({ "address": address, "user": login.user }), human::one_line(&text))
 }
 
 pub(crate) fn logout(args: &ArgMatches) -> anyhow::Result<()> {
+    let format = remote::format(args);
     let (address, logins) = (address(args)?, store::load()?);
     let Some(login) = logins.iter().find(|login| login.address == address) else {
         let others: String = logins.iter().map(|login| format!("; there is a login to {}", login.address)).collect();
-        return Err(OpError::new(ErrorCode::NotFound, format!("not logged in to {address}{others}")).into());
+        return Err(OpError::not_found(format!("not logged in to {address}{others}")).into());
     };
     let failure = end(login, args).err().filter(|error| error.code != ErrorCode::Unauthenticated);
     store::update(|logins| logins.retain(|other| other.address != address))?;
-    if let Some(error) = failure.as_ref().filter(|_| remote::format(args) == Format::Human) {
+    if let Some(error) = failure.as_ref().filter(|_| format == Format::Human) {
         terminal::complain(&format!("warning: copies of the token stay valid until it expires: {}", error.message));
     }
     let next = store::load()?.first().map(|login| format!("; commands now go to {}", login.address));
     let text = format!("logged out of {address}{}", next.unwrap_or_default());
-    report(args, json!({ "address": address, "revoked": failure.is_none() }), &text)
+    output::print_result(format, &json!({ "address": address, "revoked": failure.is_none() }), human::one_line(&text))
 }
 
 fn address(args: &ArgMatches) -> anyhow::Result<String> {
@@ -123,8 +125,4 @@ fn end(login: &Login, args: &ArgMatches) -> Result<(), OpError> {
 
 fn client(route: Route, args: &ArgMatches) -> Client {
     Client::along(route).with_deadline(args.get_one("deadline").copied())
-}
-
-fn report(args: &ArgMatches, value: Value, text: &str) -> anyhow::Result<()> {
-    output::print_result(remote::format(args), &value, rpc::human::one_line(text))
 }

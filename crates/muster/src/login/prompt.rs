@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin};
 
+use anyhow::bail;
 use frontends::files;
 
 use crate::guest::tty::RawMode;
@@ -11,9 +12,7 @@ const ANSWER_BYTES_MAX: u64 = 16 << 10;
 
 pub(super) fn user() -> anyhow::Result<String> {
     if !stdin().is_terminal() {
-        return Err(misuse(
-            "say how to log in: --invitation SECRET, or --user NAME with the password on standard input",
-        ));
+        bail!(misuse("say how to log in: --invitation SECRET, or --user NAME with the password on standard input"));
     }
     write!(stderr(), "user: ")?;
     let mut line = String::new();

@@ -68,7 +68,7 @@ fn by_redirect(client: &Client, port: u16, format: Format) -> anyhow::Result<Iss
     // Only the exchange with the browser runs in this runtime, because calls to the node block.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(|error| {
-        OpError::new(ErrorCode::FailedPrecondition, format!("cannot wait for the browser on port {port}: {error}"))
+        OpError::failed_precondition(format!("cannot wait for the browser on port {port}: {error}"))
             .hint("end the other login, or use --device or --callback-port")
     })?;
     let redirect_uri = terminal_redirect_uri(listener.local_addr()?.port());

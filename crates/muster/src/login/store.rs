@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use base::ErrorCode;
 use rpc::OpError;
 use serde::{Deserialize, Serialize};
 use tls::{Fingerprint, Trust};
@@ -62,7 +61,7 @@ pub(crate) fn load() -> Result<Vec<Login>, OpError> {
         return Ok(Vec::new());
     };
     let failed = |reason: String| {
-        OpError::new(ErrorCode::FailedPrecondition, format!("cannot read {}: {reason}", path.display()))
+        OpError::failed_precondition(format!("cannot read {}: {reason}", path.display()))
             .hint("delete the file, and run `muster login` again")
     };
     let text = rpc::decode_text(&frontends::files::read_small(&path).map_err(|error| failed(error.to_string()))?);
@@ -72,9 +71,7 @@ pub(crate) fn load() -> Result<Vec<Login>, OpError> {
 
 /// Changes the file atomically, and one process at a time.
 pub(super) fn update(change: impl FnOnce(&mut Vec<Login>)) -> Result<(), OpError> {
-    let refused = |message| {
-        OpError::new(ErrorCode::FailedPrecondition, message).hint("set XDG_CONFIG_HOME to a writable directory")
-    };
+    let refused = |message| OpError::failed_precondition(message).hint("set XDG_CONFIG_HOME to a writable directory");
     let directory = directory().ok_or_else(|| refused("cannot store logins: HOME is not set".to_owned()))?;
     let failed = |error: io::Error| refused(format!("cannot store logins in {}: {error}", directory.display()));
     let _lock = lock(&directory).map_err(failed)?;

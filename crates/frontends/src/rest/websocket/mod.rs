@@ -11,7 +11,6 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use base::ErrorCode;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -56,7 +55,7 @@ async fn upgrade<C: Send + Sync + 'static>(
     let credentials = credentials(&parts)?;
     pipeline.authorize(&credentials, "GET /v1/calls", None).await?;
     let accept = accept_key(&parts.headers).ok_or_else(|| {
-        OpError::new(ErrorCode::InvalidArgument, "this path is for WebSockets (version 13)")
+        OpError::invalid_argument("this path is for WebSockets (version 13)")
             .hint("a proxy must pass the headers `Upgrade` and `Connection` on")
     })?;
     let connection = Connection::of(&parts.extensions);
