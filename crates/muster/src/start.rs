@@ -226,13 +226,16 @@ fn log_filter(told: &str) -> anyhow::Result<EnvFilter> {
 
 /// Adds a directive for the current name of each part that a directive calls by its name in release 0.2.0.
 fn with_current_parts(directives: &[&str]) -> Vec<String> {
-    const RENAMED: [(&str, &str); 9] = [
+    const RENAMED: [(&str, &str); 12] = [
         ("doors", "frontends"),
         ("ops", "rpc"),
         ("node", "workers"),
         ("node::alerts", "workers::alerts"),
+        ("node::audit", "workers::audit"),
         ("node::backups", "workers::backups"),
         ("node::beam", "workers::attachments"),
+        ("node::console", "workers::consoles"),
+        ("node::vault", "workers::cluster_keys"),
         ("node::vms::images", "workers::images"),
         ("node::vms::volumes", "workers::volumes"),
         ("node::webhooks", "workers::webhooks"),

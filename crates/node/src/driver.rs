@@ -457,7 +457,7 @@ mod tests {
         let mut driver = Driver::new(NodeCore::new(config, Clock.now()), handle.clone(), sources, sinks, offload);
         tokio::select! {
             end = driver.run(CancellationToken::new(), Pulse::default()) => panic!("{end:?}"),
-            () = handle.becomes_ready() => {}
+            () = workers::until_ready(&handle, &crate::observe::Clock) => {}
         }
         let supervisor = Supervisor::new(tokio::runtime::Handle::current());
         let (identity, listen) = (Identity::from_secret([2; 32]), SocketAddr::from(([127, 0, 0, 1], 0)));

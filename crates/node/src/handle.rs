@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, SessionId};
 use engine::{Engines, LeaderInfo, Reply, Request, RequestError, Target};
 use kafka::{PartitionReader, PendingReply};
-use metadata::{Command, CommandResult, Metadata};
+use metadata::Metadata;
 use parking_lot::RwLock;
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -181,29 +181,6 @@ impl NodeHandle {
     /// The same with a deadline from now.
     pub fn request_within(&self, within: Millis, target: Target, request: Request) -> PendingReply {
         self.request(target, Clock.now().mono.plus(within), request)
-    }
-
-    /// Returns when the core says that the node is ready.
-    pub(crate) async fn becomes_ready(self) {
-        loop {
-            if let Ok(Reply::Status(status)) = self.request_within(Millis(1_000), Target::Here, Request::Status).await
-                && status.ready
-            {
-                return;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
-    }
-
-    /// Has a command applied to the cluster's state. A refusal is an error.
-    pub(crate) async fn commit(&self, deadline: Mono, command: Command) -> Result<CommandResult, RequestError> {
-        let (code, message) =
-            match self.request(Target::Leader(GroupId::META), deadline, Request::Command(command)).await? {
-                Reply::Command { result: CommandResult::Refused { code, message }, .. } => (code, message),
-                Reply::Command { result, .. } => return Ok(result),
-                _ => (ErrorCode::Internal, "the node's core sent an unexpected answer".to_owned()),
-            };
-        Err(RequestError { code, message, leader: None })
     }
 
     /// The cluster's state, as far as this node has applied it: of now, or, where keys changed that no read was answered with,

@@ -17,7 +17,6 @@ mod addresses;
 mod audit;
 mod background;
 mod config;
-mod console;
 mod data_dir;
 mod direct_io;
 mod disk;
@@ -28,7 +27,6 @@ mod error;
 #[path = "../../wire/tests/fixtures/mod.rs"]
 mod fixtures;
 mod formation;
-mod groups;
 mod handle;
 mod health;
 mod host;

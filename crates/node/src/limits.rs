@@ -17,13 +17,5 @@ pub const DATA_DIR_RESERVE_BYTES: usize = 64 << 10;
 pub const METRICS_GROUPS_MAX: u32 = 2_000;
 /// Pairs of a consumer group and a topic in one node's `GET /metrics`, those with the largest lag first.
 pub const METRICS_LAGS_MAX: usize = 2_000;
-/// How often new commits are copied to `__consumer_offsets`.
-pub const OFFSETS_TOPIC_INTERVAL: Millis = Millis(1_000);
-/// Bytes of one value or batch in `__consumer_offsets`. The record of a larger group lists only the members that fit.
-pub const OFFSETS_TOPIC_RECORD_BYTES_MAX: usize = 1_000_000;
-/// Pieces of one VM's console that wait for its topic; above it lines are lost, and told of in the log.
-pub const CONSOLE_WAITING_MAX: usize = 1_024;
-/// Bytes of one VM's console that wait for its topic; the same.
-pub const CONSOLE_WAITING_BYTES_MAX: usize = 4 << 20;
 /// How often the cluster record notes where a growing log ends.
 pub const LOG_END_INTERVAL: Millis = Millis(5_000);

@@ -13,7 +13,6 @@ use metadata::Metadata;
 use operations::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Random, TaskView, Tasks};
 use tokio::sync::watch;
 
-use crate::console::partition;
 use crate::handle::NodeHandle;
 
 /// Bytes asked for at once when a console is read.
@@ -138,7 +137,7 @@ impl ConsoleLog for NodeHandle {
     ) -> BoxFuture<'static, Result<LineStream, RequestError>> {
         let (handle, topic) = (self.clone(), topic.to_owned());
         Box::pin(async move {
-            let Some(group) = partition(&handle, &topic) else {
+            let Some(group) = handle.metadata().topics.get(&topic).and_then(|it| it.partitions.first().copied()) else {
                 let message = format!("there is no topic {topic}");
                 return Err(RequestError { code: ErrorCode::NotFound, message, leader: None });
             };

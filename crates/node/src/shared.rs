@@ -7,11 +7,12 @@ use std::sync::atomic::AtomicBool;
 
 use auth::limits::PASSWORD_CHECKS_MAX;
 use auth::sso::Provider;
-use auth::{AnonymousClients, AuditPartition, AuditQueue, Throttle};
-use parking_lot::{Mutex, MutexGuard};
-use runtime::{CancellationToken, Clock};
+use auth::{AnonymousClients, Throttle};
+use parking_lot::Mutex;
+use runtime::Clock;
 use sso::{Issuer, SsoError};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
+use workers::AuditBacklog;
 
 /// Queues in which password checks wait, by their clients' addresses.
 const LANES: usize = 256;
@@ -19,7 +20,9 @@ const LANES: usize = 256;
 pub(crate) struct Shared {
     /// The certificates of all listeners.
     pub acceptor: tls::Acceptor,
-    pub audit: AuditBacklog,
+    pub audit: Arc<AuditBacklog>,
+    /// This node needs the audit trail, whether or not its topic exists yet.
+    pub audit_wanted: AtomicBool,
     pub logins: Logins,
     /// The issuer for single sign-on that was used last, with its keys.
     issuer: Mutex<Option<Arc<Issuer>>>,
@@ -29,7 +32,8 @@ impl Default for Shared {
     fn default() -> Shared {
         Shared {
             acceptor: tls::Acceptor::with_clock(|| Clock.now().wall),
-            audit: AuditBacklog::default(),
+            audit: Arc::default(),
+ audit_wanted: AtomicBool::new(false),
             logins: Logins::default(),
             issuer: Mutex::default(),
         }
@@ -71,35 +75,5 @@ impl Default for Logins {
 impl Logins {
     pub fn lane_of(&self, peer: IpAddr) -> Arc<tokio::sync::Mutex<()>> {
         self.lanes[self.lane_hasher.hash_one(auth::network_of(peer)) as usize % LANES].clone()
-    }
-}
-
-/// The audit entries that wait to be written.
-pub(crate) struct AuditBacklog {
-    queues: [(Mutex<AuditQueue>, Notify); AuditPartition::ALL.len()],
-    /// This node needs the topic, whether or not it exists yet.
-    pub wanted: AtomicBool,
-    pub stopping: CancellationToken,
-    pub flushed: CancellationToken,
-}
-
-impl Default for AuditBacklog {
-    fn default() -> AuditBacklog {
-        AuditBacklog {
-            queues: AuditPartition::ALL.map(|partition| (Mutex::new(AuditQueue::new(partition)), Notify::new())),
-            wanted: AtomicBool::new(false),
-            stopping: CancellationToken::new(),
-            flushed: CancellationToken::new(),
-        }
-    }
-}
-
-impl AuditBacklog {
-    pub fn queue(&self, partition: AuditPartition) -> MutexGuard<'_, AuditQueue> {
-        self.queues[partition as usize].0.lock()
-    }
-
-    pub fn news(&self, partition: AuditPartition) -> &Notify {
-        &self.queues[partition as usize].1
     }
 }

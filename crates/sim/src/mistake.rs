@@ -152,7 +152,7 @@ const OF_FAILOVER: [Plant; 9] = [
 ];
 
 /// Mistakes that only runs with background work can show.
-const OF_BACKGROUND: [Plant; 14] = [
+const OF_BACKGROUND: [Plant; 18] = [
     Plant::BackupTakesOffsetsLast,
     Plant::RestoreForgetsKeys,
     Plant::BackupSkipsBatchAtEnd,
@@ -167,6 +167,10 @@ const OF_BACKGROUND: [Plant; 14] = [
     Plant::ImagesOfVmsNotNeeded,
     Plant::HolderNotFenced,
     Plant::FormerHolderStaysConnected,
+    Plant::AuditRetriesUnderNewId,
+    Plant::ConsoleSequenceSkipped,
+    Plant::OffsetsWithoutTombstones,
+    Plant::OnlyNewestKeyShared,
 ];
 
 /// Plants a mistake in the product's code on this thread, until it is dropped.

@@ -1,7 +1,7 @@
-//! Backups, webhooks, alerts, images, volumes and Erlang attachments, with every fault.
+//! All workers, with every fault.
 
 use base::simulation::Plant;
-use sim::check::background::{alerts, backups, holders, images, webhooks};
+use sim::check::background::{alerts, backups, cluster_keys, holders, images, own_topics, webhooks};
 use sim::{COMMANDS, FaultSet, Mistake, SimConfig, Stats, commit, plants, replay_command, run, sweep};
 
 fn config(seed: u64) -> SimConfig {
@@ -32,6 +32,10 @@ fn assert_checkers_were_used(stats: &Stats) {
         "alerts awaited",
         "images imported and copied",
         "image files removed",
+        "audit trails compared",
+        "console lines awaited",
+        "published offsets compared",
+        "keys awaited",
         "messages sent to Erlang nodes",
     ] {
         assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
@@ -90,6 +94,10 @@ fn each_mistake_is_caught_by_its_own_checker() {
         (alerts::ONCE, &[AlertRaisedAgain, SilentNodeClearsAlert]),
         (images::KEPT, &[ImagesCollectedByOldState, ImageCollectedDuringImport, ImagesOfVmsNotNeeded]),
         (holders::ONE_HOLDER, &[HolderNotFenced, FormerHolderStaysConnected]),
+        (own_topics::AUDITED, &[AuditRetriesUnderNewId]),
+        (own_topics::CONSOLE, &[ConsoleSequenceSkipped]),
+        (own_topics::OFFSETS, &[OffsetsWithoutTombstones]),
+        (cluster_keys::SHARED, &[OnlyNewestKeyShared]),
     ] {
         for mistake in mistakes {
             let hunt = plants::hunt(&SimConfig::with_mistake(Mistake::Code(*mistake), 1), 300, jobs());

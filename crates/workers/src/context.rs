@@ -5,7 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use base::{ErrorCode, GroupId, Millis, Mono, NodeId, Now};
-use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
+use bytes::Bytes;
+use engine::{Acks, PartitionBatches, Produce, ReadPartition, Reply, Request, Target};
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::{FutureExt, StreamExt};
@@ -13,8 +14,11 @@ use metadata::{Command, CommandResult, Metadata};
 use operations::{Core, Random};
 use rpc::Clock;
 
+use crate::limits::STATE_ANSWER_WITHIN;
 use crate::ports::Node;
 use crate::{Failure, Result};
+
+const READY_POLL: Millis = Millis(10);
 
 /// The ports that every worker uses.
 #[derive(Clone)]
@@ -29,6 +33,16 @@ pub struct Context {
 pub(crate) async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
     match select(pin!(first), pin!(second)).await {
         Either::Left((output, _)) | Either::Right((output, _)) => output,
+    }
+}
+
+/// Waits until the core reports that the node is ready.
+pub async fn until_ready(core: &dyn Core, clock: &dyn Clock) {
+    loop {
+        match core.request(Target::Here, clock.now().mono.plus(STATE_ANSWER_WITHIN), Request::Status).await {
+            Ok(Reply::Status(status)) if status.ready => return,
+            _ => clock.sleep_until(clock.now().mono.plus(READY_POLL)).await,
+        }
     }
 }
 
@@ -116,7 +130,6 @@ impl Context {
     /// Has a command applied. A refusal is an error. On success, this node's state shows the command's effect.
     pub(crate) async fn commit(&self, within: Millis, command: Command) -> Result<CommandResult> {
         match self.request(within, Target::Leader(GroupId::META), Request::Command(command)).await? {
-            Reply::Command { result: CommandResult::Refused { code, message }, .. } => Err(Failure::new(code, message)),
             Reply::Command { result, .. } => Ok(result),
             _ => Err(Failure::unexpected_reply()),
         }
@@ -126,6 +139,12 @@ impl Context {
     pub(crate) fn only_partition(&self, topic: &str) -> Result<GroupId> {
         let group = self.metadata().topics.get(topic).and_then(|record| record.partitions.first().copied());
         group.ok_or_else(|| Failure::new(ErrorCode::NotFound, format!("there is no topic {topic}")))
+    }
+
+    /// Appends a batch. On success, a majority has it on disk.
+    pub(crate) async fn produce(&self, within: Millis, group: GroupId, batch: Bytes) -> Result<()> {
+        let produce = Produce { group, acks: Acks::All, batches: vec![batch] };
+        self.request(within, Target::Leader(group), Request::Produce(produce)).await.map(drop)
     }
 
     /// Reads batches from the leader of a partition.

@@ -74,6 +74,12 @@ impl From<stream::BatchError> for Failure {
     }
 }
 
+impl From<stream::EncodeError> for Failure {
+    fn from(error: stream::EncodeError) -> Failure {
+        Failure::new(ErrorCode::TooLarge, error.to_string())
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {

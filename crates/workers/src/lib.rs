@@ -1,4 +1,5 @@
-//! Background work: webhooks, alerts, Erlang attachments, images, volumes and backups.
+//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, the cluster's keys, and the topics
+//! that nodes write: the audit trail, consoles and `__consumer_offsets`.
 //!
 //! A worker is an `async` function that acts as a client of its cluster. It reaches everything through [`ports`], so a node
 //! and the simulator run the same code. All workers share one way to do each of these:
@@ -8,6 +9,7 @@
 //! | work of the leader of `__meta` | `runners::while_leading` |
 //! | work for each object that is assigned to this node | `runners::for_each_assigned` |
 //! | repeat what failed | `retry::Retry` |
+//! | append records that must not be doubled | `producer::Producer` |
 //! | copy a file between nodes | `transfer` |
 //! | time, tasks, the cluster's state and commands | [`Context`] |
 //!
@@ -16,11 +18,17 @@
 
 mod alerts;
 mod attachments;
+mod audit;
 mod backups;
+mod cluster_keys;
+mod consoles;
 mod context;
 mod failure;
 mod images;
+pub mod limits;
+mod offsets_topic;
 pub mod ports;
+mod producer;
 mod retry;
 mod runners;
 mod services;
@@ -35,9 +43,13 @@ use std::sync::Arc;
 use base::Millis;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tokio::sync::mpsc;
 
 pub use self::attachments::{Attachments, LatestSample};
-pub use self::context::Context;
+pub use self::audit::AuditBacklog;
+pub use self::consoles::ConsoleLines;
+pub use self::offsets_topic::coordinated_groups;
+pub use self::context::{Context, until_ready};
 pub use self::failure::{Failure, Result};
 pub use self::images::Images;
 use self::ports::Ports;
@@ -46,8 +58,9 @@ pub use self::services::{Services, Stream};
 /// The workers of one node.
 pub struct Workers {
     pub attachments: Arc<Attachments>,
+    pub consoles: mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
-    /// By name. The node runs each of them until it stops; none returns.
+    /// By name. The node runs each of them until it stops; none returns while `consoles` is open.
     pub tasks: Vec<(&'static str, BoxFuture<'static, ()>)>,
 }
 
@@ -59,14 +72,19 @@ impl Workers {
         let attachments = Attachments::serve(context, services, ports);
         let images = Images::serve(context, services, ports);
         let backups = backups::Backups::serve(context, services, ports, &images);
+        let (consoles, console_queue) = mpsc::channel(limits::CONSOLES_WAITING_MAX);
         let tasks = vec![
             ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
+            ("audit", audit::run(context.clone(), ports.audit.clone()).boxed()),
             ("backups", backups.run().boxed()),
             ("beam", attachments.clone().run().boxed()),
+            ("consumer-offsets", offsets_topic::run(context.clone()).boxed()),
+            ("secrets/keys", cluster_keys::run(context.clone(), ports.secrets.clone()).boxed()),
+            ("vms/consoles", consoles::run(context.clone(), console_queue).boxed()),
             ("vms/images", images.clone().run().boxed()),
             ("vms/volumes", volumes::run(context.clone(), ports.volumes.clone()).boxed()),
             ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
         ];
-        Workers { attachments, images, tasks }
+        Workers { attachments, consoles, images, tasks }
     }
 }

@@ -5,18 +5,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{ClusterId, NodeId};
+use async_trait::async_trait;
+use base::{ClusterId, EndpointId, GroupId, Incarnation, NodeId};
 use beam::{NodeName, Sample, TraceOptions};
 use compute::{ImageRef, VolumeWork};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use metadata::{ClusterKey, KeyCopies};
 use operations::{BeamOutcome, BeamRequest};
 
-use crate::{Result, Stream};
+use crate::{AuditBacklog, Result, Stream};
 
 /// The ports besides those of [`Context`](crate::Context).
 #[derive(Clone)]
 pub struct Ports {
+    pub audit: Arc<AuditBacklog>,
     pub erlang: Arc<dyn Erlang>,
     pub files: Arc<dyn Files>,
     pub receivers: Arc<dyn Receivers>,
@@ -28,8 +31,10 @@ pub struct Ports {
 /// The process that runs the workers.
 pub trait Node: Send + Sync {
     fn cluster(&self) -> ClusterId;
-    /// The term in which this node leads `__meta`, as far as it knows.
-    fn leading_term(&self) -> Option<u64>;
+    /// Tells this process from the node's earlier ones.
+    fn incarnation(&self) -> Incarnation;
+    /// The term in which this node leads `group`, as far as it knows.
+    fn leading_term(&self, group: GroupId) -> Option<u64>;
     /// Whether this node hears from `node`.
     fn is_up(&self, node: NodeId) -> bool;
     /// Yields an item after the cluster's state or any of the above has changed. Several changes may share one item.
@@ -42,15 +47,19 @@ pub trait Node: Send + Sync {
 }
 
 /// The cluster's keys and named secrets.
+#[async_trait]
 pub trait Secrets: operations::Vault {
+    /// Encrypts `key` for each receiver. The result is empty if this node lacks the key.
+    fn copy_key(&self, key: &ClusterKey, receivers: &[EndpointId]) -> KeyCopies;
     /// The value of a named secret as text.
-    fn text<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String>>;
+    async fn text(&self, name: &str) -> Result<String>;
 }
 
 /// The HTTP servers behind webhooks.
+#[async_trait]
 pub trait Receivers: Send + Sync {
     /// Fails if no answer arrives. The error names neither the URL nor anything that the receiver wrote.
-    fn post(&self, post: Post) -> BoxFuture<'_, Result<Response>>;
+    async fn post(&self, post: Post) -> Result<Response>;
 }
 
 /// An HTTP request with a JSON body. It is not `Debug`, because URL and token are credentials.
@@ -71,12 +80,14 @@ pub struct Response {
 }
 
 /// The directories and buckets that hold backups.
+#[async_trait]
 pub trait Stores: Send + Sync {
     /// With `create`, a missing directory is made.
-    fn open(&self, name: String, options: backup::S3Options, create: bool) -> BoxFuture<'_, Result<backup::Store>>;
+    async fn open(&self, name: String, options: backup::S3Options, create: bool) -> Result<backup::Store>;
 }
 
 /// The files of images and volumes on this host.
+#[async_trait]
 pub trait Files: Send + Sync {
     /// The length of each image file, by digest.
     ///
@@ -86,14 +97,14 @@ pub trait Files: Send + Sync {
     /// Whether the file is here and has the right length.
     fn has_image(&self, image: &ImageRef) -> bool;
     /// Reads the file, and tells whether it matches its digest.
-    fn is_image_sound(&self, digest: String) -> BoxFuture<'_, Result<bool>>;
-    fn remove_image(&self, digest: String) -> BoxFuture<'_, Result<()>>;
-    fn open_image(&self, image: ImageRef) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>>;
-    fn open_snapshot(&self, volume: u64, snapshot: u64) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>>;
+    async fn is_image_sound(&self, digest: String) -> Result<bool>;
+    async fn remove_image(&self, digest: String) -> Result<()>;
+    async fn open_image(&self, image: ImageRef) -> Result<Box<dyn OutgoingFile>>;
+    async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>>;
     /// Fails unless the disk has room for `data_bytes`. Finishing the file checks its digest.
-    fn create_image(&self, image: ImageRef, data_bytes: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>>;
+    async fn create_image(&self, image: ImageRef, data_bytes: u64) -> Result<Box<dyn IncomingFile>>;
     /// Fails unless the disk has room for `data_bytes`.
-    fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>>;
+    async fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> Result<Box<dyn IncomingFile>>;
 }
 
 /// Blocks begin at multiples of this size, so that unchanged blocks become the same chunks in the next backup.
@@ -106,23 +117,26 @@ pub struct Block {
 }
 
 /// A file that is being read.
+#[async_trait]
 pub trait OutgoingFile: Send + Sync {
     fn length(&self) -> u64;
     /// The first block from `offset` on that is not all zeros.
-    fn next_block(&self, offset: u64) -> BoxFuture<'_, Result<Option<Block>>>;
+    async fn next_block(&self, offset: u64) -> Result<Option<Block>>;
 }
 
 /// A file that is being written. It appears only when it is finished.
+#[async_trait]
 pub trait IncomingFile: Send {
-    fn write(self: Box<Self>, block: Block) -> BoxFuture<'static, Result<Box<dyn IncomingFile>>>;
+    async fn write(self: Box<Self>, block: Block) -> Result<Box<dyn IncomingFile>>;
     /// The file is durable on return. Parts that were not written read as zeros.
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<()>>;
+    async fn finish(self: Box<Self>) -> Result<()>;
 }
 
 /// The volumes on this host.
+#[async_trait]
 pub trait Volumes: Send + Sync {
     /// Carries out a task. It may be one that an earlier process has carried out already.
-    fn change(&self, work: VolumeWork) -> BoxFuture<'_, Result<()>>;
+    async fn change(&self, work: VolumeWork) -> Result<()>;
     /// The path of each volume that has files here, by id.
     fn list(&self) -> BTreeMap<u64, String>;
 }
@@ -134,13 +148,14 @@ pub trait Erlang: Send + Sync {
 }
 
 /// The connections to one Erlang cluster. They close when this is dropped.
+#[async_trait]
 pub trait ErlangCluster: Send + Sync {
     /// Adds nodes as if they had just been discovered.
     fn remember(&self, nodes: Vec<NodeName>);
     /// Takes over what an earlier holder's last sample says.
     fn continue_after(&self, last: &Sample);
-    fn sample(&self, timeout: Duration) -> BoxFuture<'_, Sample>;
-    fn request(&self, request: BeamRequest, timeout: Duration) -> BoxFuture<'_, BeamOutcome>;
+    async fn sample(&self, timeout: Duration) -> Sample;
+    async fn request(&self, request: BeamRequest, timeout: Duration) -> BeamOutcome;
     /// Yields each event, and then how the trace ended.
     fn trace(&self, options: TraceOptions, timeout: Duration) -> BoxStream<'_, BeamOutcome>;
     /// Closes the connections for good, which ends all requests and traces.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 
+use base::GroupId;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -17,8 +18,8 @@ use crate::context::{Context, race};
 /// Runs `work` once for each term in which this node leads `__meta`, and drops it when the term ends. Never returns.
 pub(crate) async fn while_leading<F: Future<Output = ()>>(context: &Context, mut work: impl FnMut() -> F) {
     loop {
-        let term = context.wait_for(|| context.node.leading_term()).await;
-        let term_ended = context.wait_for(|| (context.node.leading_term() != Some(term)).then_some(()));
+        let term = context.wait_for(|| context.node.leading_term(GroupId::META)).await;
+        let term_ended = context.wait_for(|| (context.node.leading_term(GroupId::META) != Some(term)).then_some(()));
         race(term_ended, work().then(|()| pending())).await;
     }
 }
@@ -38,11 +39,7 @@ pub(crate) async fn for_each_assigned<T: Clone, F: Future<Output = ()>>(
     let mut rows = OrdMap::new();
     loop {
         let table_changed = context.until(|metadata| !table(metadata).ptr_eq(&rows));
-        let keep_running = async {
-            while running.next().await.is_some() {}
-            pending().await
-        };
-        race(table_changed, keep_running).await;
+        race(table_changed, keep_running(&mut running)).await;
 
         rows = table(&context.metadata()).clone();
         let mut ended = std::mem::take(&mut started);
@@ -60,6 +57,12 @@ pub(crate) async fn for_each_assigned<T: Clone, F: Future<Output = ()>>(
             handle.abort();
         }
     }
+}
+
+/// Drives `tasks`, and never returns.
+pub(crate) async fn keep_running<T>(tasks: &mut FuturesUnordered<impl Future>) -> T {
+    while tasks.next().await.is_some() {}
+    pending().await
 }
 
 #[cfg(test)]
@@ -95,7 +98,7 @@ mod tests {
         let node = TestNode::new();
         let context = node.context();
         let running = Running::default();
-        let work = || running.work(format!("term {:?}", context.node.leading_term()));
+        let work = || running.work(format!("term {:?}", context.node.leading_term(GroupId::META)));
         let mut runner = pin!(while_leading(&context, work));
         for (term, expected) in
             [(None, vec![]), (Some(2), vec!["term Some(2)"]), (Some(4), vec!["term Some(4)"]), (None, vec![])]

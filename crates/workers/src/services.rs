@@ -33,7 +33,7 @@ type Handler = Arc<dyn Fn(NodeId, Stream) -> BoxFuture<'static, io::Result<()>> 
 /// The services of this node, and the way to those of others. Clones share them.
 #[derive(Clone)]
 pub struct Services {
-    context: Context,
+    pub context: Context,
     handlers: Arc<RwLock<BTreeMap<&'static [u8], Handler>>>,
 }
 

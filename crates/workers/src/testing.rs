@@ -1,11 +1,12 @@
 //! A node whose state a test sets. It has no core, no peers and no time; the simulator has those.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use base::{ClusterId, Mono, NodeId, Now};
+use base::{ClusterId, GroupId, Incarnation, Mono, NodeId, Now};
 use engine::{Reply, Request, RequestError, Target};
-use futures::channel::mpsc;
+use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, pending};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -19,6 +20,13 @@ pub struct State {
     pub metadata: Metadata,
     pub leading_term: Option<u64>,
     watchers: Vec<mpsc::Sender<()>>,
+    requests: VecDeque<Asked>,
+}
+
+/// A request to the core, which the test answers.
+pub struct Asked {
+    pub request: Request,
+    pub answer: oneshot::Sender<Reply>,
 }
 
 pub struct TestNode(Mutex<State>);
@@ -30,6 +38,10 @@ impl TestNode {
 
     pub fn context(self: &Arc<Self>) -> Context {
         Context { clock: self.clone(), core: self.clone(), node: self.clone(), random: self.clone() }
+    }
+
+    pub fn next_request(&self) -> Option<Asked> {
+        self.0.lock().requests.pop_front()
     }
 
     pub fn change(&self, change: impl FnOnce(&mut State)) {
@@ -46,7 +58,11 @@ impl crate::ports::Node for TestNode {
         ClusterId::default()
     }
 
-    fn leading_term(&self) -> Option<u64> {
+    fn incarnation(&self) -> Incarnation {
+        Incarnation(1)
+    }
+
+    fn leading_term(&self, _: GroupId) -> Option<u64> {
         self.0.lock().leading_term
     }
 
@@ -74,8 +90,10 @@ impl operations::Core for TestNode {
         NodeId(1)
     }
 
-    fn request(&self, _: Target, _: Mono, _: Request) -> BoxFuture<'static, Result<Reply, RequestError>> {
-        pending().boxed()
+    fn request(&self, _: Target, _: Mono, request: Request) -> BoxFuture<'static, Result<Reply, RequestError>> {
+        let (answer, answered) = oneshot::channel();
+        self.0.lock().requests.push_back(Asked { request, answer });
+        answered.map(|reply| Ok(reply.expect("the test answers"))).boxed()
     }
 
     fn metadata(&self) -> Arc<Metadata> {

@@ -291,6 +291,14 @@ super::table! {
             "A node acts on an Erlang cluster without checking that it is still the holder.",
         FormerHolderStaysConnected "former-holder-stays-connected"
             "A node keeps its connections to an Erlang cluster that has moved.",
+        AuditRetriesUnderNewId "audit-retries-under-new-id"
+            "A batch of audit entries whose answer was lost is sent again under a new producer id.",
+        ConsoleSequenceSkipped "console-sequence-skipped"
+            "A console's producer skips a sequence after each batch.",
+        OffsetsWithoutTombstones "offsets-without-tombstones"
+            "The offsets of a deleted topic stay in __consumer_offsets.",
+        OnlyNewestKeyShared "only-newest-key-shared"
+            "A member gets only the newest of the cluster's keys.",
     }
 }
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use base::ErrorCode;
 use base::limits::SERVICE_MESSAGE_BYTES_MAX;
 use beam::{Cluster, Config, NodeName, Sample, Trace, TraceOptions};
-use futures::future::{BoxFuture, ready};
+use futures::future::ready;
 use futures::stream::{BoxStream, once, unfold};
 use futures::{FutureExt, StreamExt};
 use operations::{BeamOutcome, BeamRequest};
@@ -39,7 +40,31 @@ impl Connection {
         }
     }
 
-    async fn carry_out(&self, request: BeamRequest, timeout: Duration) -> BeamOutcome {
+    fn events(&self, trace: Trace) -> BoxStream<'_, BeamOutcome> {
+        let events = unfold(trace, move |mut trace| async move {
+            let mut event = trace.next().await?;
+            self.redact(&mut event.text);
+            Some((outcome(Ok(event)), trace))
+        });
+        events.chain(once(ready(outcome(Ok(()))))).boxed()
+    }
+}
+
+#[async_trait]
+impl ErlangCluster for Connection {
+    fn remember(&self, nodes: Vec<NodeName>) {
+        self.cluster.remember(nodes);
+    }
+
+    fn continue_after(&self, last: &Sample) {
+        self.cluster.continue_after(last);
+    }
+
+    async fn sample(&self, timeout: Duration) -> Sample {
+        self.cluster.sample(timeout).await
+    }
+
+    async fn request(&self, request: BeamRequest, timeout: Duration) -> BeamOutcome {
         let cluster = &self.cluster;
         match request {
             BeamRequest::Sample => outcome(Ok(cluster.sample(timeout).await)),
@@ -67,33 +92,6 @@ impl Connection {
                 outcome(returned)
             }
         }
-    }
-
-    fn events(&self, trace: Trace) -> BoxStream<'_, BeamOutcome> {
-        let events = unfold(trace, move |mut trace| async move {
-            let mut event = trace.next().await?;
-            self.redact(&mut event.text);
-            Some((outcome(Ok(event)), trace))
-        });
-        events.chain(once(ready(outcome(Ok(()))))).boxed()
-    }
-}
-
-impl ErlangCluster for Connection {
-    fn remember(&self, nodes: Vec<NodeName>) {
-        self.cluster.remember(nodes);
-    }
-
-    fn continue_after(&self, last: &Sample) {
-        self.cluster.continue_after(last);
-    }
-
-    fn sample(&self, timeout: Duration) -> BoxFuture<'_, Sample> {
-        self.cluster.sample(timeout).boxed()
-    }
-
-    fn request(&self, request: BeamRequest, timeout: Duration) -> BoxFuture<'_, BeamOutcome> {
-        self.carry_out(request, timeout).boxed()
     }
 
     fn trace(&self, options: TraceOptions, timeout: Duration) -> BoxStream<'_, BeamOutcome> {

@@ -7,10 +7,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use base::ErrorCode;
 use compute::ImageRef;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use images::Scratch;
 use rustix::fs::SeekFrom;
 use vmm::{IncomingVolume, Vmm};
@@ -24,6 +23,7 @@ pub(super) struct HostFiles {
     pub vmm: Arc<Vmm>,
 }
 
+#[async_trait]
 impl Files for HostFiles {
     fn list_images(&self) -> Result<BTreeMap<String, u64>> {
         self.images.0.list().map_err(failure)
@@ -33,42 +33,39 @@ impl Files for HostFiles {
         self.images.0.find(&image.digest, image.bytes).is_some()
     }
 
-    fn is_image_sound(&self, digest: String) -> BoxFuture<'_, Result<bool>> {
-        self.images.on_disk(move |store| store.is_sound(&digest)).boxed()
+    async fn is_image_sound(&self, digest: String) -> Result<bool> {
+        self.images.on_disk(move |store| store.is_sound(&digest)).await
     }
 
-    fn remove_image(&self, digest: String) -> BoxFuture<'_, Result<()>> {
-        self.images.on_disk(move |store| store.remove(&digest)).boxed()
+    async fn remove_image(&self, digest: String) -> Result<()> {
+        self.images.on_disk(move |store| store.remove(&digest)).await
     }
 
-    fn open_image(&self, image: ImageRef) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>> {
-        Box::pin(async move {
+    async fn open_image(&self, image: ImageRef) -> Result<Box<dyn OutgoingFile>> {
+        
             let path = self.images.0.find(&image.digest, image.bytes);
             open(&path.ok_or_else(|| Failure::new(ErrorCode::Corrupt, "its file is damaged or missing"))?)
-        })
     }
 
-    fn open_snapshot(&self, volume: u64, snapshot: u64) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>> {
-        Box::pin(async move { open(&self.vmm.volume_file(volume, Some(snapshot)).0) })
+    async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>> {
+         open(&self.vmm.volume_file(volume, Some(snapshot)).0) 
     }
 
-    fn create_image(&self, image: ImageRef, data_bytes: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
+    async fn create_image(&self, image: ImageRef, data_bytes: u64) -> Result<Box<dyn IncomingFile>> {
         let create = move |store: &images::Store| {
             let file = store.scratch()?;
             file.check_room(data_bytes)?;
             Ok(file)
         };
-        Box::pin(async move {
+        
             let file = self.images.on_disk(create).await?;
-            Ok(Box::new(NewImage { store: self.images.clone(), image, file }) as Box<dyn IncomingFile>)
-        })
+            Ok(Box::new(NewImage { store: self.images.clone(), image, file }))
     }
 
-    fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
-        Box::pin(async move {
+    async fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> Result<Box<dyn IncomingFile>> {
+        
             let volume = self.vmm.receive_volume(id, bytes, data_bytes).await?;
-            Ok(Box::new(NewVolume(volume)) as Box<dyn IncomingFile>)
-        })
+            Ok(Box::new(NewVolume(volume)))
     }
 }
 
@@ -86,15 +83,16 @@ fn open(path: &Path) -> Result<Box<dyn OutgoingFile>> {
     Ok(Box::new(SparseFile { length: file.metadata()?.len(), file: Arc::new(file) }))
 }
 
+#[async_trait]
 impl OutgoingFile for SparseFile {
     fn length(&self) -> u64 {
         self.length
     }
 
-    fn next_block(&self, offset: u64) -> BoxFuture<'_, Result<Option<Block>>> {
+    async fn next_block(&self, offset: u64) -> Result<Option<Block>> {
         let file = self.file.clone();
         let length = self.length;
-        blocking(move || Ok(read_block(&file, offset, length)?)).boxed()
+        blocking(move || Ok(read_block(&file, offset, length)?)).await
     }
 }
 
@@ -120,36 +118,38 @@ struct NewImage {
     file: Scratch,
 }
 
+#[async_trait]
 impl IncomingFile for NewImage {
-    fn write(mut self: Box<Self>, block: Block) -> BoxFuture<'static, Result<Box<dyn IncomingFile>>> {
-        Box::pin(blocking(move || {
+    async fn write(mut self: Box<Self>, block: Block) -> Result<Box<dyn IncomingFile>> {
+        blocking(move || {
             self.file.write_at(block.offset, &block.data).map_err(failure)?;
             Ok(self as Box<dyn IncomingFile>)
-        }))
+        }).await
     }
 
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
+    async fn finish(self: Box<Self>) -> Result<()> {
         let NewImage { store, image, mut file } = *self;
         let insert = move |store: &images::Store| {
             // The zeros at the end may not have travelled.
             file.write_at(image.bytes, &[])?;
             store.insert(file, Some(&image.digest)).map(drop)
         };
-        Box::pin(async move { store.on_disk(insert).await })
+         store.on_disk(insert).await 
     }
 }
 
 struct NewVolume(IncomingVolume);
 
+#[async_trait]
 impl IncomingFile for NewVolume {
-    fn write(mut self: Box<Self>, block: Block) -> BoxFuture<'static, Result<Box<dyn IncomingFile>>> {
-        Box::pin(blocking(move || {
+    async fn write(mut self: Box<Self>, block: Block) -> Result<Box<dyn IncomingFile>> {
+        blocking(move || {
             self.0.write_at(block.offset, &block.data)?;
             Ok(self as Box<dyn IncomingFile>)
-        }))
+        }).await
     }
 
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
-        Box::pin(async move { Ok(self.0.finish().await?) })
+    async fn finish(self: Box<Self>) -> Result<()> {
+         Ok(self.0.finish().await?) 
     }
 }

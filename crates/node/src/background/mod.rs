@@ -12,7 +12,8 @@ use std::sync::Arc;
 use base::limits::NODE_LOST_AFTER;
 use operations::limits::ALERT_DELAY;
 use workers::ports::Ports;
-use workers::{Attachments, Context, Workers};
+use tokio::sync::mpsc;
+use workers::{Attachments, ConsoleLines, Workers};
 
 pub(crate) use self::process::connect;
 use crate::error::NodeError;
@@ -25,15 +26,17 @@ use crate::vms::host::VmHost;
 /// The parts of the workers that the rest of the node calls.
 pub(crate) struct Background {
     pub attachments: Arc<Attachments>,
+    pub consoles: mpsc::Sender<ConsoleLines>,
     pub imports: Imports,
 }
 
 /// The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
-pub(crate) fn start(context: &Context, host: &VmHost<'_>, vault: &Vault) -> Result<Background, NodeError> {
+pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, NodeError> {
     let config = host.config;
     let data_dir = config.data_dir.canonicalize().map_err(NodeError::file("find", &config.data_dir))?;
     let store = ImageStore::open(&config.data_dir)?;
     let ports = Ports {
+        audit: host.handle.shared.audit.clone(),
         erlang: Arc::new(erlang::Distribution),
         files: Arc::new(files::HostFiles { images: store.clone(), vmm: host.vmm.clone() }),
         receivers: Arc::new(receivers::Http),
@@ -42,7 +45,7 @@ pub(crate) fn start(context: &Context, host: &VmHost<'_>, vault: &Vault) -> Resu
         volumes: volumes::serve(host.vmm, host.services),
     };
     let alert_delay = ALERT_DELAY.min(config.node_lost_after.unwrap_or(NODE_LOST_AFTER));
-    let Workers { attachments, images, tasks } = Workers::new(context, host.services, &ports, alert_delay);
+    let Workers { attachments, consoles, images, tasks } = Workers::new(&host.services.context, host.services, &ports, alert_delay);
     for (name, task) in tasks {
         tasks::start(host.tree, name, async {
             task.await;
@@ -51,5 +54,5 @@ pub(crate) fn start(context: &Context, host: &VmHost<'_>, vault: &Vault) -> Resu
     }
     let imports = Imports::new(host.handle.clone(), images, store);
     host.vmm.set_image_source(imports.image_source());
-    Ok(Background { attachments, imports })
+    Ok(Background { attachments, consoles, imports })
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use base::{ClusterId, GroupId, NodeId};
+use base::{ClusterId, GroupId, Incarnation, NodeId};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt, unfold};
 use tokio::runtime::Handle;
@@ -20,7 +20,7 @@ struct Process {
 }
 
 /// Makes the workers' context, and passes the streams of other nodes to this node's services.
-pub(crate) fn connect(handle: &NodeHandle, transport: &Transport) -> (Context, Services) {
+pub(crate) fn connect(handle: &NodeHandle, transport: &Transport) -> Services {
     let process = Process { handle: handle.clone(), transport: transport.clone(), runtime: Handle::current() };
     let context = Context {
         clock: Arc::new(Clock),
@@ -28,10 +28,10 @@ pub(crate) fn connect(handle: &NodeHandle, transport: &Transport) -> (Context, S
         node: Arc::new(process),
         random: Arc::new(handle.clone()),
     };
-    let services = Services::new(context.clone());
+    let services = Services::new(context);
     let accepting = services.clone();
     transport.accept_streams(move |from, stream| accepting.accept(from, Box::new(stream)));
-    (context, services)
+    services
 }
 
 impl workers::ports::Node for Process {
@@ -39,8 +39,12 @@ impl workers::ports::Node for Process {
         self.handle.cluster()
     }
 
-    fn leading_term(&self) -> Option<u64> {
-        let info = self.handle.leader(GroupId::META)?;
+    fn incarnation(&self) -> Incarnation {
+        *self.handle.views.process.get().expect("workers start once the node has its place in a cluster")
+    }
+
+    fn leading_term(&self, group: GroupId) -> Option<u64> {
+        let info = self.handle.leader(group)?;
         (info.leader == Some(self.handle.me())).then_some(info.term)
     }
 

@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use base::ErrorCode;
-use futures::future::BoxFuture;
 use workers::ports::{Post, Receivers, Response};
 use workers::{Failure, Result};
 
@@ -15,9 +15,10 @@ static CLIENT: LazyLock<Result<reqwest::Client>> =
 
 pub(super) struct Http;
 
+#[async_trait]
 impl Receivers for Http {
-    fn post(&self, post: Post) -> BoxFuture<'_, Result<Response>> {
-        Box::pin(async move {
+    async fn post(&self, post: Post) -> Result<Response> {
+        
             let mut request = CLIENT.clone()?.post(post.url).header("Content-Type", "application/json");
             if let Some(signature) = post.signature {
                 request = request.header("X-Muster-Signature-256", signature);
@@ -31,7 +32,6 @@ impl Receivers for Http {
                 status_text: response.status().to_string(),
                 retry_after: rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok()),
             })
-        })
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
+use async_trait::async_trait;
 use backup::{Location, S3Options, Store};
 use base::ErrorCode;
-use futures::future::BoxFuture;
 use workers::{Failure, Result};
 
 pub(super) struct Stores {
@@ -12,9 +12,10 @@ pub(super) struct Stores {
     pub data_dir: PathBuf,
 }
 
+#[async_trait]
 impl workers::ports::Stores for Stores {
-    fn open(&self, name: String, options: S3Options, create: bool) -> BoxFuture<'_, Result<Store>> {
-        Box::pin(async move {
+    async fn open(&self, name: String, options: S3Options, create: bool) -> Result<Store> {
+        
             if create
                 && matches!(Location::parse(&name)?, Location::Directory(path) if path.starts_with(&self.data_dir))
             {
@@ -23,6 +24,5 @@ impl workers::ports::Stores for Stores {
                 return Err(Failure::new(ErrorCode::InvalidArgument, message));
             }
             Ok(Store::at(&name, &options, create).await?)
-        })
     }
 }

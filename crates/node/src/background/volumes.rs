@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use compute::VolumeWork;
-use futures::future::BoxFuture;
 use operations::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
 use parking_lot::Mutex;
 use vmm::{CopyProgress, Vmm};
@@ -35,15 +35,15 @@ pub(super) fn serve(vmm: &Arc<Vmm>, services: &Services) -> Arc<Volumes> {
     volumes
 }
 
+#[async_trait]
 impl workers::ports::Volumes for Volumes {
-    fn change(&self, work: VolumeWork) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
+    async fn change(&self, work: VolumeWork) -> Result<()> {
+        
             let progress = Arc::<CopyProgress>::default();
             // A finished task stays until the next one begins, because callers ask until the cluster has its report.
             self.running.lock().retain(|_, progress| Arc::strong_count(progress) > 1);
             self.running.lock().insert(work.task.id, progress.clone());
             self.vmm.change_volume(&work, &progress).await.map_err(|(code, reason)| Failure::new(code, reason))
-        })
     }
 
     fn list(&self) -> BTreeMap<u64, String> {

@@ -10,6 +10,7 @@ mod backups;
 mod beam;
 mod cluster;
 mod consensus;
+mod lag;
 mod process;
 mod turns;
 
@@ -25,7 +26,6 @@ use runtime::{Clock, Exposition, Kind, Registry, Supervisor, TaskSnapshot};
 use tokio::sync::Mutex;
 use transport::Transport;
 
-use crate::groups::lag;
 use crate::handle::{NodeHandle, REQUEST_QUEUE};
 use workers::{Attachments, Services};
 
@@ -59,7 +59,7 @@ impl Scraper {
         };
         let deadline = Clock.now().mono.plus(CORE_WITHIN);
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await;
-        let lags = if stats.is_some() { lag::measure(&self.handle).await } else { Vec::new() };
+        let lags = if stats.is_some() { lag::measure(&self.handle, &self.services.context).await } else { Vec::new() };
         let metadata = self.handle.metadata();
         let certificates = alerts::certificates(&metadata, served.ok().and_then(|report| report.certificate));
         let mut out = Exposition::new();

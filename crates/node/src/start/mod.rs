@@ -27,7 +27,6 @@ use self::core_thread::{Wiring, ended_by_core, start_cores, wait_recovered};
 pub use self::enroll::enroll;
 pub use self::stop::run;
 use crate::config::Config;
-use crate::console;
 use crate::data_dir::{ClusterRecord, ClusterRecordWriter, DataDir};
 use crate::driver::{Departed, End, NodeSinks};
 use crate::error::NodeError;
@@ -304,7 +303,6 @@ impl Parts {
         let (vm_reports, vms) = mpsc::channel(QUEUE.max(adopted.len()));
         vms::say_adopted(&vm_reports, adopted);
         let (vm_actions, vm_action_queue) = mpsc::channel(QUEUE);
-        let (console_lines, console_queue) = mpsc::channel(QUEUE);
         let (joins, join_queue) = mpsc::channel(QUEUE);
         let (recovered_tx, recovered_rx) = oneshot::channel();
         let (departed_tx, mut departed) = oneshot::channel();
@@ -312,11 +310,11 @@ impl Parts {
         let tree = resources.supervisor.clone();
         let handle = &resources.handle;
         let data_dir = Arc::<Path>::from(resources.data.path());
-        let (context, services) = background::connect(handle, &transport);
+        let services = background::connect(handle, &transport);
         let host =
             vms::host::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports: listeners.ports() };
         vms::serve(&host)?;
-        let background::Background { attachments, imports } = background::start(&context, &host, &vault)?;
+        let background::Background { attachments, consoles, imports } = background::start(&host, &vault)?;
         let health = Health {
             handle: handle.clone(),
             services: services.clone(),
@@ -324,10 +322,12 @@ impl Parts {
             data_dir: data_dir.clone(),
         };
         health.serve();
-        start_services(&tree, handle, &vault, &services, config)?;
-        start_vm_tasks(&tree, &vmm, (vm_action_queue, vm_event_queue), vm_reports, console_lines)?;
-        let lines = console::write_when_ready(resources.handle.clone(), record.incarnation, console_queue);
-        tasks::start(&tree, "vms/consoles", ended_by_node(lines))?;
+        crate::access::report::serve(handle, &services, config);
+        tasks::start(&tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
+        tasks::start(&tree, "vms/host", ended_by_node(host::watch_hypervisor(vmm.clone(), vm_reports.clone())))?;
+        let actions = vms::run_actions(vmm.clone(), vm_action_queue, vm_reports.clone());
+        tasks::start(&tree, "vms/actions", ended_by_node(actions))?;
+        tasks::start(&tree, "vms/events", ended_by_node(vms::forward_events(vm_event_queue, vm_reports, consoles)))?;
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(resources.handle.clone(), join_queue)))?;
 
         let core_config = core_config(config, me, &record);
@@ -385,21 +385,6 @@ impl Parts {
     }
 }
 
-/// Starts what needs the core only as a client does.
-fn start_services(
-    tree: &Supervisor,
-    handle: &NodeHandle,
-    vault: &Vault,
-    services: &Services,
-    config: &Config,
-) -> Result<(), NodeError> {
-    crate::access::report::serve(handle, services, config);
-    tasks::start(tree, "audit", handle.audit().run())?;
-    tasks::start(tree, "consumer-offsets", crate::groups::offsets_topic::run(handle.clone()))?;
-    tasks::start(tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
-    tasks::start(tree, "secrets/keys", ended_by_node(vault.clone().share_keys()))
-}
-
 /// Answers `muster top`, `muster node peers`, `muster doctor` and `muster debug bundle`.
 fn serve_diagnostics(services: &Services, scraper: &Scraper, vmm: &Arc<Vmm>, listeners: &Listeners, config: &Config) {
     let Scraper { handle, registry, supervisor, transport, .. } = scraper.clone();
@@ -411,19 +396,6 @@ fn serve_diagnostics(services: &Services, scraper: &Scraper, vmm: &Arc<Vmm>, lis
         services,
         crate::activity::Sources { handle, registry, supervisor, transport, vmm, connections },
     );
-}
-
-/// Starts what connects the core with the VMs of this node.
-fn start_vm_tasks(
-    tree: &Supervisor,
-    vmm: &Arc<Vmm>,
-    (actions, events): (mpsc::Receiver<compute::VmAction>, mpsc::Receiver<vmm::VmEvent>),
-    reports: mpsc::Sender<engine::Event>,
-    console_lines: mpsc::Sender<console::ConsoleLines>,
-) -> Result<(), NodeError> {
-    tasks::start(tree, "vms/host", ended_by_node(host::watch_hypervisor(vmm.clone(), reports.clone())))?;
-    tasks::start(tree, "vms/actions", ended_by_node(vms::run_actions(vmm.clone(), actions, reports.clone())))?;
-    tasks::start(tree, "vms/events", ended_by_node(vms::forward_events(events, reports, console_lines)))
 }
 
 fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfig {

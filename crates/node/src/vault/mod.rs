@@ -1,4 +1,4 @@
-//! Seals and opens secrets with the cluster's keys, and hands those to new members.
+//! Seals and opens secrets with the cluster's keys.
 //! docs/contribute/design/security.md has the reasons.
 
 mod cipher;
@@ -8,9 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use auth::Sealed;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
-use base::{EndpointId, ErrorCode, Mono};
+use base::{EndpointId, ErrorCode, GroupId, Mono};
 use engine::{Request, RequestError, Target};
 use futures::future::BoxFuture;
 use metadata::{ClusterKey, Command, KeyCopies, Metadata, SecretChange};
@@ -23,8 +24,6 @@ use crate::error::NodeError;
 use crate::handle::NodeHandle;
 
 const FILE_CHECK_PURPOSE: &str = "key-file-check";
-/// Between two looks for members without keys, however often the state changes.
-const SHARE_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub(crate) struct Vault {
@@ -93,35 +92,6 @@ impl Vault {
         Ok(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// Gives the keys that this node has to the members that lack them.
-    pub async fn share_keys(self) {
-        let mut states = self.handle.metadata.clone();
-        while states.changed().await.is_ok() {
-            if self.next_share(&self.handle.metadata()).is_some() {
-                if let Err(error) = self.share_one(Clock.now().mono.plus(REQUEST_DEADLINE_DEFAULT)).await {
-                    tracing::debug!(error.message, "cannot hand a key to a new member yet");
-                }
-                states.mark_changed();
-            }
-            tokio::time::sleep(SHARE_PAUSE).await;
-        }
-    }
-
-    /// Only the current state will do: an old one may list a node that has been removed since.
-    async fn share_one(&self, deadline: Mono) -> Result<(), RequestError> {
-        let Some(change) = self.next_share(&*self.latest(deadline).await?) else { return Ok(()) };
-        self.handle.commit(deadline, Command::ChangeSecrets { change }).await.map(drop)
-    }
-
-    fn next_share(&self, metadata: &Metadata) -> Option<SecretChange> {
-        metadata.cluster_keys.iter().find_map(|(number, key)| {
-            let mut lacking = metadata.key_holders().filter(|node| !key.copies.contains_key(node)).peekable();
-            lacking.peek()?;
-            let copies = copies(&self.own_copy(key)?, lacking);
-            (!copies.is_empty()).then_some(SecretChange::ShareKey(*number, copies))
-        })
-    }
-
     async fn latest(&self, deadline: Mono) -> Result<Arc<Metadata>, RequestError> {
         self.handle.request(Target::Here, deadline, Request::Barrier).await?;
         Ok(self.handle.metadata())
@@ -133,7 +103,7 @@ impl Vault {
         let file_check = self.key_file.as_deref().map(check);
         let change =
             SecretChange::AddKey(number, ClusterKey { copies: copies(&secret, metadata.key_holders()), file_check });
-        self.handle.commit(deadline, Command::ChangeSecrets { change }).await?;
+        self.handle.request(Target::Leader(GroupId::META), deadline, Request::Command(Command::ChangeSecrets { change })).await?;
         Ok(number)
     }
 
@@ -183,8 +153,13 @@ impl operations::Vault for Vault {
     }
 }
 
+#[async_trait]
 impl workers::ports::Secrets for Vault {
-    fn text<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, Failure>> {
-        Box::pin(self.secret_text(name))
+    fn copy_key(&self, key: &ClusterKey, receivers: &[EndpointId]) -> KeyCopies {
+        self.own_copy(key).map(|secret| copies(&secret, receivers.iter().copied())).unwrap_or_default()
+    }
+
+    async fn text(&self, name: &str) -> Result<String, Failure> {
+        self.secret_text(name).await
     }
 }

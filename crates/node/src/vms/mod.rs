@@ -16,11 +16,11 @@ use compute::{VmAction, VmReport, VmReportEvent};
 use engine::Event;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::mpsc;
+use workers::ConsoleLines;
 use vmm::{AdoptedVm, StartVm, VmEvent, VmEventKind, Vmm, VmmError};
 
 use self::host::VmHost;
 use crate::config::Config;
-use crate::console::ConsoleLines;
 use crate::error::NodeError;
 
 /// Pause before a request is repeated that a VM was too busy for.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use base::{GroupId, NodeId, SplitMix64};
 use futures::channel::oneshot;
-use metadata::{Command, ImageChange, Metadata};
+use metadata::{AUDIT_TOPIC, Command, ImageChange, Metadata, OFFSETS_TOPIC, console_topic};
 use parking_lot::{Mutex, MutexGuard};
 use stream::Update;
 
 use super::process::ProcessHandle;
 use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
-use crate::check::background::{Alerts, Backups, Holders, Images, Webhooks, alerts, images};
+use crate::check::background::{Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, images, own_topics};
 use crate::time::{Nanos, ms};
 
 pub struct Outside {
@@ -38,6 +38,7 @@ pub struct Outside {
     pub backups: Backups,
     pub holders: Holders,
     pub images: Images,
+    pub own_topics: OwnTopics,
     pub webhooks: Webhooks,
     pub violation: Option<(&'static str, String)>,
     /// The invariants that clients wait for in the end, each with what is still missing.
@@ -79,6 +80,7 @@ impl Shared {
             backups: Backups::default(),
             holders: Holders::default(),
             images: Images::default(),
+            own_topics: OwnTopics::default(),
             webhooks: Webhooks::default(),
             violation: None,
             awaited: BTreeMap::new(),
@@ -191,6 +193,20 @@ impl Outside {
         let is_staged = !self.state.topics.get(topic).is_some_and(|record| record.partitions.contains(&group));
         if is_staged || super::clients::is_compared(topic) {
             self.backups.published(group, update);
+        } else if topic == AUDIT_TOPIC {
+            for record in self.own_topics.new_records(group, update) {
+                let verdict = self.own_topics.audited(record);
+                self.check(own_topics::AUDITED, verdict);
+            }
+        } else if topic == OFFSETS_TOPIC {
+            for record in self.own_topics.new_records(group, update) {
+                self.own_topics.offset_published(record);
+            }
+        } else if *topic == console_topic(super::clients::PRINTER) {
+            for record in self.own_topics.new_records(group, update) {
+                let verdict = self.own_topics.printed(record);
+                self.check(own_topics::CONSOLE, verdict);
+            }
         }
     }
 }

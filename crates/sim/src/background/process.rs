@@ -6,7 +6,7 @@ use std::io;
 use std::mem::take;
 use std::sync::Arc;
 
-use base::{ClusterId, ErrorCode, GroupId, Millis, Mono, NodeId, Now};
+use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, Now};
 use engine::{Reply, Request, RequestError, Target};
 use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, pending};
@@ -16,7 +16,7 @@ use metadata::Metadata;
 use operations::{Core, GetHealth, HealthReport, Random};
 use parking_lot::Mutex;
 use rpc::Clock;
-use workers::{Context, Failure, Images, Services, Stream, Workers};
+use workers::{AuditBacklog, ConsoleLines, Context, Failure, Images, Services, Stream, Workers};
 
 use super::outside::Shared;
 use super::tasks::Tasks;
@@ -39,6 +39,8 @@ pub struct WorkerProcess {
 pub struct ProcessHandle {
     pub port: Arc<Port>,
     pub services: Services,
+    pub audit: Arc<AuditBacklog>,
+    pub consoles: tokio::sync::mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
 }
 
@@ -52,10 +54,11 @@ impl WorkerProcess {
     pub fn start(node: &SimNode, seed: u64, world: Nanos, outside: &Shared) -> WorkerProcess {
         let me = node.id();
         let view = View { now: node.now(world), ..View::default() };
-        let port = Arc::new(Port { me, cluster: cluster_id(seed), outside: outside.clone(), view: Mutex::new(view) });
+        let port = Arc::new(Port { me, incarnation: Incarnation(node.boot), cluster: cluster_id(seed), outside: outside.clone(), view: Mutex::new(view) });
         let context = Context { clock: port.clone(), core: port.clone(), node: port.clone(), random: port.clone() };
         let services = Services::new(context.clone());
-        let workers = Workers::new(&context, &services, &twins::ports(&port, outside), ALERT_DELAY);
+        let ports = twins::ports(&port, outside);
+        let workers = Workers::new(&context, &services, &ports, ALERT_DELAY);
         let host = outside.clone();
         services.answer(move |GetHealth| {
             ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, ..HealthReport::default() }))
@@ -64,7 +67,7 @@ impl WorkerProcess {
         for (_, task) in workers.tasks {
             tasks.spawn(task);
         }
-        WorkerProcess { boot: node.boot, handle: ProcessHandle { port, services, images: workers.images }, tasks }
+        WorkerProcess { boot: node.boot, handle: ProcessHandle { port, services, audit: ports.audit, consoles: workers.consoles, images: workers.images }, tasks }
     }
 
     /// Runs the tasks until all of them wait, and returns their requests to the core.
@@ -95,6 +98,7 @@ impl Drop for WorkerProcess {
 /// A process as its workers see it.
 pub struct Port {
     me: NodeId,
+    incarnation: Incarnation,
     cluster: ClusterId,
     outside: Shared,
     view: Mutex<View>,
@@ -104,7 +108,7 @@ pub struct Port {
 struct View {
     now: Now,
     metadata: Arc<Metadata>,
-    leading_term: Option<u64>,
+    leading_terms: BTreeMap<GroupId, u64>,
     unreachable: BTreeSet<NodeId>,
     watchers: Vec<mpsc::Sender<()>>,
     timers: BTreeMap<Mono, Vec<oneshot::Sender<()>>>,
@@ -119,14 +123,14 @@ impl View {
             // Dropping a timer fires it.
             due.remove();
         }
-        let leader = node.leaders.get(&GroupId::META);
-        let leading_term = leader.filter(|info| info.leader == Some(node.id())).map(|info| info.term);
+        let led = node.leaders.values().filter(|info| info.leader == Some(node.id()));
+        let leading_terms = led.map(|info| (info.group, info.term)).collect::<BTreeMap<_, _>>();
         let is_newer = node.shown.applied != self.metadata.applied;
         if is_newer {
             self.metadata = Arc::new(node.shown.clone());
         }
-        if is_newer || leading_term != self.leading_term || node.unreachable != self.unreachable {
-            self.leading_term = leading_term;
+        if is_newer || leading_terms != self.leading_terms || node.unreachable != self.unreachable {
+            self.leading_terms = leading_terms;
             self.unreachable.clone_from(&node.unreachable);
             self.watchers.retain_mut(|watcher| !watcher.try_send(()).is_err_and(|error| error.is_disconnected()));
         }
@@ -194,8 +198,12 @@ impl workers::ports::Node for Port {
         self.cluster
     }
 
-    fn leading_term(&self) -> Option<u64> {
-        self.view.lock().leading_term
+    fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
+    fn leading_term(&self, group: GroupId) -> Option<u64> {
+        self.view.lock().leading_terms.get(&group).copied()
     }
 
     fn is_up(&self, node: NodeId) -> bool {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, Millis, Wall};
 use beam::{Sample, Tracker};
-use engine::{Acks, Produce, Request, Target};
 use futures::future::join;
 use metadata::limits::{SAMPLE_TIMEOUT, SAMPLES_WAITING_MAX};
 use metadata::{BeamChange, samples_topic};
@@ -104,11 +103,8 @@ impl Attachments {
     async fn store_sample(&self, holding: &Holding, record: &Record) -> Result<()> {
         // This node may have been cut off and replaced.
         self.own_attachment(&*self.latest().await?, &holding.name, holding.epoch)?;
-        let batch = stream::encode_batch(std::slice::from_ref(record), None);
-        let batches = vec![batch.map_err(|error| Failure::new(ErrorCode::TooLarge, error.to_string()))?];
+        let batch = stream::encode_batch(std::slice::from_ref(record), None)?;
         let group = self.context.only_partition(&samples_topic(&holding.name))?;
-        let produce = Request::Produce(Produce { group, acks: Acks::All, batches });
-        self.context.request(REQUEST_WITHIN, Target::Leader(group), produce).await?;
-        Ok(())
+        self.context.produce(REQUEST_WITHIN, group, batch).await
     }
 }

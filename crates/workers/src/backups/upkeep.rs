@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{ErrorCode, Millis};
+use base::{GroupId, ErrorCode, Millis};
 use compute::VolumeChange;
 use futures::future::join;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupJob, BackupJobKind, BackupOutcome, Command, Metadata};
@@ -23,7 +23,7 @@ impl Backups {
 
     /// The leader only begins this work. The job's id fences the rest, so a backup outlives a change of leader.
     fn leads(&self) -> bool {
-        self.context.node.leading_term().is_some()
+        self.context.node.leading_term(GroupId::META).is_some()
     }
 
     async fn follow_schedule(&self) {

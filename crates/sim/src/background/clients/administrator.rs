@@ -57,8 +57,6 @@ fn commands(client: &Client, round: u64) -> Vec<Command> {
             change: Change::Configure { subject: Some(user), settings },
         },
         Command::ConfigureCluster { changes: vec![("log.level".to_owned(), log_level)] },
-        Command::CreateOffsetsTopic,
-        Command::StartAudit,
         Command::PutKey { key: format!("settings/{round}"), value: "on".into(), expect: None, life: KeyLife::Lasting },
         Command::GrantLease { ttl_ms: 1_000 },
         Command::ForgetPreviousVmSpec { vm: client.state().vms.keys().next().copied().unwrap_or_default() },

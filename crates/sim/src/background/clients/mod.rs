@@ -5,7 +5,9 @@ mod administrator;
 mod alerts;
 mod attachments;
 mod backups;
+mod cluster_keys;
 mod images;
+mod own_topics;
 mod webhooks;
 mod writers;
 
@@ -17,6 +19,7 @@ use metadata::{Command, Metadata, NodeLifecycle};
 use workers::ports::Node;
 
 pub use self::backups::restore_cluster;
+pub use self::own_topics::PRINTER;
 pub use self::writers::VOLUME;
 use super::outside::{Outside, Shared};
 use super::process::ProcessHandle;
@@ -29,7 +32,11 @@ pub fn start(outside: &Shared, tasks: &mut Tasks) {
         alerts::run(client()).boxed(),
         attachments::run(client()).boxed(),
         backups::run(client()).boxed(),
+        cluster_keys::run(client()).boxed(),
         images::run(client()).boxed(),
+        own_topics::audit(client()).boxed(),
+        own_topics::monitor_offsets(client()).boxed(),
+        own_topics::print(client()).boxed(),
         webhooks::run(client()).boxed(),
         writers::write_records(client()).boxed(),
         writers::write_volume(client()).boxed(),

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use base::{ErrorCode, NodeId};
 use beam::{NodeName, NodeSample, Sample, Silent, TraceOptions};
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use operations::{BeamOutcome, BeamRequest};
 use workers::ports::{Erlang, ErlangCluster};
@@ -59,13 +59,14 @@ impl Connection {
     }
 }
 
+#[async_trait]
 impl ErlangCluster for Connection {
     fn remember(&self, _: Vec<NodeName>) {}
 
     fn continue_after(&self, _: &Sample) {}
 
-    fn sample(&self, _: Duration) -> BoxFuture<'_, Sample> {
-        Box::pin(async {
+    async fn sample(&self, _: Duration) -> Sample {
+        
             self.outside.pause(1, 30).await;
             self.outside.count("samples taken");
             if !self.reaches_nodes() {
@@ -81,12 +82,11 @@ impl ErlangCluster for Connection {
                 ..NodeSample::default()
             });
             Sample { nodes: nodes.into(), ..Sample::default() }
-        })
     }
 
     /// Clients only send messages, each with the epoch that was current when they asked.
-    fn request(&self, request: BeamRequest, _: Duration) -> BoxFuture<'_, BeamOutcome> {
-        Box::pin(async move {
+    async fn request(&self, request: BeamRequest, _: Duration) -> BeamOutcome {
+        
             let BeamRequest::Send { message, .. } = request else { unreachable!("no simulated client asks for that") };
             self.outside.pause(1, 30).await;
             if !self.reaches_nodes() {
@@ -98,7 +98,6 @@ impl ErlangCluster for Connection {
                 outside.check(holders::ONE_HOLDER, verdict);
             });
             Ok("null".to_owned())
-        })
     }
 
     fn trace(&self, _: TraceOptions, _: Duration) -> BoxStream<'_, BeamOutcome> {

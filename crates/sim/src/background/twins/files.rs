@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use base::{ErrorCode, NodeId};
 use compute::{ImageRef, VolumeChange, VolumeWork};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use workers::ports::{Block, Files, IncomingFile, OutgoingFile, Volumes};
 use workers::{Failure, Result};
 
@@ -84,15 +83,16 @@ impl HostFiles {
         Ok(Box::new(Outgoing { host: self.clone(), file: file.ok_or_else(missing)?.clone() }))
     }
 
-    fn incoming(&self, name: FileName, length: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
+    async fn incoming(&self, name: FileName, length: u64) -> Result<Box<dyn IncomingFile>> {
         let file = SparseFile { length, ..SparseFile::default() };
         let incoming: Box<dyn IncomingFile> = Box::new(Incoming { host: self.clone(), name, file });
         let is_full = self.outside.fault("hosts without room for a file", 20);
         let full = || Failure::new(ErrorCode::DiskFull, "the node's disk is too full");
-        self.disk(move |_| if is_full { Err(full()) } else { Ok(incoming) }).boxed()
+        self.disk(move |_| if is_full { Err(full()) } else { Ok(incoming) }).await
     }
 }
 
+#[async_trait]
 impl Files for HostFiles {
     fn list_images(&self) -> Result<BTreeMap<String, u64>> {
         let mut outside = self.outside.lock();
@@ -103,12 +103,12 @@ impl Files for HostFiles {
         self.outside.lock().host(self.node).images.get(&image.digest).is_some_and(|file| file.length == image.bytes)
     }
 
-    fn is_image_sound(&self, digest: String) -> BoxFuture<'_, Result<bool>> {
-        self.disk(move |host| Ok(host.images.get(&digest).ok_or_else(missing)?.digest() == digest)).boxed()
+    async fn is_image_sound(&self, digest: String) -> Result<bool> {
+        self.disk(move |host| Ok(host.images.get(&digest).ok_or_else(missing)?.digest() == digest)).await
     }
 
-    fn remove_image(&self, digest: String) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
+    async fn remove_image(&self, digest: String) -> Result<()> {
+        
             let file = self.disk(|host| host.images.remove(&digest).ok_or_else(missing)).await?;
             if file.digest() == digest {
                 self.outside.count("image files removed");
@@ -118,28 +118,28 @@ impl Files for HostFiles {
                 });
             }
             Ok(())
-        })
     }
 
-    fn open_image(&self, image: ImageRef) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>> {
-        self.disk(move |host| self.outgoing(host.images.get(&image.digest))).boxed()
+    async fn open_image(&self, image: ImageRef) -> Result<Box<dyn OutgoingFile>> {
+        self.disk(move |host| self.outgoing(host.images.get(&image.digest))).await
     }
 
-    fn open_snapshot(&self, volume: u64, snapshot: u64) -> BoxFuture<'_, Result<Box<dyn OutgoingFile>>> {
-        self.disk(move |host| self.outgoing(host.volumes.get(&(volume, Some(snapshot))))).boxed()
+    async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>> {
+        self.disk(move |host| self.outgoing(host.volumes.get(&(volume, Some(snapshot))))).await
     }
 
-    fn create_image(&self, image: ImageRef, _: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
-        self.incoming(FileName::Image(image.digest), image.bytes)
+    async fn create_image(&self, image: ImageRef, _: u64) -> Result<Box<dyn IncomingFile>> {
+        self.incoming(FileName::Image(image.digest), image.bytes).await
     }
 
-    fn create_volume(&self, id: u64, bytes: u64, _: u64) -> BoxFuture<'_, Result<Box<dyn IncomingFile>>> {
-        self.incoming(FileName::Volume(id), bytes)
+    async fn create_volume(&self, id: u64, bytes: u64, _: u64) -> Result<Box<dyn IncomingFile>> {
+        self.incoming(FileName::Volume(id), bytes).await
     }
 }
 
+#[async_trait]
 impl Volumes for HostFiles {
-    fn change(&self, work: VolumeWork) -> BoxFuture<'_, Result<()>> {
+    async fn change(&self, work: VolumeWork) -> Result<()> {
         let id = work.volume.id;
         let snapshot_id = move |name: &str| work.volume.snapshot(name).map(|snapshot| snapshot.id);
         let change = move |host: &mut Host| {
@@ -162,7 +162,7 @@ impl Volumes for HostFiles {
             }
             Ok(())
         };
-        self.disk(change).boxed()
+        self.disk(change).await
     }
 
     fn list(&self) -> BTreeMap<u64, String> {
@@ -175,15 +175,16 @@ struct Outgoing {
     file: SparseFile,
 }
 
+#[async_trait]
 impl OutgoingFile for Outgoing {
     fn length(&self) -> u64 {
         self.file.length
     }
 
-    fn next_block(&self, offset: u64) -> BoxFuture<'_, Result<Option<Block>>> {
+    async fn next_block(&self, offset: u64) -> Result<Option<Block>> {
         let next = self.file.blocks.range(offset..).next();
         let block = next.map(|(offset, data)| Block { offset: *offset, data: data.clone() });
-        self.host.disk(|_| Ok(block)).boxed()
+        self.host.disk(|_| Ok(block)).await
     }
 }
 
@@ -198,16 +199,16 @@ struct Incoming {
     file: SparseFile,
 }
 
+#[async_trait]
 impl IncomingFile for Incoming {
-    fn write(mut self: Box<Self>, block: Block) -> BoxFuture<'static, Result<Box<dyn IncomingFile>>> {
-        Box::pin(async move {
+    async fn write(mut self: Box<Self>, block: Block) -> Result<Box<dyn IncomingFile>> {
+        
             self.host.disk(|_| Ok(())).await?;
             self.file.write(block);
             Ok(self as Box<dyn IncomingFile>)
-        })
     }
 
-    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<()>> {
+    async fn finish(self: Box<Self>) -> Result<()> {
         let Incoming { host, name, file } = *self;
         let keep = move |host: &mut Host| {
             match name {
@@ -219,6 +220,6 @@ impl IncomingFile for Incoming {
             };
             Ok(())
         };
-        Box::pin(async move { host.disk(keep).await })
+         host.disk(keep).await 
     }
 }

@@ -22,6 +22,7 @@ use super::process::Port;
 pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
     let host = Arc::new(files::HostFiles { node: process.me(), outside: outside.clone() });
     Ports {
+        audit: Arc::default(),
         erlang: Arc::new(erlang::Distribution { node: process.me(), outside: outside.clone() }),
         files: host.clone(),
         receivers: Arc::new(receivers::Receivers(outside.clone())),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use base::ErrorCode;
-use futures::future::BoxFuture;
 use workers::ports::{Post, Response};
 use workers::{Failure, Result};
 
@@ -12,12 +12,13 @@ use crate::check::background::webhooks;
 
 pub struct Receivers(pub Shared);
 
+#[async_trait]
 impl workers::ports::Receivers for Receivers {
-    fn post(&self, post: Post) -> BoxFuture<'_, Result<Response>> {
+    async fn post(&self, post: Post) -> Result<Response> {
         let outside = &self.0;
         let answer = |status: u16, retry_after| Ok(Response { status, status_text: status.to_string(), retry_after });
         let no_answer = || Err(Failure::new(ErrorCode::Unreachable, "operation timed out"));
-        Box::pin(async move {
+        
             outside.pause(0, 4).await;
             if outside.fault("webhook requests lost", 10) {
                 return no_answer();
@@ -35,6 +36,5 @@ impl workers::ports::Receivers for Receivers {
                 return no_answer();
             }
             answer(200, None)
-        })
     }
 }

@@ -3,11 +3,13 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use auth::Sealed;
-use base::{ErrorCode, Mono};
+use base::{EndpointId, ErrorCode, Mono};
 use engine::RequestError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use metadata::{ClusterKey, KeyCopies};
 use operations::{Core, Vault};
 use workers::Failure;
 
@@ -33,9 +35,16 @@ impl Vault for Secrets {
     }
 }
 
+#[async_trait]
 impl workers::ports::Secrets for Secrets {
-    fn text<'a>(&'a self, name: &'a str) -> BoxFuture<'a, workers::Result<String>> {
+    fn copy_key(&self, key: &ClusterKey, receivers: &[EndpointId]) -> KeyCopies {
+        let state = self.0.metadata();
+        let own_copy = state.nodes.get(&self.0.me()).and_then(|me| key.copies.get(&me.member.address.endpoint));
+        receivers.iter().filter_map(|receiver| Some((*receiver, own_copy?.clone()))).collect()
+    }
+
+    async fn text(&self, name: &str) -> workers::Result<String> {
         let text = self.0.metadata().secrets.get(name).map(|it| String::from_utf8_lossy(&it.value.bytes).into_owned());
-        ready(text.ok_or_else(|| Failure::new(ErrorCode::NotFound, metadata::no_secret(name)))).boxed()
+        text.ok_or_else(|| Failure::new(ErrorCode::NotFound, metadata::no_secret(name)))
     }
 }

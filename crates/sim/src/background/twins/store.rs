@@ -5,6 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use backup::{Backend, Entry, Error, Result, S3Options, Store};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -29,9 +30,10 @@ struct StoredFile {
 #[derive(Clone)]
 pub struct Bucket(pub Shared);
 
+#[async_trait]
 impl workers::ports::Stores for Bucket {
-    fn open(&self, name: String, _: S3Options, _: bool) -> BoxFuture<'_, workers::Result<Store>> {
-        ready(Ok(Store::new(&name, Arc::new(self.clone())))).boxed()
+    async fn open(&self, name: String, _: S3Options, _: bool) -> workers::Result<Store> {
+        Ok(Store::new(&name, Arc::new(self.clone())))
     }
 }
 

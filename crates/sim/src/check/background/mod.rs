@@ -5,6 +5,8 @@ pub mod alerts;
 pub mod backups;
 pub mod holders;
 pub mod images;
+pub mod cluster_keys;
+pub mod own_topics;
 pub mod tables;
 pub mod webhooks;
 
@@ -12,4 +14,5 @@ pub use alerts::Alerts;
 pub use backups::Backups;
 pub use holders::Holders;
 pub use images::Images;
+pub use own_topics::OwnTopics;
 pub use webhooks::Webhooks;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use base::TopicId;
+use base::simulation::{Plant, planted};
 use bytes::{BufMut, Bytes};
 use coordinator::{CommittedOffset, ConsumerGroup, GroupRecord, Groups, MemberRecord};
 
@@ -45,7 +46,8 @@ pub(super) fn of(groups: &Groups, topics: &TopicNames) -> Table {
 
 /// The records that turn `published` into `wanted`. `None` is a tombstone.
 pub(super) fn changes(published: &Table, wanted: &Table) -> Vec<(Bytes, Option<Bytes>)> {
-    let gone = published.keys().filter(|key| !wanted.contains_key(*key)).map(|key| (key.clone(), None));
+    let is_gone = |key: &&Bytes| !wanted.contains_key(*key) && !planted(Plant::OffsetsWithoutTombstones);
+    let gone = published.keys().filter(is_gone).map(|key| (key.clone(), None));
     let new = wanted.iter().filter(|(key, value)| published.get(*key) != Some(*value));
     gone.chain(new.map(|(key, value)| (key.clone(), Some(value.clone())))).collect()
 }

@@ -8,8 +8,8 @@ use coordinator::Groups;
 use engine::{Reply, Request, Target};
 use metadata::Metadata;
 use runtime::{Exposition, Kind};
+use workers::limits::STATE_ANSWER_WITHIN;
 
-use super::ANSWER_WITHIN;
 use crate::handle::NodeHandle;
 use crate::limits::METRICS_LAGS_MAX;
 
@@ -30,13 +30,13 @@ struct Position<'a> {
 }
 
 /// Asks the leaders of the partitions where those end: a follower may be behind itself.
-pub(crate) async fn measure(handle: &NodeHandle) -> Vec<Lag> {
+pub(crate) async fn measure(handle: &NodeHandle, context: &workers::Context) -> Vec<Lag> {
     let metadata = handle.metadata();
-    let states = super::coordinated(handle, &metadata).await;
+    let states = workers::coordinated_groups(context).await;
     let positions: Vec<_> = states.values().flat_map(|groups| positions(&metadata, groups)).collect();
     let partitions = positions.iter().flat_map(|position| &position.offsets);
     let leaders: BTreeSet<_> = partitions.filter_map(|(partition, _)| handle.leader(*partition)?.leader).collect();
-    let ask = |node| handle.request_within(ANSWER_WITHIN, Target::Node(node), Request::Status);
+    let ask = |node| handle.request_within(STATE_ANSWER_WITHIN, Target::Node(node), Request::Status);
     let mut ends = BTreeMap::new();
     for reply in leaders.into_iter().map(ask).collect::<Vec<_>>() {
         if let Ok(Reply::Status(status)) = reply.await {

@@ -3,21 +3,22 @@
 //! Each round reads what is new in the topic, compares it with the groups that this node coordinates, and writes the difference.
 //! So nothing is handed over when a coordinator moves, and a write that was lost or came late is corrected in the next round.
 
+mod records;
+
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use base::limits::{RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
 use base::{GroupId, Millis, Wall};
 use bytes::Bytes;
 use coordinator::{Groups, GroupsReply, GroupsRequest};
-use engine::{Acks, Produce, ReadPartition, Reply, Request, Target};
+use engine::{ReadPartition, Reply, Request, Target};
 use metadata::{CoordinatorKind, Metadata};
-use runtime::Clock;
+use futures::future::join_all;
 use stream::{BatchHeader, Record};
 
-use super::records::{self, Table, TopicNames};
-use crate::handle::NodeHandle;
-use crate::limits::{OFFSETS_TOPIC_INTERVAL, OFFSETS_TOPIC_RECORD_BYTES_MAX};
+use self::records::{self, Table, TopicNames};
+use crate::{Context, Result};
+use crate::limits::{OFFSETS_TOPIC_INTERVAL, OFFSETS_TOPIC_RECORD_BYTES_MAX, STATE_ANSWER_WITHIN};
 
 /// With very many offsets, the pause is this many times as long as the comparison took.
 const PAUSE_FACTOR: u64 = 20;
@@ -26,53 +27,52 @@ const RECORD_OVERHEAD: usize = 32;
 /// Leaders change, and single failures mean nothing. The node warns after so many in a row.
 const FAILURES_BEFORE_WARNING: u64 = 10;
 
-#[derive(Debug, thiserror::Error)]
-enum PublishError {
-    #[error("{0}")]
-    Request(String),
-    #[error(transparent)]
-    Unreadable(#[from] stream::BatchError),
-    #[error(transparent)]
-    Unwritable(#[from] stream::EncodeError),
-    #[error("the node's core sent an unexpected answer")]
-    Unexpected,
-}
-
-/// Runs as long as the node does.
-pub(crate) async fn run(handle: NodeHandle) -> Result<(), String> {
-    let partition_of = |metadata: &Metadata| metadata.offsets_topic()?.partitions.first().copied();
-    let mut states = handle.metadata.clone();
-    while states.wait_for(|metadata| partition_of(metadata).is_some()).await.is_ok() {
-        let Some(partition) = partition_of(&handle.metadata()) else { continue };
-        let mut publisher = Publisher { handle: &handle, partition, next_offset: 0, published: BTreeMap::new() };
+pub(crate) async fn run(context: Context) {
+    let current_partition = || context.metadata().offsets_topic()?.partitions.first().copied();
+    loop {
+        let partition = context.wait_for(current_partition).await;
+        let mut publisher = Publisher { context: &context, partition, next_offset: 0, published: BTreeMap::new() };
         let mut failures = 0;
-        while partition_of(&handle.metadata()) == Some(partition) {
+        while current_partition() == Some(partition) {
             let round = publisher.round().await;
             failures = if round.is_ok() { 0 } else { failures + 1 };
-            if let (Err(error), FAILURES_BEFORE_WARNING) = (&round, failures) {
+            if let Err(error) = &round && failures == FAILURES_BEFORE_WARNING {
                 tracing::warn!(%error, "cannot update __consumer_offsets: its readers see old offsets");
             }
-            let pause_ms = round.map_or(0, |took| took.0 * PAUSE_FACTOR).max(OFFSETS_TOPIC_INTERVAL.0);
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            let pause = Millis(round.map_or(0, |took| took.0 * PAUSE_FACTOR));
+            context.sleep(pause.max(OFFSETS_TOPIC_INTERVAL)).await;
         }
     }
-    std::future::pending().await
+}
+
+/// A cheap clone of the state of each group coordinator that this node leads.
+pub async fn coordinated_groups(context: &Context) -> BTreeMap<GroupId, Groups> {
+    let all = context.metadata().coordinators.get(&CoordinatorKind::ConsumerGroups).cloned().unwrap_or_default();
+    let led = all.into_iter().filter(|group| context.node.leading_term(*group).is_some());
+    let states = led.map(|group| async move {
+        let request = Request::Groups { group, request: GroupsRequest::State };
+        match context.request(STATE_ANSWER_WITHIN, Target::Here, request).await {
+            Ok(Reply::Groups(GroupsReply::State(state))) => Some((group, *state)),
+            _ => None,
+        }
+    });
+    join_all(states).await.into_iter().flatten().collect()
 }
 
 struct Publisher<'a> {
-    handle: &'a NodeHandle,
+    context: &'a Context,
     partition: GroupId,
     /// The topic has been read up to here.
     next_offset: i64,
-    /// What the topic says of each coordinator that this node leads.
+    /// The topic's last records for each coordinator that this node leads.
     published: BTreeMap<GroupId, Table>,
 }
 
 impl Publisher<'_> {
     /// Returns how long the comparison took.
-    async fn round(&mut self) -> Result<Millis, PublishError> {
-        let states = super::coordinated(self.handle, &self.handle.metadata()).await;
-        let metadata = self.handle.metadata();
+    async fn round(&mut self) -> Result<Millis> {
+        let states = coordinated_groups(self.context).await;
+        let metadata = self.context.metadata();
         self.published.retain(|coordinator, _| states.contains_key(coordinator));
         if states.is_empty() {
             return Ok(Millis(0));
@@ -83,13 +83,13 @@ impl Publisher<'_> {
         }
         while self.read_more(&metadata).await? {}
 
-        let began = Clock.now();
+        let began = self.context.now();
         let published = std::mem::take(&mut self.published);
         let compare = move || (differences(&metadata, &states, &published, began.wall), published);
         let (differences, published) =
-            tokio::task::spawn_blocking(compare).await.map_err(|_| PublishError::Unexpected)?;
+            self.context.compute(compare).await?;
         self.published = published;
-        let took = Clock.now().mono.since(began.mono);
+        let took = self.context.elapsed(began.mono);
 
         let mut records = Vec::new();
         for (coordinator, changes) in differences {
@@ -98,14 +98,13 @@ impl Publisher<'_> {
             }
         }
         for records in in_batches(records) {
-            let batches = vec![stream::encode_batch(&records, None)?];
-            self.ask_topic(Request::Produce(Produce { group: self.partition, acks: Acks::All, batches })).await?;
+            self.context.produce(REQUEST_DEADLINE_DEFAULT, self.partition, stream::encode_batch(&records, None)?).await?;
         }
         Ok(took)
     }
 
     /// Reads the next batches of the topic, and returns whether there are more.
-    async fn read_more(&mut self, metadata: &Metadata) -> Result<bool, PublishError> {
+    async fn read_more(&mut self, metadata: &Metadata) -> Result<bool> {
         let read = ReadPartition {
             group: self.partition,
             offset: self.next_offset,
@@ -114,9 +113,7 @@ impl Publisher<'_> {
             wait_ms: None,
             read_committed: None,
         };
-        let Reply::PartitionBatches(read) = self.ask_topic(Request::ReadPartition(read)).await? else {
-            return Err(PublishError::Unexpected);
-        };
+        let read = self.context.read_partition(REQUEST_DEADLINE_DEFAULT, read).await?;
         for batch in &read.batches {
             for (_, record) in stream::record::decode_batch(batch)? {
                 let key = record.key.unwrap_or_default();
@@ -139,13 +136,8 @@ impl Publisher<'_> {
     async fn still_leads(&self, coordinator: GroupId) -> bool {
         let request = GroupsRequest::Offsets { group: String::new(), topics: Some(BTreeMap::new()) };
         let request = Request::Groups { group: coordinator, request };
-        let reply = self.handle.request_within(super::ANSWER_WITHIN, Target::Here, request).await;
+        let reply = self.context.request(STATE_ANSWER_WITHIN, Target::Here, request).await;
         matches!(reply, Ok(Reply::Groups(GroupsReply::Offsets(_))))
-    }
-
-    async fn ask_topic(&self, request: Request) -> Result<Reply, PublishError> {
-        let reply = self.handle.request_within(REQUEST_DEADLINE_DEFAULT, Target::Leader(self.partition), request);
-        reply.await.map_err(|error| PublishError::Request(error.message))
     }
 }
 
