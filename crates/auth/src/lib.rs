@@ -17,7 +17,7 @@ pub use anonymous::{AnonymousClient, AnonymousClients, AnonymousConnection};
 mod sealed;
 
 pub use audit::{AuditEntry, AuditOutcome, AuditPartition, AuditQueue, AuditRecord};
-pub use principal::{AccessMode, CertificateProof, Identity, NameError, Principal, check_name};
+pub use principal::{AccessMode, CertificateProof, Identity, MissingRole, NameError, Principal, check_name};
 pub use role::{Grant, GrantError, Role};
 pub use sealed::Sealed;
 pub use throttle::{Throttle, network_of};

@@ -74,6 +74,15 @@ pub struct Principal {
     pub grants: Vec<Grant>,
 }
 
+/// The caller's roles do not allow a call.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("this requires the role {needed}, but {principal} has {held}")]
+pub struct MissingRole {
+    needed: String,
+    principal: String,
+    held: String,
+}
+
 impl Principal {
     pub const LOCAL: &str = "local";
     pub const ANONYMOUS: &str = "anonymous";
@@ -111,21 +120,23 @@ impl Principal {
     /// Demands `role` for `name`; for everything if that is empty.
     ///
     /// # Errors
-    /// A sentence with the role that is missing.
-    pub fn require(&self, role: Role, name: &str) -> Result<(), String> {
-        match (self.may(role, name), name) {
-            (true, _) => Ok(()),
-            (false, "") => Err(self.lacks(&format!("{role} for everything"))),
-            (false, _) => Err(self.lacks(&format!("{role} for {:?}", name.chars().take(256).collect::<String>()))),
+    /// If the principal lacks it.
+    pub fn require(&self, role: Role, name: &str) -> Result<(), MissingRole> {
+        if self.may(role, name) {
+            return Ok(());
         }
+        Err(match name {
+            "" => self.lacks(&format!("{role} for everything")),
+            _ => self.lacks(&format!("{role} for {:?}", name.chars().take(256).collect::<String>())),
+        })
     }
 
-    /// Says that they do not have the role `needed`, and which they have.
+    /// The error for a call that takes the role `needed`.
     #[must_use]
-    pub fn lacks(&self, needed: &str) -> String {
+    pub fn lacks(&self, needed: &str) -> MissingRole {
         let held: Vec<String> = self.grants.iter().map(Grant::to_string).collect();
         let held = if held.is_empty() { "no role".to_owned() } else { format!("only {}", held.join(", ")) };
-        format!("this requires the role {needed}, but {} has {held}", self.name)
+        MissingRole { needed: needed.to_owned(), principal: self.name.clone(), held }
     }
 
     /// Whether lists show them `name`.

@@ -42,4 +42,4 @@ pub use core::NodeCore;
 pub use engines::{EngineId, Engines, Mail};
 pub use producer_ids::{ProducerIdFrom, producer_id};
 pub use quorum::{Quorum, QuorumMember};
-pub use work::{Piece, Work, Worked};
+pub use work::{Piece, UnreadableState, Work, Worked};

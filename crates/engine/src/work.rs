@@ -37,7 +37,16 @@ impl Piece {
     }
 }
 
-/// What it came to.
+/// Why the bytes of a checkpoint give no state.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum UnreadableState {
+    #[error(transparent)]
+    Malformed(metadata::SnapshotError),
+    #[error("reading it panicked")]
+    Panicked,
+}
+
+/// The result of a [`Work`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Worked {
     Encoded {
@@ -47,7 +56,7 @@ pub enum Worked {
     /// The state, or why the bytes hold none.
     Decoded {
         index: u64,
-        state: Result<Box<Metadata>, String>,
+        state: Result<Box<Metadata>, UnreadableState>,
     },
     /// `None`: it failed.
     Cleaned {
@@ -64,7 +73,7 @@ impl Work {
             Work::Encode { index, state } => Worked::Encoded { index, bytes: state.encode() },
             Work::Clean { token, piece, end } => Worked::Cleaned { token, piece: piece.clean(end) },
             Work::Decode { index, bytes } => {
-                let state = Metadata::decode(&bytes).map(Box::new).map_err(|error| error.to_string());
+                let state = Metadata::decode(&bytes).map(Box::new).map_err(UnreadableState::Malformed);
                 Worked::Decoded { index, state }
             }
         }

@@ -9,7 +9,6 @@ use base::limits::{KAFKA_CONNECTION_BYTES_MAX, KAFKA_PIPELINE_MAX};
 use bytes::{Buf, BufMut, Bytes};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt, TryFutureExt};
-use itertools::Itertools;
 use kafka_protocol::messages::ApiKey;
 use tls::WriteHalf;
 use tokio::io::AsyncWriteExt;
@@ -49,13 +48,6 @@ pub(crate) enum Closed {
     Write(#[source] std::io::Error),
     #[error("cannot encode a response: {0}")]
     Encode(EncodeError),
-}
-
-impl Closed {
-    /// The whole chain of causes.
-    pub(crate) fn full(&self) -> String {
-        std::iter::successors(Some(self as &dyn std::error::Error), |&error| error.source()).join(": ")
-    }
 }
 
 /// A request that has not been answered yet.

@@ -273,9 +273,9 @@ async fn serve(
         // Reported where they happened.
         Closed::LoginFailed | Closed::Refused(Refused::NotAdmitted(_)) => {}
         Closed::LoginOverdue | Closed::Tls(_) | Closed::Frame(FrameError::BeforeLogin) => {
-            shared.reporter.connection_refused(host, closed.full());
+            shared.reporter.connection_refused(host, runtime::error_chain(&closed));
         }
-        _ => warn!(%peer, reason = %closed.full(), "Kafka connection closed"),
+        _ => warn!(%peer, reason = %runtime::error_chain(&closed), "Kafka connection closed"),
     }
 }
 

@@ -101,7 +101,7 @@ impl Metadata {
             Command::ChangeAccess { change } => self.change_access(context, change),
             Command::RevokeToken { token_id } => self.revoke_token(*token_id),
             Command::CreateTopic { name, topic_id, partitions, replication_factor, config } => {
-                self.check_new_name(name).map_err(invalid)?;
+                self.check_new_name(name)?;
                 self.create_topic(context, name, *topic_id, *partitions, *replication_factor, config)
             }
             Command::ConfigureTopic { name, changes, replace } => {

@@ -241,7 +241,7 @@ impl Metadata {
         config: &[(String, String)],
     ) -> Applied {
         let factor = assignments.first().map_or(0, Vec::len);
-        self.check_new_name(name).map_err(invalid)?;
+        self.check_new_name(name)?;
         self.check_assignments(assignments, factor).map_err(invalid)?;
         let partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);
         let result = self.create_topic(context, name, topic_id, partitions, u16::try_from(factor).ok(), config)?;

@@ -16,11 +16,14 @@ impl Metadata {
     ///
     /// # Errors
     /// A user's topic has its name.
-    pub fn check_audit_name(&self) -> Result<(), String> {
+    pub fn check_audit_name(&self) -> Result<(), Refusal> {
         if self.audit_started || !self.topics.contains_key(AUDIT_TOPIC) {
             return Ok(());
         }
-        Err(format!("the audit trail needs the name of your topic {AUDIT_TOPIC}: copy its records, then delete it"))
+        refuse(
+            ErrorCode::FailedPrecondition,
+            format!("the audit trail needs the name of your topic {AUDIT_TOPIC}: copy its records, then delete it"),
+        )
     }
 
     /// A partition of the audit trail, once that is started.
@@ -33,7 +36,7 @@ impl Metadata {
     ///
     /// # Errors
     /// With a sentence that says whose it is.
-    pub fn check_writable(&self, name: &str) -> Result<(), String> {
+    pub fn check_writable(&self, name: &str) -> Result<(), Refusal> {
         crate::topics::refuse_own(name, self.own_topic(name))
     }
 
@@ -41,7 +44,7 @@ impl Metadata {
     ///
     /// # Errors
     /// With a sentence that says whose it is.
-    pub fn check_new_name(&self, name: &str) -> Result<(), String> {
+    pub fn check_new_name(&self, name: &str) -> Result<(), Refusal> {
         if self.access.mode == AccessMode::Off { self.check_writable(name) } else { free_topic_name(name) }
     }
 
@@ -58,12 +61,8 @@ impl Metadata {
         })
     }
 
-    pub(crate) fn require_audit_name(&self) -> Result<(), Refusal> {
-        self.check_audit_name().or_else(|reason| refuse(ErrorCode::FailedPrecondition, reason))
-    }
-
     pub(crate) fn start_audit(&mut self, context: Context) -> Applied {
-        self.require_audit_name()?;
+        self.check_audit_name()?;
         if !self.audit_started {
             self.audit_started = true;
             self.ensure_own_topic(context, AUDIT_TOPIC, AuditPartition::ALL.len() as u32);

@@ -13,7 +13,7 @@ use serde_json::json;
 use stream::topic::{self, Setting};
 
 pub use self::table::*;
-use crate::apply::{Applied, Context, invalid};
+use crate::apply::{Applied, Context, Refusal, invalid};
 use crate::{CommandResult, Metadata, TopicRecord};
 
 fn needs_more_nodes(key: &str, value: &str, nodes: u64) -> bool {
@@ -96,18 +96,18 @@ impl Metadata {
     ///
     /// # Errors
     /// With a sentence that says what does not fit.
-    pub fn check_cluster_changes(&self, changes: &[(String, Option<String>)]) -> Result<(), String> {
+    pub fn check_cluster_changes(&self, changes: &[(String, Option<String>)]) -> Result<(), Refusal> {
         let after = |setting: &NumberSetting| match changes.iter().find(|(key, _)| key == setting.key) {
             Some((_, value)) => value.as_ref().and_then(|value| value.parse().ok()).unwrap_or(setting.default),
             None => self.cluster_number(setting),
         };
         let conflict = |low: &NumberSetting, rule, high: &NumberSetting| {
-            Err(format!("{} ({}) must be {rule} {} ({})", low.key, after(low), high.key, after(high)))
+            Err(invalid(format!("{} ({}) must be {rule} {} ({})", low.key, after(low), high.key, after(high))))
         };
         let nodes = self.staying().count() as u64;
         for (key, value) in changes {
             if value.as_ref().is_some_and(|value| needs_more_nodes(key, value, nodes)) {
-                return Err(format!("{key} must be at most {nodes}, the number of nodes"));
+                return Err(invalid(format!("{key} must be at most {nodes}, the number of nodes")));
             }
         }
         if after(&SESSION_TIMEOUT_MIN) > after(&SESSION_TIMEOUT_MAX) {
@@ -120,7 +120,7 @@ impl Metadata {
     }
 
     pub(crate) fn configure_cluster(&mut self, context: Context, changes: &[(String, Option<String>)]) -> Applied {
-        self.check_cluster_changes(changes).map_err(invalid)?;
+        self.check_cluster_changes(changes)?;
         let mut changed = BTreeMap::new();
         for (key, value) in changes {
             let before = match value {

@@ -6,7 +6,7 @@ use base::ErrorCode;
 use base::limits::QUOTAS_MAX;
 use minicbor::{Decode, Encode};
 
-use crate::apply::{Applied, invalid, refuse};
+use crate::apply::{Applied, Refusal, invalid, refuse};
 use crate::limits::QUOTA_NAME_BYTES_MAX;
 use crate::{CommandResult, Metadata};
 
@@ -53,13 +53,13 @@ impl QuotaEntity {
     ///
     /// # Errors
     /// Why not.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), Refusal> {
         let names = [&self.user, &self.client_id];
         if names == [&QuotaName::Absent; 2] {
-            return Err("a quota needs a user or a client id".to_owned());
+            return Err(invalid("a quota needs a user or a client id"));
         }
         if names.iter().any(|it| matches!(it, QuotaName::Named(name) if name.len() > QUOTA_NAME_BYTES_MAX)) {
-            return Err(format!("a name in a quota has at most {QUOTA_NAME_BYTES_MAX} bytes"));
+            return Err(invalid(format!("a name in a quota has at most {QUOTA_NAME_BYTES_MAX} bytes")));
         }
         Ok(())
     }
@@ -81,7 +81,7 @@ impl Metadata {
     }
 
     pub(crate) fn set_quotas(&mut self, entity: &QuotaEntity, changes: &[(QuotaKind, Option<u64>)]) -> Applied {
-        entity.check().map_err(invalid)?;
+        entity.check()?;
         let mut quotas = self.quotas.get(entity).cloned().unwrap_or_default();
         for (kind, rate) in changes {
             match rate {

@@ -10,7 +10,7 @@ use base::{ErrorCode, Millis};
 use minicbor::{Decode, Encode};
 
 use crate::access::TokenHolder;
-use crate::apply::{Applied, not_found, refuse};
+use crate::apply::{Applied, Refusal, not_found, refuse};
 use crate::{CommandResult, Metadata};
 
 /// Begins every name from the issuer. Names of local users have no colon.
@@ -68,14 +68,17 @@ impl Sso {
     ///
     /// # Errors
     /// None of them has.
-    pub fn admit(&self, subject: &Subject) -> Result<Subject, String> {
+    pub fn admit(&self, subject: &Subject) -> Result<Subject, Refusal> {
         let name = format!("{SSO_PREFIX}{}", subject.name);
         let groups: BTreeSet<_> = subject.groups.iter().filter(|group| self.roles.contains_key(*group)).collect();
         if !groups.is_empty() {
             return Ok(Subject { name, groups: groups.into_iter().cloned().collect(), expires: subject.expires });
         }
         let (claim, some) = (&self.settings.provider.groups_claim, &subject.groups[..subject.groups.len().min(10)]);
-        Err(format!("{name} is in no group that has a role: the claim `{claim}` lists {some:?}"))
+        refuse(
+            ErrorCode::PermissionDenied,
+            format!("{name} is in no group that has a role: the claim `{claim}` lists {some:?}"),
+        )
     }
 }
 

@@ -8,7 +8,7 @@ use base::{ClusterVersion, ErrorCode, GroupId, NodeId, TopicId};
 use serde_json::json;
 use stream::topic::{self, RETENTION_BYTES, RETENTION_MS, TopicError};
 
-use crate::apply::{Applied, Context, invalid, not_found, refuse};
+use crate::apply::{Applied, Context, Refusal, invalid, not_found, refuse};
 use crate::beam::SAMPLES_TOPIC_PREFIX;
 use crate::domains::spread;
 use crate::limits::{SAMPLE_RETENTION, SAMPLE_RETENTION_BYTES};
@@ -80,11 +80,11 @@ impl OwnTopic<'_> {
 ///
 /// # Errors
 /// With a sentence that says whose it is.
-pub fn free_topic_name(name: &str) -> Result<(), String> {
+pub fn free_topic_name(name: &str) -> Result<(), Refusal> {
     refuse_own(name, OwnTopic::of(name))
 }
 
-pub(crate) fn refuse_own(name: &str, own: Option<OwnTopic<'_>>) -> Result<(), String> {
+pub(crate) fn refuse_own(name: &str, own: Option<OwnTopic<'_>>) -> Result<(), Refusal> {
     let what = match own {
         None => return Ok(()),
         Some(OwnTopic::Offsets) => "the offsets of consumer groups".to_owned(),
@@ -93,7 +93,7 @@ pub(crate) fn refuse_own(name: &str, own: Option<OwnTopic<'_>>) -> Result<(), St
         Some(OwnTopic::Console { vm }) => format!("the console of a VM named {vm}"),
         Some(OwnTopic::Samples { cluster }) => format!("the samples of an Erlang cluster named {cluster}"),
     };
-    Err(format!("the topic name {name} is kept for {what}: only muster makes and writes it"))
+    Err(invalid(format!("the topic name {name} is kept for {what}: only muster makes and writes it")))
 }
 
 /// Whether a topic may get these settings; `None` is the default. Asked before a change is proposed, never while one is
@@ -142,12 +142,12 @@ impl TopicRecord {
     ///
     /// # Errors
     /// With a sentence that says why not.
-    pub fn check_growth(&self, partitions: u32) -> Result<(), String> {
+    pub fn check_growth(&self, partitions: u32) -> Result<(), Refusal> {
         let (name, has) = (&self.name, self.partitions.len());
         if partitions as usize <= has || partitions > TOPIC_PARTITIONS_MAX {
-            return Err(format!(
+            return Err(invalid(format!(
                 "the partition count of {name} is {has}, and can only be raised, up to {TOPIC_PARTITIONS_MAX}"
-            ));
+            )));
         }
         Ok(())
     }
@@ -219,7 +219,8 @@ impl Metadata {
         else {
             return refuse(ErrorCode::NotFound, format!("topic {name} was deleted"));
         };
-        self.check_writable(name).and_then(|()| topic.check_growth(partitions)).map_err(invalid)?;
+        self.check_writable(name)?;
+        topic.check_growth(partitions)?;
         let factor = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(self.staying().count());
         for partition in (0..partitions).skip(topic.partitions.len()) {
             topic.partitions.push(self.create_partition(context, (name, None), partition, factor));

@@ -355,7 +355,7 @@ impl Driver {
                 });
             }
             Effect::Work(work) => self.offload.work(work),
-            Effect::Formed => self.node().record.formed().map_err(|error| End::Fatal(error.to_string()))?,
+            Effect::Formed => self.node().record.formed().map_err(|error| End::Fatal(runtime::error_chain(&error)))?,
             Effect::Recovered => {
                 if let Some(recovered) = self.node().recovered.take() {
                     let _ = recovered.send(());

@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, join_all};
 use kafka::{Listener, ListenerConfig, check_overcommit};
 use operations::Ports;
 use rpc::Pipeline;
-use runtime::{CancellationToken, Registry, Supervisor};
+use runtime::{CancellationToken, Registry, Supervisor, TaskFailure, TaskResult};
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
 
 use crate::config::Config;
@@ -211,7 +211,7 @@ async fn serve_api(
 }
 
 /// A removed node may have to run on to hand over its replicas, but it can no longer rely on hearing of revoked rights.
-async fn stop_once_removed(mut handle: NodeHandle, stop: CancellationToken) -> Result<(), String> {
+async fn stop_once_removed(mut handle: NodeHandle, stop: CancellationToken) -> TaskResult {
     let me = handle.me();
     if handle.metadata.wait_for(|state| state.distrusted().any(|node| node == me)).await.is_ok() {
         tracing::warn!("this node is being removed from the cluster, and no longer serves clients");
@@ -221,12 +221,12 @@ async fn stop_once_removed(mut handle: NodeHandle, stop: CancellationToken) -> R
 }
 
 /// A listener ended: as asked, or not.
-async fn unless_stopped(stop: &CancellationToken) -> Result<(), String> {
+async fn unless_stopped(stop: &CancellationToken) -> TaskResult {
     if stop.is_cancelled() {
         // Ending is the tree's to order.
         return std::future::pending().await;
     }
-    Err("it ended unexpectedly".into())
+    Err(TaskFailure::new("it ended unexpectedly"))
 }
 
 impl Probes for Scraper {

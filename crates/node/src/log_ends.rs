@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use journal::{FileId, LogEnd};
 use parking_lot::Mutex;
+use runtime::TaskResult;
 
 use crate::data_dir::{ClusterRecord, DataDir, read_if_exists};
 use crate::error::NodeError;
@@ -36,7 +37,7 @@ impl LogEndRecorder {
     }
 
     /// Never returns.
-    pub async fn run(self) -> Result<(), String> {
+    pub async fn run(self) -> TaskResult {
         loop {
             tokio::time::sleep(Duration::from_millis(LOG_END_INTERVAL.0)).await;
             let recorder = self.clone();

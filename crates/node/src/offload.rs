@@ -7,7 +7,7 @@
 use std::sync::mpsc as std_mpsc;
 
 use base::limits::DRIVER_QUESTIONS_MAX;
-use engine::{Event, Work, Worked};
+use engine::{Event, Work, Worked, UnreadableState};
 use runtime::spawn_priority_thread;
 use tokio::sync::mpsc;
 
@@ -74,7 +74,7 @@ fn carry_out(work: Work, answers: &mpsc::Sender<Event>) {
     // Without an answer the core would wait for ever, and not say for what.
     let panicked = match work {
         Work::Encode { .. } => None,
-        Work::Decode { index, .. } => Some(Worked::Decoded { index, state: Err("reading it panicked".into()) }),
+        Work::Decode { index, .. } => Some(Worked::Decoded { index, state: Err(UnreadableState::Panicked) }),
         Work::Clean { token, .. } => Some(Worked::Cleaned { token, piece: None }),
     };
     let worked = match panicked {

@@ -33,7 +33,7 @@ impl Default for Shared {
         Shared {
             acceptor: tls::Acceptor::with_clock(|| Clock.now().wall),
             audit: Arc::default(),
- audit_wanted: AtomicBool::new(false),
+            audit_wanted: AtomicBool::new(false),
             logins: Logins::default(),
             issuer: Mutex::default(),
         }

@@ -9,7 +9,7 @@ use base::ErrorCode;
 use futures::future::BoxFuture;
 use operations::{Issuers, SsoClient};
 use rpc::OpError;
-use runtime::Clock;
+use runtime::{Clock, TaskFailure, TaskResult};
 use sso::limits::SSO_KEYS_REFRESH;
 use sso::{Issuer, SsoError};
 
@@ -38,7 +38,7 @@ impl NodeHandle {
 }
 
 /// Fetches the keys ahead of their use, so that every node has them when the issuer goes down, and drops withdrawn ones.
-pub(crate) async fn refresh_keys(handle: NodeHandle) -> Result<(), String> {
+pub(crate) async fn refresh_keys(handle: NodeHandle) -> TaskResult {
     let mut states = handle.metadata.clone();
     loop {
         let provider = handle.metadata().sso.as_ref().map(|sso| sso.settings.provider.clone());
@@ -51,7 +51,7 @@ pub(crate) async fn refresh_keys(handle: NodeHandle) -> Result<(), String> {
         }
         let changed = states.wait_for(|now| now.sso.as_ref().map(|sso| &sso.settings.provider) != provider.as_ref());
         if tokio::time::timeout(pause, changed).await.is_ok_and(|changed| changed.is_err()) {
-            return Err("the core has ended".into());
+            return Err(TaskFailure::new("the core has ended"));
         }
     }
 }

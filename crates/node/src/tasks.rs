@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use runtime::{Supervisor, TaskFailure, TaskSpec};
+use runtime::{Supervisor, TaskFailure, TaskResult, TaskSpec};
 
 use crate::error::NodeError;
 
 /// Starts `body` under `name`; it is dropped when it is asked to end.
 pub(crate) fn start<F>(supervisor: &Supervisor, name: &str, body: F) -> Result<(), NodeError>
 where
-    F: Future<Output = Result<(), String>> + Send + 'static,
+    F: Future<Output = TaskResult> + Send + 'static,
 {
     let body = Mutex::new(Some(Box::pin(body)));
     let spec = TaskSpec::new(name).critical().intensity(0, Duration::from_secs(1));
@@ -19,7 +19,7 @@ where
         let body = body.lock().take();
         async move {
             let Some(body) = body else { return Err(TaskFailure::new("it cannot be started a second time")) };
-            context.cancel.run_until_cancelled(body).await.unwrap_or(Ok(())).map_err(TaskFailure::new)
+            context.cancel.run_until_cancelled(body).await.unwrap_or(Ok(()))
         }
     };
     supervisor

@@ -106,7 +106,7 @@ impl Search {
     /// Each with the offsets that have to be searched.
     async fn partitions(&self) -> Result<Vec<(GroupId, Range<i64>)>, OpError> {
         let metadata = latest(&self.call).await?;
-        metadata.check_audit_name().map_err(OpError::failed_precondition)?;
+        metadata.check_audit_name().map_err(|refusal| OpError::new(refusal.code, refusal.message))?;
         let groups = AuditPartition::ALL.map(|partition| metadata.audit_group(partition));
         try_join_all(groups.map(|group| async move {
             let off = OpError::failed_precondition("this cluster has no audit trail");

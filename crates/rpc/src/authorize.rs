@@ -67,8 +67,8 @@ pub(crate) fn redact(grants: &[Grant], mut error: OpError) -> OpError {
     error
 }
 
-fn denied(message: String) -> OpError {
-    OpError::new(ErrorCode::PermissionDenied, message).hint("ask an administrator for that role")
+fn denied(reason: impl ToString) -> OpError {
+    OpError::new(ErrorCode::PermissionDenied, reason.to_string()).hint("ask an administrator for that role")
 }
 
 /// As much of unchecked input as the audit trail repeats.

@@ -14,6 +14,7 @@
 //! Invariant: this crate has no domain knowledge. It never speaks of groups, topics or machines.
 
 mod clock;
+mod error_chain;
 mod exposition;
 mod io_threads;
 mod log_limiter;
@@ -25,6 +26,7 @@ mod thread;
 mod ticker;
 
 pub use clock::Clock;
+pub use error_chain::error_chain;
 pub use exposition::{Exposition, Family, Kind, Labels};
 pub use io_threads::{IoThreads, adopt_socket};
 pub use log_limiter::LogLimiter;

@@ -1,7 +1,6 @@
 //! Why a request to [`Vmm`](crate::Vmm) was refused, and why an image could not be made.
 
 use base::{VmEpoch, VmId, VmIncarnation};
-use itertools::Itertools;
 
 /// A request that was refused: nothing was begun.
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +63,5 @@ pub enum VmmError {
     },
 }
 
-/// An error with all its causes, on one line.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    std::iter::successors(Some(error), |&error| error.source()).join(": ")
-}
+/// Why the node cannot supply an image or a secret. The node chooses the type.
+pub(crate) type SourceError = Box<dyn std::error::Error + Send + Sync>;

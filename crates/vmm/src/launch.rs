@@ -26,6 +26,7 @@ use crate::confinement::cgroup::{self, Cgroup};
 use crate::confinement::{self, Restriction, user};
 use crate::detect::{DetectError, HypervisorCheck};
 use crate::disks::{self, Disk};
+use crate::error::SourceError;
 use crate::event::{Accelerator, Hypervisor, StartVm};
 use crate::image::{BootFiles, IMAGE_MINIMAL, ImageStore, Progress};
 use crate::leases::Leases;
@@ -45,7 +46,7 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Gives the absolute path of an image's file, after fetching it from another node if need be; or why it cannot.
 pub type ImageSource =
-    Box<dyn Fn(ImageRef, Progress) -> Pin<Box<dyn Future<Output = Result<PathBuf, String>> + Send>> + Send + Sync>;
+    Box<dyn Fn(ImageRef, Progress) -> Pin<Box<dyn Future<Output = Result<PathBuf, SourceError>> + Send>> + Send + Sync>;
 
 /// What all supervisors of a host share.
 pub(crate) struct Host {

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use base::{VmEpoch, VmIncarnation};
 use guest_protocol::{Exit, LACKS_DRIVER, Root};
+use runtime::error_chain;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use wire::agent::{AgentMessage, HostMessage};
 
 use crate::agent::agent_info;
 use crate::backend::ControlCommand;
-use crate::error::{VmmError, chain};
+use crate::error::VmmError;
 use crate::event::{ExitReason, StartVm, VmEvent, VmEventKind};
 use crate::guest::{News, setup};
 use crate::image::Progress;
@@ -184,7 +185,7 @@ impl Supervisor {
                 Input::Request(Some(request)) => self.handle(request),
                 Input::Progress(what) => self.report(VmEventKind::Preparing { what }),
                 Input::Launched(Ok(running)) => self.set_running(running),
-                Input::Launched(Err(error)) => self.report_end(VmEventKind::Failed { reason: chain(&error) }),
+                Input::Launched(Err(error)) => self.report_end(VmEventKind::Failed { reason: error_chain(&error) }),
                 Input::Happening(Happening::Ended(status)) => self.ended(status).await,
                 Input::Happening(Happening::Lines(lines)) => self.report_lines(lines),
                 Input::Happening(Happening::Agent(message)) => self.heard(&message),

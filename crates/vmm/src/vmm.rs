@@ -10,13 +10,14 @@ use std::time::Duration;
 use base::limits::{VM_CPUS_MAX, VM_MEMORY_MIB_MIN, VM_NAME_BYTES_MAX};
 use base::{VmEpoch, VmId, VmIncarnation};
 use parking_lot::Mutex;
+use runtime::error_chain;
 use tokio::sync::{OnceCell, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::adoption::{Found, adopt};
 use crate::confinement::{self, Confinement};
 use crate::detect::{DetectError, HypervisorCheck};
-use crate::error::{VmmError, chain};
+use crate::error::VmmError;
 use crate::event::{AdoptedVm, Hypervisor, StartVm, VmEvent};
 use crate::image::ImageStore;
 use crate::launch::Host;
@@ -124,10 +125,10 @@ impl Vmm {
     ///
     /// # Errors
     /// What is missing, and what to do about it.
-    pub async fn warm_up(&self) -> Result<(), String> {
+    pub async fn warm_up(&self) -> Result<(), crate::ImageError> {
         self.host.tsc_khz().await;
         let progress = |what: &str| tracing::info!(what, "preparing to run VMs");
-        self.host.images.ensure(crate::IMAGE_MINIMAL, Arc::new(progress)).await.map(drop).map_err(|error| chain(&error))
+        self.host.images.ensure(crate::IMAGE_MINIMAL, Arc::new(progress)).await.map(drop)
     }
 
     /// Starts a VM. Returns once the request is accepted; then comes `Started` (and `Ready`, once the guest agent
@@ -237,7 +238,7 @@ impl Vmm {
                 Ok(Some(record)) if record.id() == id => adopted.extend(self.adopt_one(record).await?),
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::error!(vm = %id, error = chain(&error), "this VM is not taken over: its record cannot be read");
+                    tracing::error!(vm = %id, error = error_chain(&error), "this VM is not taken over: its record cannot be read");
                 }
             }
         }
@@ -261,7 +262,7 @@ impl Vmm {
                     supervisor.set_running(running);
                 }
                 Ok(Found::Gone { detail }) => supervisor.report_lost(detail),
-                Err(error) => return Err(VmmError::Unknown { id, reason: chain(&error) }),
+                Err(error) => return Err(VmmError::Unknown { id, reason: error_chain(&error) }),
             }
         }
         let task = tokio::spawn(supervisor.run(queue));

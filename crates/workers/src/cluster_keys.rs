@@ -39,7 +39,9 @@ async fn share_one(context: &Context, secrets: &dyn Secrets) -> Result<()> {
 fn next_share(metadata: &Metadata, secrets: &dyn Secrets) -> Option<SecretChange> {
     for (number, key) in &metadata.cluster_keys {
         let lacking: Vec<_> = metadata.key_holders().filter(|node| !key.copies.contains_key(node)).collect();
-        if lacking.is_empty() || planted(Plant::OnlyNewestKeyShared) && metadata.cluster_keys.contains_key(&(number + 1)) {
+        if lacking.is_empty()
+            || planted(Plant::OnlyNewestKeyShared) && metadata.cluster_keys.contains_key(&(number + 1))
+        {
             continue;
         }
         let copies = secrets.copy_key(key, &lacking);

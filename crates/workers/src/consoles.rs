@@ -214,7 +214,8 @@ mod tests {
         let context = node.context();
         let (lines, queue) = mpsc::channel(3 * CONSOLE_WAITING_MAX);
         let mut worker = pin!(distribute(&context, queue));
-        let mut next_batch = || worker.as_mut().now_or_never().map_or_else(|| node.next_request(), |()| panic!("it ended"));
+        let mut next_batch =
+            || worker.as_mut().now_or_never().map_or_else(|| node.next_request(), |()| panic!("it ended"));
 
         lines.try_send(say(1, "first")).unwrap();
         let unanswered = next_batch().unwrap();

@@ -48,10 +48,10 @@ use tokio::sync::mpsc;
 pub use self::attachments::{Attachments, LatestSample};
 pub use self::audit::AuditBacklog;
 pub use self::consoles::ConsoleLines;
-pub use self::offsets_topic::coordinated_groups;
 pub use self::context::{Context, until_ready};
 pub use self::failure::{Failure, Result};
 pub use self::images::Images;
+pub use self::offsets_topic::coordinated_groups;
 use self::ports::Ports;
 pub use self::services::{Services, Stream};
 

@@ -1,7 +1,7 @@
 //! An idempotent producer for the topics that only nodes write. The partition recognises a batch that is sent again.
 
-use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::hash64;
+use base::limits::PRODUCER_ID_RESERVED_MAX;
 use stream::ProducerStamp;
 
 use crate::Context;

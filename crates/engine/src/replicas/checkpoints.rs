@@ -14,6 +14,7 @@ use wire::SnapshotMeta;
 use super::group::GroupStage;
 use super::journal_io::ReadFor;
 use super::{News, Replicas};
+use crate::work::{UnreadableState};
 use crate::node::directory::Peers;
 use crate::{Effect, Work, Worked};
 
@@ -225,7 +226,7 @@ impl Replicas {
 
     /// The state of the checkpoint that was loaded at the start is there, or that of an installed one, which is durable: state
     /// and log are replaced, together.
-    fn decoded(&mut self, index: u64, state: Result<Box<Metadata>, String>, now: Now) {
+    fn decoded(&mut self, index: u64, state: Result<Box<Metadata>, UnreadableState>, now: Now) {
         if let Some((_, bytes)) = self.checkpoints.loading.take_if(|(of, _)| *of == index) {
             return self.checkpoint_loaded(bytes, state, now);
         }

@@ -11,13 +11,14 @@ use multiraft::GroupInit;
 use wire::{Entry, EntryKind, MembershipChange};
 
 use super::group::GroupStage;
+use crate::work::UnreadableState;
 use super::journal_io::ReadFor;
 use super::raft_io::Step;
 use super::{News, Replicas};
 
 impl Replicas {
     /// The checkpoint of `__meta` is loaded: its size and state.
-    pub(super) fn checkpoint_loaded(&mut self, bytes: u64, state: Result<Box<Metadata>, String>, now: Now) {
+    pub(super) fn checkpoint_loaded(&mut self, bytes: u64, state: Result<Box<Metadata>, UnreadableState>, now: Now) {
         match state {
             Ok(metadata) => {
                 self.budget.replaced(bytes);

@@ -15,7 +15,7 @@ use std::net::IpAddr;
 
 use auth::{AccessMode, AnonymousClients, AuditEntry, Identity, Throttle};
 use futures::future::BoxFuture;
-use metadata::Metadata;
+use metadata::{Metadata, Refusal};
 
 pub(crate) use self::caller::{Caller, Denied, NOT_AUTHORIZED};
 pub(crate) use self::login::{CatchUp, Login, NotAdmitted};
@@ -42,9 +42,9 @@ pub trait Security: Send + Sync {
         host: IpAddr,
         user: &'a str,
         password: &'a str,
-    ) -> BoxFuture<'a, Result<Identity, String>>;
+    ) -> BoxFuture<'a, Result<Identity, Refusal>>;
     /// A token of the cluster or of its identity provider.
-    fn check_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Identity, String>>;
+    fn check_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Identity, Refusal>>;
 }
 
 pub(crate) fn is_enforced(metadata: &Metadata) -> bool {

@@ -41,7 +41,7 @@ enum LoginError {
     NotAdmitted(#[from] NotAdmitted),
     /// The node's answer to a password or a token: see [`Security`](super::Security).
     #[error("{0}")]
-    Rejected(String),
+    Rejected(metadata::Refusal),
     #[error("too many wrong passwords from this address: try again in {} s", .left.0.div_ceil(1_000))]
     Throttled { left: Millis },
     #[error("the password was changed during the login")]

@@ -126,7 +126,7 @@ fn command(entry: &asked::EntryData) -> Result<Command, Failure> {
             return Err(invalid_request(format!("the entity names its {} twice", part.entity_type)));
         }
     }
-    entity.check().map_err(invalid_request)?;
+    entity.check().map_err(|refusal| invalid_request(refusal.message))?;
     let mut changes = BTreeMap::new();
     for op in &entry.ops {
         let known = KEYS.into_iter().find(|(key, ..)| *key == op.key.as_str());

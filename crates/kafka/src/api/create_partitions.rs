@@ -46,9 +46,9 @@ fn check(metadata: &Metadata, asked: &CreatePartitionsTopic) -> Result<Command, 
     let name = asked.name.as_str();
     let unknown = || (ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}"));
     let topic = metadata.topics.get(name).ok_or_else(unknown)?;
-    metadata.check_writable(name).map_err(|reason| (ResponseError::PolicyViolation, reason))?;
+    metadata.check_writable(name).map_err(|refusal| (ResponseError::PolicyViolation, refusal.message))?;
     let partitions = u32::try_from(asked.count).unwrap_or(0);
-    topic.check_growth(partitions).map_err(|reason| (ResponseError::InvalidPartitions, reason))?;
+    topic.check_growth(partitions).map_err(|refusal| (ResponseError::InvalidPartitions, refusal.message))?;
     let assignments: Vec<_> =
         asked.assignments.iter().flatten().map(|it| node_ids(&it.broker_ids)).collect::<Result<_, _>>()?;
     let name = name.to_owned();

@@ -117,7 +117,7 @@ fn check(topic: &CreatableTopic, view: &View) -> Result<NewTopic, Failure> {
     if view.metadata.topics.contains_key(name) {
         return Err((ResponseError::TopicAlreadyExists, format!("topic '{name}' already exists")));
     }
-    view.metadata.check_new_name(name).map_err(|reason| (ResponseError::InvalidTopicException, reason))?;
+    view.metadata.check_new_name(name).map_err(|refusal| (ResponseError::InvalidTopicException, refusal.message))?;
     view.metadata.check_collision(name).map_err(refuse(ResponseError::InvalidTopicException))?;
     let assignments = assignments(topic, view)?;
     let (partitions, factor) = match assignments.first() {

@@ -161,7 +161,7 @@ fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Fai
         (Err(error @ ResponseError::TopicAuthorizationFailed), _) => Err(refusal(error, NOT_AUTHORIZED)),
         // A console holds what a guest printed and the events what happened: a client's words among them would be forged.
         // Muster's own producers do not come this way. The error is Kafka's for its own internal topics.
-        (_, Err(reason)) => Err(refusal(ResponseError::InvalidTopicException, reason)),
+        (_, Err(reason)) => Err(refusal(ResponseError::InvalidTopicException, reason.message)),
         (found, Ok(())) => found.map_err(|error| refusal(error, NOT_FOUND)),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 
 use auth::{AnonymousClients, AuditEntry, Identity, Throttle};
 use futures::future::BoxFuture;
+use metadata::Refusal;
 
 #[derive(Default)]
 pub struct Logins {
@@ -38,11 +39,11 @@ impl kafka::Security for Logins {
         self.audited.lock().unwrap().push(entry);
     }
 
-    fn check_password<'a>(&'a self, _: IpAddr, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<Identity, String>> {
+    fn check_password<'a>(&'a self, _: IpAddr, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<Identity, Refusal>> {
         panic!("a password was accepted without TLS")
     }
 
-    fn check_token<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Identity, String>> {
+    fn check_token<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Identity, Refusal>> {
         panic!("a token was accepted without TLS")
     }
 }

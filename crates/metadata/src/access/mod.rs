@@ -93,7 +93,7 @@ impl Metadata {
     pub(crate) fn change_access(&mut self, context: Context, change: &AccessChange) -> Applied {
         let enables = matches!(change, AccessChange::SetMode { mode, .. } if *mode != AccessMode::Off);
         if enables {
-            self.require_audit_name()?;
+            self.check_audit_name()?;
         }
         let access = &mut self.access;
         match change {

@@ -9,7 +9,7 @@ use compute::{ImageRef, VmSpec, VolumeChange, VolumeRecord, VolumeTask, lifecycl
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
-use crate::apply::{Applied, Context, invalid, refuse};
+use crate::apply::{Applied, Context, refuse};
 use crate::{CommandResult, ImageRecord, Metadata, PartitionRecord, TopicRecord, free_topic_name};
 
 /// In front of the topic's name in a staged partition. No topic has a space in its name.
@@ -103,7 +103,7 @@ impl Metadata {
         match part.clone() {
             RestorePart::Topic { name, .. } if self.topics.contains_key(&name) => return taken("topic", &name),
             RestorePart::Topic { name, topic_id, partitions, replication_factor, config } => {
-                free_topic_name(&name).map_err(invalid)?;
+                free_topic_name(&name)?;
                 // As any topic, but without its record and its event.
                 let mut created = self.clone();
                 created.create_topic(context, &name, topic_id, partitions, replication_factor, &config)?;

@@ -5,8 +5,13 @@ use std::net::IpAddr;
 use auth::{AnonymousClients, AuditEntry, Identity, Throttle};
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use metadata::Refusal;
 
 use crate::handle::NodeHandle;
+
+fn refusal(error: rpc::OpError) -> Refusal {
+    Refusal { code: error.code, message: error.message }
+}
 
 impl kafka::Security for NodeHandle {
     fn acceptor(&self) -> &tls::Acceptor {
@@ -30,11 +35,11 @@ impl kafka::Security for NodeHandle {
         host: IpAddr,
         user: &'a str,
         password: &'a str,
-    ) -> BoxFuture<'a, Result<Identity, String>> {
-        Box::pin(NodeHandle::check_password(self, host, user, password).map_err(|error| error.message))
+    ) -> BoxFuture<'a, Result<Identity, Refusal>> {
+        Box::pin(NodeHandle::check_password(self, host, user, password).map_err(refusal))
     }
 
-    fn check_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Identity, String>> {
-        Box::pin(NodeHandle::check_token(self, token).map_err(|error| error.message))
+    fn check_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Identity, Refusal>> {
+        Box::pin(NodeHandle::check_token(self, token).map_err(refusal))
     }
 }

@@ -42,13 +42,12 @@ impl Files for HostFiles {
     }
 
     async fn open_image(&self, image: ImageRef) -> Result<Box<dyn OutgoingFile>> {
-        
-            let path = self.images.0.find(&image.digest, image.bytes);
-            open(&path.ok_or_else(|| Failure::new(ErrorCode::Corrupt, "its file is damaged or missing"))?)
+        let path = self.images.0.find(&image.digest, image.bytes);
+        open(&path.ok_or_else(|| Failure::new(ErrorCode::Corrupt, "its file is damaged or missing"))?)
     }
 
     async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>> {
-         open(&self.vmm.volume_file(volume, Some(snapshot)).0) 
+        open(&self.vmm.volume_file(volume, Some(snapshot)).0)
     }
 
     async fn create_image(&self, image: ImageRef, data_bytes: u64) -> Result<Box<dyn IncomingFile>> {
@@ -57,15 +56,14 @@ impl Files for HostFiles {
             file.check_room(data_bytes)?;
             Ok(file)
         };
-        
-            let file = self.images.on_disk(create).await?;
-            Ok(Box::new(NewImage { store: self.images.clone(), image, file }))
+
+        let file = self.images.on_disk(create).await?;
+        Ok(Box::new(NewImage { store: self.images.clone(), image, file }))
     }
 
     async fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> Result<Box<dyn IncomingFile>> {
-        
-            let volume = self.vmm.receive_volume(id, bytes, data_bytes).await?;
-            Ok(Box::new(NewVolume(volume)))
+        let volume = self.vmm.receive_volume(id, bytes, data_bytes).await?;
+        Ok(Box::new(NewVolume(volume)))
     }
 }
 
@@ -124,7 +122,8 @@ impl IncomingFile for NewImage {
         blocking(move || {
             self.file.write_at(block.offset, &block.data).map_err(failure)?;
             Ok(self as Box<dyn IncomingFile>)
-        }).await
+        })
+        .await
     }
 
     async fn finish(self: Box<Self>) -> Result<()> {
@@ -134,7 +133,7 @@ impl IncomingFile for NewImage {
             file.write_at(image.bytes, &[])?;
             store.insert(file, Some(&image.digest)).map(drop)
         };
-         store.on_disk(insert).await 
+        store.on_disk(insert).await
     }
 }
 
@@ -146,10 +145,11 @@ impl IncomingFile for NewVolume {
         blocking(move || {
             self.0.write_at(block.offset, &block.data)?;
             Ok(self as Box<dyn IncomingFile>)
-        }).await
+        })
+        .await
     }
 
     async fn finish(self: Box<Self>) -> Result<()> {
-         Ok(self.0.finish().await?) 
+        Ok(self.0.finish().await?)
     }
 }

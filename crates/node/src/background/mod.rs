@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use base::limits::NODE_LOST_AFTER;
 use operations::limits::ALERT_DELAY;
-use workers::ports::Ports;
+use runtime::TaskFailure;
 use tokio::sync::mpsc;
+use workers::ports::Ports;
 use workers::{Attachments, ConsoleLines, Workers};
 
 pub(crate) use self::process::connect;
@@ -45,11 +46,12 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, Node
         volumes: volumes::serve(host.vmm, host.services),
     };
     let alert_delay = ALERT_DELAY.min(config.node_lost_after.unwrap_or(NODE_LOST_AFTER));
-    let Workers { attachments, consoles, images, tasks } = Workers::new(&host.services.context, host.services, &ports, alert_delay);
+    let Workers { attachments, consoles, images, tasks } =
+        Workers::new(&host.services.context, host.services, &ports, alert_delay);
     for (name, task) in tasks {
         tasks::start(host.tree, name, async {
             task.await;
-            Err("it returned".into())
+            Err(TaskFailure::new("it returned"))
         })?;
     }
     let imports = Imports::new(host.handle.clone(), images, store);

@@ -18,20 +18,19 @@ pub(super) struct Http;
 #[async_trait]
 impl Receivers for Http {
     async fn post(&self, post: Post) -> Result<Response> {
-        
-            let mut request = CLIENT.clone()?.post(post.url).header("Content-Type", "application/json");
-            if let Some(signature) = post.signature {
-                request = request.header("X-Muster-Signature-256", signature);
-            }
-            if let Some(token) = post.bearer_token {
-                request = request.bearer_auth(token);
-            }
-            let response = request.body(post.body).send().await.map_err(failure)?;
-            Ok(Response {
-                status: response.status().as_u16(),
-                status_text: response.status().to_string(),
-                retry_after: rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok()),
-            })
+        let mut request = CLIENT.clone()?.post(post.url).header("Content-Type", "application/json");
+        if let Some(signature) = post.signature {
+            request = request.header("X-Muster-Signature-256", signature);
+        }
+        if let Some(token) = post.bearer_token {
+            request = request.bearer_auth(token);
+        }
+        let response = request.body(post.body).send().await.map_err(failure)?;
+        Ok(Response {
+            status: response.status().as_u16(),
+            status_text: response.status().to_string(),
+            retry_after: rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok()),
+        })
     }
 }
 

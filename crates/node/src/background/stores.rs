@@ -15,14 +15,10 @@ pub(super) struct Stores {
 #[async_trait]
 impl workers::ports::Stores for Stores {
     async fn open(&self, name: String, options: S3Options, create: bool) -> Result<Store> {
-        
-            if create
-                && matches!(Location::parse(&name)?, Location::Directory(path) if path.starts_with(&self.data_dir))
-            {
-                let message =
-                    "the store is inside the node's data directory, and would be lost with it; choose another";
-                return Err(Failure::new(ErrorCode::InvalidArgument, message));
-            }
-            Ok(Store::at(&name, &options, create).await?)
+        if create && matches!(Location::parse(&name)?, Location::Directory(path) if path.starts_with(&self.data_dir)) {
+            let message = "the store is inside the node's data directory, and would be lost with it; choose another";
+            return Err(Failure::new(ErrorCode::InvalidArgument, message));
+        }
+        Ok(Store::at(&name, &options, create).await?)
     }
 }

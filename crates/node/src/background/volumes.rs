@@ -38,12 +38,11 @@ pub(super) fn serve(vmm: &Arc<Vmm>, services: &Services) -> Arc<Volumes> {
 #[async_trait]
 impl workers::ports::Volumes for Volumes {
     async fn change(&self, work: VolumeWork) -> Result<()> {
-        
-            let progress = Arc::<CopyProgress>::default();
-            // A finished task stays until the next one begins, because callers ask until the cluster has its report.
-            self.running.lock().retain(|_, progress| Arc::strong_count(progress) > 1);
-            self.running.lock().insert(work.task.id, progress.clone());
-            self.vmm.change_volume(&work, &progress).await.map_err(|(code, reason)| Failure::new(code, reason))
+        let progress = Arc::<CopyProgress>::default();
+        // A finished task stays until the next one begins, because callers ask until the cluster has its report.
+        self.running.lock().retain(|_, progress| Arc::strong_count(progress) > 1);
+        self.running.lock().insert(work.task.id, progress.clone());
+        self.vmm.change_volume(&work, &progress).await.map_err(|(code, reason)| Failure::new(code, reason))
     }
 
     fn list(&self) -> BTreeMap<u64, String> {

@@ -22,7 +22,7 @@ pub enum ConfigError {
     #[error("{}:{line}: {problem}", path.display())]
     Line { path: PathBuf, line: usize, problem: String },
     #[error("{}: {problem}", path.display())]
-    Whole { path: PathBuf, problem: String },
+    Whole { path: PathBuf, problem: Box<SettingError> },
 }
 
 /// What is wrong, and where in the text.
@@ -60,7 +60,7 @@ impl Config {
             let line = 1 + text.bytes().take(at.start).filter(|byte| *byte == b'\n').count();
             ConfigError::Line { path: path.to_path_buf(), line, problem }
         })?;
-        config.check().map_err(|problem| ConfigError::Whole { path: path.to_path_buf(), problem })?;
+        config.check().map_err(|problem| ConfigError::Whole { path: path.to_path_buf(), problem: problem.into() })?;
         Ok(config)
     }
 }

@@ -164,7 +164,7 @@ impl Config {
     ///
     /// # Errors
     /// With a sentence that says which to change, and how.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), SettingError> {
         self.check_reach().and_then(|()| self.check_pace())
     }
 
@@ -175,44 +175,35 @@ impl Config {
 
     /// Whether others can be told where to reach what listens here: an address such as 0.0.0.0 is every address of this
     /// host, and none to connect to.
-    fn check_reach(&self) -> Result<(), String> {
-        let example = |port| SocketAddr::from((Ipv4Addr::new(192, 168, 1, 10), port));
+    fn check_reach(&self) -> Result<(), SettingError> {
         let peer = self.peer_listen;
         if peer.ip().is_unspecified() {
-            return Err(format!(
-                "{} {peer}: name the one address at which other nodes reach this host, such as {}",
-                self.named("peer_listen"),
-                example(peer.port())
-            ));
+            let example = format!("{}:{}", values::EXAMPLE_HOST, peer.port());
+            let reason = format!("name the one address at which other nodes reach this host, such as {example}");
+            return Err(values::unusable(format!("{} {peer}", self.named("peer_listen")), reason));
         }
         for (listens, clients, listen, advertises, advertise) in [
             ("kafka_listen", "Kafka clients", self.kafka_listen, "kafka_advertise", &self.kafka_advertise),
             ("api_listen", "users of the API", self.api_listen, "api_advertise", &self.api_advertise),
         ] {
             if listen.ip().is_unspecified() && advertise.is_none() {
-                return Err(format!(
-                    "{} {listen} listens on every address of this host, but {clients} must be told one: set {} to HOST:PORT, \
-                     such as {}",
-                    self.named(listens),
-                    self.named(advertises),
-                    example(listen.port())
-                ));
+                let advertise = self.named(advertises);
+                return Err(SettingError::NotAdvertised { told: self.named(listens), listen, clients, advertise });
             }
         }
         Ok(())
     }
 
     /// Whether enough heartbeats fit into an election timeout.
-    fn check_pace(&self) -> Result<(), String> {
-        let (interval, timeout) = (self.heartbeat_interval.0, self.election_timeout.0);
-        let least = interval * HEARTBEATS_PER_ELECTION_MIN;
-        if timeout >= least {
+    fn check_pace(&self) -> Result<(), SettingError> {
+        let interval_ms = self.heartbeat_interval.0;
+        let timeout_ms = self.election_timeout.0;
+        let least_ms = interval_ms * HEARTBEATS_PER_ELECTION_MIN;
+        if timeout_ms >= least_ms {
             return Ok(());
         }
-        Err(format!(
-            "{} {timeout} is too short for a heartbeat every {interval} ms: it must be at least {least}",
-            self.named("election_timeout_ms")
-        ))
+        let told = self.named("election_timeout_ms");
+        Err(SettingError::ElectionTimeoutTooShort { told, timeout_ms, interval_ms, least_ms })
     }
 
     /// The cluster versions that the node supports, as far as it is told to.

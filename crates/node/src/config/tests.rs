@@ -199,7 +199,7 @@ fn an_address_that_nobody_can_connect_to_is_refused() {
         let told = refused(&format!("kafka_advertise = \"{every}:9092\""));
         assert!(told.contains(&format!("{every} stands for every address")), "{told}");
         assert!(parse(&format!("kafka_listen = \"{every}:9092\"\nkafka_advertise = \"k.example.org:9092\"")).is_ok());
-        let by_flag = flag("kafka_listen", &format!("{every}:9092")).unwrap().check().unwrap_err();
+        let by_flag = flag("kafka_listen", &format!("{every}:9092")).unwrap().check().unwrap_err().to_string();
         assert!(by_flag.starts_with("--kafka-listen") && by_flag.contains("set --kafka-advertise to"), "{by_flag}");
     }
     assert!(parse("kafka_listen = \"10.0.0.1:9092\"").is_ok());

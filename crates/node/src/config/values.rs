@@ -10,6 +10,9 @@ use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN};
 use super::settings::example;
 use crate::limits::{ELECTION_TIMEOUT_TOLD_MAX, HEARTBEAT_INTERVAL_MAX};
 
+/// The address that messages give as an example.
+pub(super) const EXAMPLE_HOST: &str = "192.168.1.10";
+
 /// Why the value of a setting is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
@@ -17,6 +20,13 @@ pub enum SettingError {
     Malformed { told: String, expected: String, text: String },
     #[error("{told} must be an address that clients can connect to: {host} stands for every address of a host")]
     UnspecifiedAddress { told: String, host: String },
+    #[error(
+        "{told} {listen} listens on every address of this host, but {clients} must be told one: set {advertise} to \
+         HOST:PORT, such as {EXAMPLE_HOST}:{}", listen.port()
+    )]
+    NotAdvertised { told: String, listen: SocketAddr, clients: &'static str, advertise: String },
+    #[error("{told} {timeout_ms} is too short for a heartbeat every {interval_ms} ms: it must be at least {least_ms}")]
+    ElectionTimeoutTooShort { told: String, timeout_ms: u64, interval_ms: u64, least_ms: u64 },
     #[error("{subject}: {reason}")]
     Unusable { subject: String, reason: String },
     #[error("{}", .0.message())]

@@ -91,7 +91,7 @@ impl Imports {
                     progress("fetching its image from another node");
                 }
                 images.fetch_for_vm(&image).await.map_err(|failure| format!("cannot get its image: {failure}"))?;
-                find().ok_or_else(|| "cannot get its image: it was deleted meanwhile".to_owned())
+                find().ok_or_else(|| "cannot get its image: it was deleted meanwhile".into())
             })
         })
     }

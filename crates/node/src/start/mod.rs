@@ -17,7 +17,7 @@ use base::limits::{
 use base::{ClusterId, NodeId, VersionRange};
 use engine::{CoreConfig, EngineId, Engines};
 use metadata::Metadata;
-use runtime::{CancellationToken, Registry, Supervisor};
+use runtime::{CancellationToken, Registry, Supervisor, TaskFailure, TaskResult};
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::{Identity, Local, Transport, TransportError};
 use vmm::{Vmm, VmmConfig};
@@ -120,7 +120,7 @@ impl Node {
     /// # Errors
     /// See [`NodeError`]; nothing is left running.
     pub async fn start(config: Config) -> Result<Node, NodeError> {
-        config.check().map_err(NodeError::Config)?;
+        config.check().map_err(|error| NodeError::Config(error.to_string()))?;
         vms::check_kernel(&config)?;
         let resources = NodeResources::open(&config)?;
         let listeners = Listeners::bind(&config, resources.handle.clone(), &resources.registry).await?;
@@ -422,9 +422,9 @@ fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfi
 }
 
 /// A task whose queues are open as long as the node runs.
-async fn ended_by_node(task: impl Future<Output = ()>) -> Result<(), String> {
+async fn ended_by_node(task: impl Future<Output = ()>) -> TaskResult {
     task.await;
-    Err("its queue was closed".into())
+    Err(TaskFailure::new("its queue was closed"))
 }
 
 /// Names, besides addresses and `localhost`, by which clients may call the API.

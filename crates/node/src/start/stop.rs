@@ -76,7 +76,8 @@ enum Why {
 async fn until_ended(node: &mut Node, signals: &mut Signals, ready: impl FnOnce(&Node)) -> Result<Why, NodeError> {
     let supervisor = node.supervisor.clone();
     let mut ready = Some(ready);
-    let mut becomes_ready = std::pin::pin!(node.handle.clone().becomes_ready());
+    let handle = node.handle.clone();
+    let mut becomes_ready = std::pin::pin!(workers::until_ready(&handle, &crate::observe::Clock));
     loop {
         tokio::select! {
             // The core first: when it ends, tasks end too, but they are not the reason.

@@ -9,11 +9,11 @@ mod names;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{Millis, Wall};
+use base::{ErrorCode, Millis, Wall};
 use metadata::AuthorityRecord;
 use operations::{CertificateReport, GetCertificate, ServedCertificate};
 use parking_lot::Mutex;
-use runtime::Clock;
+use runtime::{Clock, TaskFailure, TaskResult};
 use tls::{Certificates, Identity};
 
 use self::files::OwnFiles;
@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
 use crate::vault::Vault;
-use workers::Services;
+use workers::{Failure, Services};
 
 pub use files::{TlsFileError, read_pem};
 
@@ -62,7 +62,7 @@ impl Renewer {
     }
 
     /// Runs as long as the node does.
-    pub async fn run(self, vault: Vault, services: Services) -> Result<(), String> {
+    pub async fn run(self, vault: Vault, services: Services) -> TaskResult {
         let (mut states, has_files) = (self.handle.metadata.clone(), self.own.is_some());
         let renewer = Arc::new(Mutex::new(self));
         let refresh = move || {
@@ -76,9 +76,9 @@ impl Renewer {
         });
         loop {
             let seen = states.borrow().authorities.clone();
-            refresh().await.map_err(|error| error.to_string())?;
+            refresh().await?;
             tokio::select! {
-                changed = states.wait_for(|state| state.authorities != seen) => drop(changed.map_err(|_| "the core has ended")?),
+                changed = states.wait_for(|state| state.authorities != seen) => drop(changed.map_err(|_| TaskFailure::new("the core has ended"))?),
                 () = tokio::time::sleep(CHECK_EVERY), if has_files || !seen.is_empty() => {}
             }
         }
@@ -87,8 +87,8 @@ impl Renewer {
     fn refresh(&mut self, vault: &Vault) -> CertificateReport {
         let (metadata, now) = (self.handle.metadata(), Clock.now().wall);
         let mut problems = self.own.as_mut().map(|own| own.reload(&self.config, now)).unwrap_or_default();
-        if let Some(Err(reason)) = metadata.authorities.first().map(|authority| self.renew(vault, authority, now)) {
-            problems.push(format!("cannot issue the node's certificate: {reason}"));
+        if let Some(Err(error)) = metadata.authorities.first().map(|authority| self.renew(vault, authority, now)) {
+            problems.push(format!("cannot issue the node's certificate: {error}"));
         }
         let client_authorities = files::client_authorities(&self.config).unwrap_or_else(|reason| {
             problems.push(format!("{reason}; the previous authorities stay in use"));
@@ -114,15 +114,16 @@ impl Renewer {
     }
 
     /// Renews after half of the lifetime, and when the authority, the host's addresses or the clock have changed.
-    fn renew(&mut self, vault: &Vault, authority: &AuthorityRecord, now: Wall) -> Result<(), String> {
+    fn renew(&mut self, vault: &Vault, authority: &AuthorityRecord, now: Wall) -> Result<(), Failure> {
         let (names, lifetime) = (names::all(&self.config), self.config.tls_certificate_lifetime);
         let fresh = |at: Wall| (at..at.plus(Millis(lifetime.0 / 2))).contains(&now);
         if self.issued.as_ref().is_some_and(|it| it.authority == *authority && it.names == names && fresh(it.at)) {
             return Ok(());
         }
-        let issuer = operations::open_authority(vault, authority).map_err(|error| error.message)?;
-        let identity =
-            issuer.issue_to_node(&self.config.name, &names, now, lifetime).map_err(|error| error.to_string())?;
+        let issuer = operations::open_authority(vault, authority)?;
+        let identity = issuer
+            .issue_to_node(&self.config.name, &names, now, lifetime)
+            .map_err(|error| Failure::new(ErrorCode::Internal, error.to_string()))?;
         tracing::info!(names = names.join(","), fingerprint = %identity.description.fingerprint, "certificate issued");
         self.issued = Some(Issued { identity, authority: authority.clone(), names, at: now });
         Ok(())

@@ -103,7 +103,9 @@ impl Vault {
         let file_check = self.key_file.as_deref().map(check);
         let change =
             SecretChange::AddKey(number, ClusterKey { copies: copies(&secret, metadata.key_holders()), file_check });
-        self.handle.request(Target::Leader(GroupId::META), deadline, Request::Command(Command::ChangeSecrets { change })).await?;
+        self.handle
+            .request(Target::Leader(GroupId::META), deadline, Request::Command(Command::ChangeSecrets { change }))
+            .await?;
         Ok(number)
     }
 

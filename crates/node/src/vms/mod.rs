@@ -16,8 +16,8 @@ use compute::{VmAction, VmReport, VmReportEvent};
 use engine::Event;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::mpsc;
-use workers::ConsoleLines;
 use vmm::{AdoptedVm, StartVm, VmEvent, VmEventKind, Vmm, VmmError};
+use workers::ConsoleLines;
 
 use self::host::VmHost;
 use crate::config::Config;
@@ -46,7 +46,7 @@ pub(crate) fn secret_source(vault: crate::vault::Vault) -> vmm::SecretSource {
                 Some(_) => vault.secret_text(&secret.name).await.map(String::into_bytes),
                 None => vault.secret(&secret.name).await,
             };
-            value.map_err(|failure| failure.message)
+            Ok(value?)
         })
     })
 }
@@ -133,7 +133,7 @@ async fn run_in_order(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, repo
                     lease: start.lease,
                 };
                 let Err(error) = unless_busy(|| vmm.start(spec.clone())).await else { continue };
-                let event = VmReportEvent::Failed { reason: error.to_string() };
+                let event = VmReportEvent::Failed { reason: runtime::error_chain(&error) };
                 (VmReport { vm, epoch, incarnation, event }, error)
             }
             VmAction::Stop { vm, epoch, incarnation, grace_ms } => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compute::{ImageKind, VmPhase, VmRecord};
+use runtime::TaskResult;
 use vmm::Vmm;
 
 use crate::error::NodeError;
@@ -17,13 +18,13 @@ pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     tasks::start(host.tree, "vms/standby", stand_by(host.handle.clone(), host.vmm.clone()))
 }
 
-async fn stand_by(handle: NodeHandle, vmm: Arc<Vmm>) -> Result<(), String> {
+async fn stand_by(handle: NodeHandle, vmm: Arc<Vmm>) -> TaskResult {
     let mut metadata = handle.metadata.clone();
     loop {
         let vms = metadata.borrow().vms.clone();
         if vms.values().any(may_need_kernel) && vmm.detect().await.is_ok() {
-            let Err(reason) = vmm.warm_up().await else { break };
-            tracing::warn!(reason, "VMs that fail over to this node may not start");
+            let Err(error) = vmm.warm_up().await else { break };
+            tracing::warn!(reason = runtime::error_chain(&error), "VMs that fail over to this node may not start");
             tokio::time::sleep(RETRY_AFTER).await;
         } else if metadata.wait_for(|metadata| !metadata.vms.ptr_eq(&vms)).await.is_err() {
             break;

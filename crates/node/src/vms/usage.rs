@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::{Now, VmId};
 use operations::limits::{VM_SAMPLE_INTERVAL, VM_SAMPLES_MAX};
 use operations::{GetVmSamples, VmSample};
-use runtime::Clock;
+use runtime::{Clock, TaskResult};
 use tokio::sync::watch;
 use vmm::{Usage, Vmm};
 
@@ -32,7 +32,7 @@ pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     tasks::start(host.tree, "vms/usage", measure(host.handle.clone(), host.vmm.clone(), writer))
 }
 
-async fn measure(handle: NodeHandle, vmm: Arc<Vmm>, all: watch::Sender<AllSeries>) -> Result<(), String> {
+async fn measure(handle: NodeHandle, vmm: Arc<Vmm>, all: watch::Sender<AllSeries>) -> TaskResult {
     loop {
         tokio::time::sleep(Duration::from_millis(VM_SAMPLE_INTERVAL.0)).await;
         let (vms, vmm) = (handle.metadata.borrow().vms.clone(), vmm.clone());

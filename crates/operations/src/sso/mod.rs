@@ -14,7 +14,6 @@ pub(crate) mod start;
 use std::sync::Arc;
 
 use auth::sso::Subject;
-use base::ErrorCode;
 use metadata::{Command, Sso, SsoChange};
 use rpc::{Call, Limits, OpError, Operation};
 
@@ -45,8 +44,8 @@ pub(crate) fn operations() -> Vec<Operation<Ports>> {
 /// # Errors
 /// `permission_denied` without a group that has a role.
 pub fn admit_subject(sso: &Sso, subject: &Subject) -> Result<Subject, OpError> {
-    sso.admit(subject).map_err(|reason| {
-        OpError::new(ErrorCode::PermissionDenied, reason).hint("an administrator can run `muster sso grant GROUP ROLE`")
+    sso.admit(subject).map_err(|refusal| {
+        OpError::new(refusal.code, refusal.message).hint("an administrator can run `muster sso grant GROUP ROLE`")
     })
 }
 

@@ -25,13 +25,7 @@ impl TaskFailure {
 
 impl<E: std::error::Error> From<E> for TaskFailure {
     fn from(error: E) -> Self {
-        let mut text = error.to_string();
-        let mut source = error.source();
-        while let Some(cause) = source {
-            text = format!("{text}: {cause}");
-            source = cause.source();
-        }
-        TaskFailure::new(text)
+        TaskFailure::new(crate::error_chain(&error))
     }
 }
 

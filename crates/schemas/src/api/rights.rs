@@ -19,7 +19,7 @@ impl Call<'_> {
     }
 
     pub(super) fn require(&self, role: Role, subject: &str) -> Result<(), Error> {
-        self.request.caller.require(role, subject).map_err(|reason| Code::Forbidden.because(reason))
+        self.request.caller.require(role, subject).map_err(|reason| Code::Forbidden.because(reason.to_string()))
     }
 
     pub(super) fn sees(&self, subject: &str) -> bool {

@@ -54,7 +54,13 @@ impl WorkerProcess {
     pub fn start(node: &SimNode, seed: u64, world: Nanos, outside: &Shared) -> WorkerProcess {
         let me = node.id();
         let view = View { now: node.now(world), ..View::default() };
-        let port = Arc::new(Port { me, incarnation: Incarnation(node.boot), cluster: cluster_id(seed), outside: outside.clone(), view: Mutex::new(view) });
+        let port = Arc::new(Port {
+            me,
+            incarnation: Incarnation(node.boot),
+            cluster: cluster_id(seed),
+            outside: outside.clone(),
+            view: Mutex::new(view),
+        });
         let context = Context { clock: port.clone(), core: port.clone(), node: port.clone(), random: port.clone() };
         let services = Services::new(context.clone());
         let ports = twins::ports(&port, outside);
@@ -67,7 +73,17 @@ impl WorkerProcess {
         for (_, task) in workers.tasks {
             tasks.spawn(task);
         }
-        WorkerProcess { boot: node.boot, handle: ProcessHandle { port, services, audit: ports.audit, consoles: workers.consoles, images: workers.images }, tasks }
+        WorkerProcess {
+            boot: node.boot,
+            handle: ProcessHandle {
+                port,
+                services,
+                audit: ports.audit,
+                consoles: workers.consoles,
+                images: workers.images,
+            },
+            tasks,
+        }
     }
 
     /// Runs the tasks until all of them wait, and returns their requests to the core.

@@ -5,11 +5,12 @@ use std::sync::{Arc, OnceLock};
 
 use guest_protocol::{Secret, Setup};
 
+use crate::error::SourceError;
 use crate::launch::LaunchError;
 
 /// Finds the value of a secret.
 pub type SecretSource =
-    Box<dyn Fn(Secret) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>> + Send + Sync>;
+    Box<dyn Fn(Secret) -> Pin<Box<dyn Future<Output = Result<Vec<u8>, SourceError>> + Send>> + Send + Sync>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Secrets(pub(crate) Arc<OnceLock<SecretSource>>);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::backend::ControlError;
 use crate::detect::DetectError;
 use crate::disks::DiskError;
+use crate::error::SourceError;
 use crate::event::Hypervisor;
 use crate::image::ImageError;
 
@@ -26,12 +27,12 @@ pub(crate) enum LaunchError {
     NoSecretSource,
     /// The answer of the node's [`SecretSource`](crate::SecretSource).
     #[error("{0}")]
-    Secret(String),
+    Secret(SourceError),
     #[error("this host has no imported images")]
     NoImageSource,
     /// The answer of the node's [`ImageSource`](crate::ImageSource).
     #[error("{0}")]
-    ImportedImage(String),
+    ImportedImage(SourceError),
     #[error(transparent)]
     BuiltInImage(#[from] ImageError),
     #[error(transparent)]
@@ -73,7 +74,6 @@ mod tests {
     use std::os::unix::process::ExitStatusExt;
 
     use super::*;
-    use crate::error::chain;
 
     #[test]
     fn each_cause_is_shown_once() {
@@ -90,7 +90,7 @@ mod tests {
             (exited(None), "qemu exited immediately; it says: no"),
             (exited(Some(ExitStatus::from_raw(1 << 8))), "qemu exited immediately (exit status: 1); it says: no"),
         ] {
-            assert_eq!(chain(&error), text);
+            assert_eq!(runtime::error_chain(&error), text);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{GroupId, ErrorCode, Millis};
+use base::{ErrorCode, GroupId, Millis};
 use compute::VolumeChange;
 use futures::future::join;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupJob, BackupJobKind, BackupOutcome, Command, Metadata};

@@ -12,13 +12,13 @@ use base::{GroupId, Millis, Wall};
 use bytes::Bytes;
 use coordinator::{Groups, GroupsReply, GroupsRequest};
 use engine::{ReadPartition, Reply, Request, Target};
-use metadata::{CoordinatorKind, Metadata};
 use futures::future::join_all;
+use metadata::{CoordinatorKind, Metadata};
 use stream::{BatchHeader, Record};
 
-use self::records::{self, Table, TopicNames};
-use crate::{Context, Result};
+use self::records::{Table, TopicNames};
 use crate::limits::{OFFSETS_TOPIC_INTERVAL, OFFSETS_TOPIC_RECORD_BYTES_MAX, STATE_ANSWER_WITHIN};
+use crate::{Context, Result};
 
 /// With very many offsets, the pause is this many times as long as the comparison took.
 const PAUSE_FACTOR: u64 = 20;
@@ -36,7 +36,9 @@ pub(crate) async fn run(context: Context) {
         while current_partition() == Some(partition) {
             let round = publisher.round().await;
             failures = if round.is_ok() { 0 } else { failures + 1 };
-            if let Err(error) = &round && failures == FAILURES_BEFORE_WARNING {
+            if let Err(error) = &round
+                && failures == FAILURES_BEFORE_WARNING
+            {
                 tracing::warn!(%error, "cannot update __consumer_offsets: its readers see old offsets");
             }
             let pause = Millis(round.map_or(0, |took| took.0 * PAUSE_FACTOR));
@@ -86,8 +88,7 @@ impl Publisher<'_> {
         let began = self.context.now();
         let published = std::mem::take(&mut self.published);
         let compare = move || (differences(&metadata, &states, &published, began.wall), published);
-        let (differences, published) =
-            self.context.compute(compare).await?;
+        let (differences, published) = self.context.compute(compare).await?;
         self.published = published;
         let took = self.context.elapsed(began.mono);
 
@@ -98,7 +99,9 @@ impl Publisher<'_> {
             }
         }
         for records in in_batches(records) {
-            self.context.produce(REQUEST_DEADLINE_DEFAULT, self.partition, stream::encode_batch(&records, None)?).await?;
+            self.context
+                .produce(REQUEST_DEADLINE_DEFAULT, self.partition, stream::encode_batch(&records, None)?)
+                .await?;
         }
         Ok(took)
     }

@@ -65,7 +65,7 @@ pub(crate) fn commands(
         let message = format!("{key} is the same on all brokers: use --entity-default, or `muster cluster configure`");
         return Err((ResponseError::InvalidRequest, message));
     }
-    metadata.check_cluster_changes(&changes).map_err(|reason| (ResponseError::InvalidConfig, reason))?;
+    metadata.check_cluster_changes(&changes).map_err(|refusal| (ResponseError::InvalidConfig, refusal.message))?;
     let mut commands = Vec::new();
     if !changes.is_empty() {
         commands.push(Command::ConfigureCluster { changes });

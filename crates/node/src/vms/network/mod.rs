@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use base::VmId;
 use compute::{VmPhase, VmRecord};
+use runtime::TaskResult;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -27,7 +28,7 @@ pub(super) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
 }
 
 /// Keeps a task for each guest with a network on this node, and the survey while there is any.
-async fn attach_guests(handle: NodeHandle, vms: PathBuf, survey: Survey, switch: Arc<Switch>) -> Result<(), String> {
+async fn attach_guests(handle: NodeHandle, vms: PathBuf, survey: Survey, switch: Arc<Switch>) -> TaskResult {
     let mut metadata = handle.metadata.clone();
     let (mut attached, mut surveying) = (BTreeMap::new(), None);
     let runs_here = |vm: &&VmRecord| {

@@ -66,38 +66,35 @@ impl ErlangCluster for Connection {
     fn continue_after(&self, _: &Sample) {}
 
     async fn sample(&self, _: Duration) -> Sample {
-        
-            self.outside.pause(1, 30).await;
-            self.outside.count("samples taken");
-            if !self.reaches_nodes() {
-                let silent =
-                    NODES.map(|node| Silent { node: node.to_owned(), reason: "connection refused".to_owned() });
-                return Sample { silent: silent.into(), ..Sample::default() };
-            }
-            let incarnation = self.outside.lock().erlang.restarts.to_string();
-            let nodes = NODES.map(|node| NodeSample {
-                node: node.to_owned(),
-                incarnation: incarnation.clone(),
-                sees: NODES.into_iter().filter(|peer| *peer != node).map(str::to_owned).collect(),
-                ..NodeSample::default()
-            });
-            Sample { nodes: nodes.into(), ..Sample::default() }
+        self.outside.pause(1, 30).await;
+        self.outside.count("samples taken");
+        if !self.reaches_nodes() {
+            let silent = NODES.map(|node| Silent { node: node.to_owned(), reason: "connection refused".to_owned() });
+            return Sample { silent: silent.into(), ..Sample::default() };
+        }
+        let incarnation = self.outside.lock().erlang.restarts.to_string();
+        let nodes = NODES.map(|node| NodeSample {
+            node: node.to_owned(),
+            incarnation: incarnation.clone(),
+            sees: NODES.into_iter().filter(|peer| *peer != node).map(str::to_owned).collect(),
+            ..NodeSample::default()
+        });
+        Sample { nodes: nodes.into(), ..Sample::default() }
     }
 
     /// Clients only send messages, each with the epoch that was current when they asked.
     async fn request(&self, request: BeamRequest, _: Duration) -> BeamOutcome {
-        
-            let BeamRequest::Send { message, .. } = request else { unreachable!("no simulated client asks for that") };
-            self.outside.pause(1, 30).await;
-            if !self.reaches_nodes() {
-                return Err((ErrorCode::Unreachable, "no node answers".to_owned()));
-            }
-            self.outside.count("messages sent to Erlang nodes");
-            self.outside.with(|outside| {
-                let verdict = outside.holders.acted(self.node, message.parse().expect("it is an epoch"));
-                outside.check(holders::ONE_HOLDER, verdict);
-            });
-            Ok("null".to_owned())
+        let BeamRequest::Send { message, .. } = request else { unreachable!("no simulated client asks for that") };
+        self.outside.pause(1, 30).await;
+        if !self.reaches_nodes() {
+            return Err((ErrorCode::Unreachable, "no node answers".to_owned()));
+        }
+        self.outside.count("messages sent to Erlang nodes");
+        self.outside.with(|outside| {
+            let verdict = outside.holders.acted(self.node, message.parse().expect("it is an epoch"));
+            outside.check(holders::ONE_HOLDER, verdict);
+        });
+        Ok("null".to_owned())
     }
 
     fn trace(&self, _: TraceOptions, _: Duration) -> BoxStream<'_, BeamOutcome> {

@@ -108,16 +108,15 @@ impl Files for HostFiles {
     }
 
     async fn remove_image(&self, digest: String) -> Result<()> {
-        
-            let file = self.disk(|host| host.images.remove(&digest).ok_or_else(missing)).await?;
-            if file.digest() == digest {
-                self.outside.count("image files removed");
-                self.outside.with(|outside| {
-                    let verdict = outside.images.removed(self.node, &digest);
-                    outside.check(images::KEPT, verdict);
-                });
-            }
-            Ok(())
+        let file = self.disk(|host| host.images.remove(&digest).ok_or_else(missing)).await?;
+        if file.digest() == digest {
+            self.outside.count("image files removed");
+            self.outside.with(|outside| {
+                let verdict = outside.images.removed(self.node, &digest);
+                outside.check(images::KEPT, verdict);
+            });
+        }
+        Ok(())
     }
 
     async fn open_image(&self, image: ImageRef) -> Result<Box<dyn OutgoingFile>> {
@@ -202,10 +201,9 @@ struct Incoming {
 #[async_trait]
 impl IncomingFile for Incoming {
     async fn write(mut self: Box<Self>, block: Block) -> Result<Box<dyn IncomingFile>> {
-        
-            self.host.disk(|_| Ok(())).await?;
-            self.file.write(block);
-            Ok(self as Box<dyn IncomingFile>)
+        self.host.disk(|_| Ok(())).await?;
+        self.file.write(block);
+        Ok(self as Box<dyn IncomingFile>)
     }
 
     async fn finish(self: Box<Self>) -> Result<()> {
@@ -220,6 +218,6 @@ impl IncomingFile for Incoming {
             };
             Ok(())
         };
-         host.disk(keep).await 
+        host.disk(keep).await
     }
 }

@@ -3,9 +3,9 @@
 
 pub mod alerts;
 pub mod backups;
+pub mod cluster_keys;
 pub mod holders;
 pub mod images;
-pub mod cluster_keys;
 pub mod own_topics;
 pub mod tables;
 pub mod webhooks;
