@@ -7,7 +7,7 @@
 use std::sync::mpsc as std_mpsc;
 
 use base::limits::DRIVER_QUESTIONS_MAX;
-use engine::{Event, Work, Worked, UnreadableState};
+use engine::{Event, UnreadableState, Work, Worked};
 use runtime::spawn_priority_thread;
 use tokio::sync::mpsc;
 

@@ -14,8 +14,8 @@ use wire::SnapshotMeta;
 use super::group::GroupStage;
 use super::journal_io::ReadFor;
 use super::{News, Replicas};
-use crate::work::{UnreadableState};
 use crate::node::directory::Peers;
+use crate::work::UnreadableState;
 use crate::{Effect, Work, Worked};
 
 /// Whoever asked for a part within this time is pulling still: longer than a puller waits for one.

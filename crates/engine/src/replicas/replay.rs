@@ -11,10 +11,10 @@ use multiraft::GroupInit;
 use wire::{Entry, EntryKind, MembershipChange};
 
 use super::group::GroupStage;
-use crate::work::UnreadableState;
 use super::journal_io::ReadFor;
 use super::raft_io::Step;
 use super::{News, Replicas};
+use crate::work::UnreadableState;
 
 impl Replicas {
     /// The checkpoint of `__meta` is loaded: its size and state.
