@@ -87,7 +87,12 @@ pub(crate) mod results {
         e: &mut Encoder<W>,
         context: &mut C,
     ) -> Result<(), EncodeError<W::Error>> {
-        results.iter().collect::<BTreeMap<_, _>>().encode(e, context)
+        e.map(results.len() as u64)?;
+        for (sequence, result) in results {
+            sequence.encode(e, context)?;
+            result.encode(e, context)?;
+        }
+        Ok(())
     }
 
     pub fn decode<C>(d: &mut Decoder<'_>, context: &mut C) -> Result<OrdMap<u64, CommandResult>, DecodeError> {

@@ -31,8 +31,15 @@ impl<C> Encode<C> for KvStore {
         for (key, record) in keys {
             record.encode(e.str(key)?, context)?;
         }
-        leases.iter().collect::<BTreeMap<_, _>>().encode(e, context)?;
-        history.values().collect::<Vec<_>>().encode(e, context)?;
+        e.map(leases.len() as u64)?;
+        for (id, record) in leases {
+            id.encode(e, context)?;
+            record.encode(e, context)?;
+        }
+        e.array(history.len() as u64)?;
+        for change in history.values() {
+            change.encode(e, context)?;
+        }
         compacted.encode(e, context)
     }
 }
