@@ -313,12 +313,13 @@ impl Reader {
         current_leader_epoch: Option<i32>,
         min_one: bool,
     ) -> FetchPlan {
-        let Some(epoch) = self.leader_epoch else { return FetchPlan::NotLeader };
-        match current_leader_epoch {
-            Some(theirs) if theirs < epoch => FetchPlan::FencedEpoch,
-            Some(theirs) if theirs > epoch => FetchPlan::UnknownEpoch,
-            _ => self.plan_read(isolation, offset, bytes_max, min_one),
+        match self.compare_epoch(current_leader_epoch) {
+            EpochCheck::Current => {}
+            EpochCheck::NotLeader => return FetchPlan::NotLeader,
+            EpochCheck::Fenced => return FetchPlan::FencedEpoch,
+            EpochCheck::Unknown => return FetchPlan::UnknownEpoch,
         }
+        self.plan_read(isolation, offset, bytes_max, min_one)
     }
 
     /// As [`Reader::plan_fetch`], whether this node leads or not. An offset that is out of range on a follower may be valid.
@@ -385,11 +386,11 @@ impl Reader {
     /// An answer at or above [`Reader::last_stable_offset`] is none for a consumer of committed records.
     #[must_use]
     pub fn list_offset(&self, query: ListQuery, current_leader_epoch: Option<i32>, archive: bool) -> ListOffset {
-        let epoch = match (self.leader_epoch, current_leader_epoch) {
-            (None, _) => return ListOffset::NotLeader,
-            (Some(epoch), Some(theirs)) if theirs < epoch => return ListOffset::FencedEpoch,
-            (Some(epoch), Some(theirs)) if theirs > epoch => return ListOffset::UnknownEpoch,
-            (Some(epoch), _) => epoch,
+        let epoch = match (self.compare_epoch(current_leader_epoch), self.leader_epoch) {
+            (EpochCheck::Current, Some(epoch)) => epoch,
+            (EpochCheck::Fenced, _) => return ListOffset::FencedEpoch,
+            (EpochCheck::Unknown, _) => return ListOffset::UnknownEpoch,
+            _ => return ListOffset::NotLeader,
         };
         let place = match query {
             ListQuery::Earliest => {
@@ -496,4 +497,20 @@ impl Reader {
         let at = self.tail.binary_search_by_key(&base_offset, |batch| batch.base_offset).ok()?;
         self.tail.get(at).map(|batch| batch.data.clone())
     }
+
+    fn compare_epoch(&self, client: Option<i32>) -> EpochCheck {
+        match (self.leader_epoch, client) {
+            (None, _) => EpochCheck::NotLeader,
+            (Some(mine), Some(theirs)) if theirs < mine => EpochCheck::Fenced,
+            (Some(mine), Some(theirs)) if theirs > mine => EpochCheck::Unknown,
+            _ => EpochCheck::Current,
+        }
+    }
+}
+
+enum EpochCheck {
+    Current,
+    NotLeader,
+    Fenced,
+    Unknown,
 }
