@@ -43,7 +43,7 @@ impl Coordinator {
         }
         // An offset that looks expired may be replaced by a commit that is under way, and must not be deleted after it:
         // such groups wait for the next check.
-        let busy: BTreeSet<String> = self.proposals.values().map(|proposal| proposal.group().to_owned()).collect();
+        let busy: BTreeSet<String> = self.proposals.values().filter_map(Proposal::group).map(str::to_owned).collect();
         let first = std::mem::take(&mut self.expiry.group);
         let mut after = self.expiry.topic.take();
         let mut left = OFFSETS_CHECK_STEP;

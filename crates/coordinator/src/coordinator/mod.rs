@@ -113,20 +113,23 @@ enum Proposal {
     Delete { group: String, ticket: Option<Ticket> },
     /// Changes of a group of the newer protocol, with the answers to those who wait. Held as well.
     Change { group: String, replies: Vec<(Ticket, GroupsReply)> },
-    /// Offsets or the end of a transaction, with the answer to whoever waits.
+    /// Offsets, with the answer to whoever waits.
     Offsets { group: String, answer: Option<(Ticket, GroupsReply)> },
     /// Offsets in a transaction.
     Transaction { group: String, ticket: Ticket, transaction: InTransaction },
+    /// The end of a transaction. It names no group: the tables tell which ones have offsets of an open transaction.
+    EndTransaction { ticket: Ticket },
 }
 
 impl Proposal {
-    fn group(&self) -> &str {
+    fn group(&self) -> Option<&str> {
         match self {
             Proposal::Write { group, .. }
             | Proposal::Delete { group, .. }
             | Proposal::Change { group, .. }
             | Proposal::Offsets { group, .. }
-            | Proposal::Transaction { group, .. } => group,
+            | Proposal::Transaction { group, .. } => Some(group),
+            Proposal::EndTransaction { .. } => None,
         }
     }
 }
@@ -190,7 +193,9 @@ impl Coordinator {
             Some(Proposal::Transaction { ticket, transaction, .. }) if view.groups.is_over(&transaction) => {
                 self.answers.refuse(ticket, GroupError::TransactionOver);
             }
-            Some(Proposal::Transaction { ticket, .. }) => self.answers.send(ticket, GroupsReply::Done),
+            Some(Proposal::Transaction { ticket, .. } | Proposal::EndTransaction { ticket }) => {
+                self.answers.send(ticket, GroupsReply::Done)
+            }
             Some(Proposal::Offsets { answer: None, .. }) | None => {}
         }
         mem::take(&mut self.answers.actions)
@@ -212,7 +217,9 @@ impl Coordinator {
                 self.release(view, &group, |it| it.not_changed(view, &group, replies));
             }
             Some(Proposal::Offsets { answer: Some((ticket, _)), .. }) => self.answers.refuse(ticket, GroupError::Busy),
-            Some(Proposal::Transaction { ticket, .. }) => self.answers.refuse(ticket, GroupError::Busy),
+            Some(Proposal::Transaction { ticket, .. } | Proposal::EndTransaction { ticket }) => {
+                self.answers.refuse(ticket, GroupError::Busy)
+            }
             Some(Proposal::Offsets { answer: None, .. }) | None => {}
         }
         mem::take(&mut self.answers.actions)

@@ -23,9 +23,7 @@ impl Coordinator {
         if transaction.is_some_and(|transaction| view.groups.is_over(&transaction)) {
             return self.answers.send(ticket, GroupsReply::Done);
         }
-        // No group is named: the tables tell which ones have offsets of an open transaction.
-        let proposal = Proposal::Offsets { group: String::new(), answer: Some((ticket, GroupsReply::Done)) };
-        self.propose(GroupsCommand::EndTransaction(marker), proposal);
+        self.propose(GroupsCommand::EndTransaction(marker), Proposal::EndTransaction { ticket });
     }
 }
 
