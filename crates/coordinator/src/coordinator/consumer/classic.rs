@@ -8,7 +8,7 @@ use base::Now;
 use super::LiveConsumers;
 use super::draft::{Asked, Draft, Request};
 use crate::coordinator::group::millis;
-use crate::coordinator::{Coordinator, Ticket, View, changes_group};
+use crate::coordinator::{Coordinator, Ticket, View};
 use crate::subscription::{self, CONSUMER, NamedPartitions};
 use crate::{
     Assignment, ClassicMember, ConsumerGroup, ConsumerMember, GroupError, GroupsReply, GroupsRequest, Join, Leaving,
@@ -29,26 +29,35 @@ impl Coordinator {
     }
 
     pub fn classic_request(&mut self, view: &View<'_>, ticket: Ticket, request: GroupsRequest) {
-        let result = match request {
-            GroupsRequest::Join(join) => self.classic_join(view, ticket, join),
-            request => self.classic_reply(view, ticket, &request),
-        };
-        if let Err(error) = result {
+        if let Err(error) = self.try_classic_request(view, ticket, request) {
             self.answers.refuse(ticket, error);
         }
     }
 
-    /// Decides a request whose reply does not depend on the others of this turn.
-    fn classic_reply(&mut self, view: &View<'_>, ticket: Ticket, request: &GroupsRequest) -> Result<(), GroupError> {
-        let group = changes_group(request).ok_or(GroupError::UnknownMemberId)?;
-        let (draft, live) = self.draft(view, group, false)?;
-        let reply = match request {
-            GroupsRequest::Sync(sync) => GroupsReply::Synced(draft.classic_sync(live, view, sync)?),
-            GroupsRequest::Heartbeat(member) => {
-                draft.classic_heartbeat(live, view.now, member)?;
-                GroupsReply::Done
+    fn try_classic_request(
+        &mut self,
+        view: &View<'_>,
+        ticket: Ticket,
+        request: GroupsRequest,
+    ) -> Result<(), GroupError> {
+        let (draft, reply) = match request {
+            // The reply to a join depends on the other requests of this turn.
+            GroupsRequest::Join(join) => return self.classic_join(view, ticket, join),
+            GroupsRequest::Sync(sync) => {
+                let (draft, live) = self.draft(view, &sync.member.group, false)?;
+                let synced = draft.classic_sync(live, view, &sync)?;
+                (draft, GroupsReply::Synced(synced))
             }
-            GroupsRequest::Leave { members, .. } => draft.classic_leave(view.now, members),
+            GroupsRequest::Heartbeat(member) => {
+                let (draft, live) = self.draft(view, &member.group, false)?;
+                draft.classic_heartbeat(live, view.now, &member)?;
+                (draft, GroupsReply::Done)
+            }
+            GroupsRequest::Leave { group, members } => {
+                let (draft, _) = self.draft(view, &group, false)?;
+                let left = draft.classic_leave(view.now, &members);
+                (draft, left)
+            }
             _ => return Err(GroupError::UnknownMemberId),
         };
         draft.replies.push((ticket, reply));
