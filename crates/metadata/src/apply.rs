@@ -164,7 +164,10 @@ impl Metadata {
             Command::ChangeSchemas { seen, change } => self.schemas.try_apply(*seen, change),
             Command::ChangeImages { change } => self.change_images(change),
             Command::ChangeVolume { name, change } => self.change_volume(context, name, change),
-            Command::FinishVolumeTask { name, task, failure } => self.finish_volume_task(context, name, *task, failure),
+            Command::FinishVolumeTask { name, task, failure } => {
+                self.finish_volume_task(context, name, *task, failure);
+                Ok(CommandResult::Done)
+            }
             Command::ChangeSecrets { change } => self.change_secrets(context, change),
             Command::ChangeWebhook { name, change } => self.change_webhook(context, name, change),
             Command::ChangeBackups { change } => self.change_backups(context, change),

@@ -63,10 +63,15 @@ impl Metadata {
 
     pub(crate) fn start_audit(&mut self, context: Context) -> Applied {
         self.check_audit_name()?;
+        self.ensure_audit_started(context);
+        Ok(CommandResult::Done)
+    }
+
+    /// Starts the audit trail. The caller must have passed [`Self::check_audit_name`] before it changed any state.
+    pub(crate) fn ensure_audit_started(&mut self, context: Context) {
         if !self.audit_started {
             self.audit_started = true;
             self.ensure_own_topic(context, AUDIT_TOPIC, AuditPartition::ALL.len() as u32);
         }
-        Ok(CommandResult::Done)
     }
 }

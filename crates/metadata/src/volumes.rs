@@ -138,7 +138,7 @@ impl Metadata {
         self.volumes.insert(name.to_owned(), volume);
         if lost {
             // Only a deletion gets here, and no node will report it.
-            self.finish_volume_task(context, name, task, &None)?;
+            self.finish_volume_task(context, name, task, &None);
         }
         Ok(CommandResult::VolumeTask { task })
     }
@@ -234,10 +234,10 @@ impl Metadata {
         name: &str,
         task: u64,
         failure: &Option<(ErrorCode, String)>,
-    ) -> Applied {
-        let Some(mut volume) = self.volumes.get(name).cloned() else { return Ok(CommandResult::Done) };
+    ) {
+        let Some(mut volume) = self.volumes.get(name).cloned() else { return };
         let Some(current) = volume.task.take().filter(|current| current.id == task) else {
-            return Ok(CommandResult::Done);
+            return;
         };
         let mut event = match failure.clone() {
             Some((code, reason)) => {
@@ -253,7 +253,6 @@ impl Metadata {
         } else {
             self.volumes.insert(name.to_owned(), volume);
         }
-        Ok(CommandResult::Done)
     }
 }
 

@@ -120,6 +120,9 @@ impl Metadata {
                 access.redeem(context.now, invitation, *login, *expires)?;
             }
         }
-        if enables { self.start_audit(context) } else { Ok(CommandResult::Done) }
+        if enables {
+            self.ensure_audit_started(context);
+        }
+        Ok(CommandResult::Done)
     }
 }
