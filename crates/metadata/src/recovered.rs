@@ -166,6 +166,7 @@ impl Metadata {
 
     fn recover_vms(&mut self, context: Context, survivor: NodeId) {
         for id in self.vms.keys().copied().collect::<Vec<_>>() {
+            // Never refused: the VM exists, and recovery accepts every phase.
             let _ = self.change_vm_by_id(context, id, |vm| {
                 let epoch = VmEpoch(vm.epoch.0 + RECOVERY_IDS_SKIPPED);
                 lifecycle::recovered(vm, survivor, epoch, context.now)

@@ -74,6 +74,7 @@ impl Metadata {
         let topic = console_topic(name);
         if spec.options.is_some() {
             // The epochs of an earlier VM of the name would fence this one's lines.
+            // Refused only if no such VM left a topic behind.
             let _ = self.delete_topic(context, &topic);
         }
         self.disown_unclean_volumes(name);
@@ -181,6 +182,7 @@ impl Metadata {
     pub(crate) fn request_fencing(&mut self, context: Context) {
         if self.nodes.len() == compute::LEASE_NODES_MIN {
             for id in self.vms.keys().copied().collect::<Vec<_>>() {
+                // Never refused: the VM exists, and the change is empty.
                 let _ = self.change_vm_by_id(context, id, |_| Outcome::Same);
             }
         }
@@ -190,6 +192,7 @@ impl Metadata {
     pub(crate) fn release_vm_leases(&mut self, context: Context) {
         let released = self.vms.values().filter(|vm| self.needs_no_lease(vm)).map(|vm| vm.id);
         for id in released.collect::<Vec<_>>() {
+            // Never refused: the VM exists, and the change is empty.
             let _ = self.change_vm_by_id(context, id, |_| Outcome::Same);
         }
     }
@@ -275,6 +278,7 @@ impl Metadata {
                 self.vm_names.remove(&vm.name);
                 self.publish_vm_event(context, &vm, "deleted", "Deleted");
                 if vm.spec.owner().is_some() {
+                    // Refused only if the VM had no console topic, which leaves nothing to delete.
                     let _ = self.delete_topic(context, &console_topic(&vm.name));
                 }
             }
