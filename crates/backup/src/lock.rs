@@ -6,11 +6,19 @@ use crate::store::LOCKS;
 use crate::{Error, Result, Store};
 
 /// What is being done in a store. Only different kinds exclude each other.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::Display)]
-#[strum(serialize_all = "lowercase")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lock {
     Writing,
     Deleting,
+}
+
+impl Lock {
+    fn as_str(self) -> &'static str {
+        match self {
+            Lock::Writing => "writing",
+            Lock::Deleting => "deleting",
+        }
+    }
 }
 
 impl Store {
@@ -21,11 +29,11 @@ impl Store {
         lock: Lock,
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> std::result::Result<T, E> {
-        let path = format!("{LOCKS}/{owner}.{lock}");
+        let path = format!("{LOCKS}/{owner}.{}", lock.as_str());
         self.put(&path, Vec::new()).await?;
         let renew = async {
             loop {
-                self.backend.sleep(STORE_LOCK_LIFETIME / 10).await;
+                self.sleep(STORE_LOCK_LIFETIME / 10).await;
                 if let Err(error) = self.put(&path, Vec::new()).await {
                     return error;
                 }
@@ -41,19 +49,19 @@ impl Store {
             error = renew => Err(error.into()),
         };
         // If it stays, it expires.
-        let _ = self.backend.delete(&path).await;
+        let _ = self.delete(&path).await;
         outcome
     }
 
     async fn check_others(&self, owner: &str, own: &str, lock: Lock) -> Result<()> {
-        let other: &'static str = if lock == Lock::Writing { Lock::Deleting } else { Lock::Writing }.into();
-        let locks = self.backend.list(LOCKS).await?;
+        let other = if lock == Lock::Writing { Lock::Deleting } else { Lock::Writing }.as_str();
+        let locks = self.list(LOCKS).await?;
         let now = locks.iter().find(|entry| entry.path == own).map_or(i64::MIN, |entry| entry.modified_ms);
         for entry in &locks {
             let Some((holder, kind)) = entry.name.rsplit_once('.') else { continue };
             let expired = i128::from(now.saturating_sub(entry.modified_ms)) > STORE_LOCK_LIFETIME.as_millis() as i128;
             if expired {
-                self.backend.delete(&entry.path).await?;
+                self.delete(&entry.path).await?;
             } else if kind == other && holder != owner {
                 return Err(Error::Locked(other));
             }
@@ -61,7 +69,7 @@ impl Store {
         // Without another owner's lock, nothing that is older than ours is still being written.
         let alone = locks.iter().all(|entry| entry.name.rsplit_once('.').is_some_and(|(holder, _)| holder == owner));
         let margin_ms = if alone { 0 } else { STORE_LOCK_LIFETIME.as_millis() as i64 };
-        self.backend.remove_unfinished(now.saturating_sub(margin_ms)).await;
+        self.remove_unfinished(now.saturating_sub(margin_ms)).await;
         Ok(())
     }
 }

@@ -22,9 +22,9 @@ struct Config {
 
 impl Store {
     async fn config(&self) -> Result<Config> {
-        match self.backend.get(CONFIG).await? {
+        match self.get(CONFIG).await? {
             Some(json) => file::versioned(CONFIG, &json),
-            None if self.backend.list(BACKUPS).await?.is_empty() && self.backend.list(CHUNKS).await?.is_empty() => {
+            None if self.list(BACKUPS).await?.is_empty() && self.list(CHUNKS).await?.is_empty() => {
                 Err(Error::NoStore(self.name.clone()))
             }
             None => Err(Error::Damaged { file: CONFIG.to_owned(), problem: "is missing" }),
@@ -48,7 +48,7 @@ impl Store {
 
     /// By name. Files that people or their tools have put there are left alone.
     pub(crate) async fn backup_files(&self) -> Result<Vec<Entry>> {
-        let mut files = self.backend.list(BACKUPS).await?;
+        let mut files = self.list(BACKUPS).await?;
         files.retain(|entry| is_name(&entry.name) && entry.path == file::path(&entry.name));
         files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
@@ -58,7 +58,7 @@ impl Store {
     pub(crate) async fn chunks(&self) -> Result<BTreeMap<ChunkId, u64>> {
         let sized =
             |entry: Entry| ChunkId::parse(&entry.name).filter(|id| id.path() == entry.path).zip(Some(entry.bytes));
-        Ok(self.backend.list(CHUNKS).await?.into_iter().filter_map(sized).collect())
+        Ok(self.list(CHUNKS).await?.into_iter().filter_map(sized).collect())
     }
 }
 
@@ -106,7 +106,7 @@ impl Repository {
         let owned = passphrase.map(str::to_owned);
         let config =
             Config { format: FORMAT, encryption: blocking(move || owned.as_deref().map(WrappedKey::new)).await };
-        store.backend.make_private().await?;
+        store.make_private().await?;
         store.put(CONFIG, serde_json::to_vec(&config).expect("it has only numbers")).await?;
         Repository::open(store, passphrase).await
     }
@@ -126,7 +126,7 @@ impl Repository {
         if !is_name(&name) {
             return Err(Error::NoBackup(name));
         }
-        let file = self.store.backend.get(&file::path(&name)).await?.ok_or_else(|| Error::NoBackup(name.clone()))?;
+        let file = self.store.get(&file::path(&name)).await?.ok_or_else(|| Error::NoBackup(name.clone()))?;
         let codec = self.codec.clone();
         blocking(move || Backup::decode(&name, &file, &codec)).await
     }
@@ -153,7 +153,7 @@ impl Repository {
     /// # Errors
     /// If it is missing or damaged.
     pub async fn chunk(&self, id: ChunkId) -> Result<Vec<u8>> {
-        let stored = self.store.backend.get(&id.path()).await?;
+        let stored = self.store.get(&id.path()).await?;
         let stored = stored.ok_or_else(|| Error::Damaged { file: id.path(), problem: "is missing" })?;
         let codec = self.codec.clone();
         let plain = blocking(move || codec.unpack(&stored).filter(|plain| codec.hash(plain) == id)).await;

@@ -54,7 +54,7 @@ impl Repository {
     pub async fn expire(&self, retention: Retention, newest: &Summary) -> Result<Vec<String>> {
         let expired = retention.expired(&self.store.backups().await?.1, newest);
         for name in &expired {
-            self.store.backend.delete(&file::path(name)).await?;
+            self.store.delete(&file::path(name)).await?;
         }
         Ok(expired)
     }
@@ -66,7 +66,7 @@ impl Repository {
     pub async fn delete(&self, name: &str) -> Result<()> {
         let files = self.store.backup_files().await?;
         let found = files.iter().find(|entry| entry.name == name).ok_or_else(|| Error::NoBackup(name.to_owned()))?;
-        self.store.backend.delete(&found.path).await
+        self.store.delete(&found.path).await
     }
 
     /// Removes the chunks that no backup needs.
@@ -80,7 +80,7 @@ impl Repository {
                 let needed = self.backup(&entry.name).await?.chunks;
                 unused.retain(|id| !needed.contains(id));
             }
-            let deletions = stream::iter(unused).map(|id| async move { self.store.backend.delete(&id.path()).await });
+            let deletions = stream::iter(unused).map(|id| async move { self.store.delete(&id.path()).await });
             deletions.buffer_unordered(STORE_REQUESTS_MAX).try_collect().await
         };
         self.store.locked(owner, Lock::Deleting, work).await

@@ -89,7 +89,7 @@ pub trait Backend: Send + Sync {
 /// The files of a store, with limits on their sizes.
 #[derive(Clone)]
 pub struct Store {
-    pub(crate) backend: Arc<dyn Backend>,
+    backend: Arc<dyn Backend>,
     /// The name that errors show.
     pub(crate) name: String,
 }
@@ -108,6 +108,10 @@ impl Store {
         Store { backend, name: name.to_owned() }
     }
 
+    pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
+        self.backend.get(path).await
+    }
+
     pub(crate) async fn head(&self, path: &str, bytes: u64) -> Result<Option<Bytes>> {
         check_size(path, bytes)?;
         if bytes == 0 {
@@ -123,6 +127,26 @@ impl Store {
             ));
         }
         self.backend.put(path, bytes).await
+    }
+
+    pub(crate) async fn delete(&self, path: &str) -> Result<()> {
+        self.backend.delete(path).await
+    }
+
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
+        self.backend.list(folder).await
+    }
+
+    pub(crate) async fn make_private(&self) -> Result<()> {
+        self.backend.make_private().await
+    }
+
+    pub(crate) async fn remove_unfinished(&self, before_ms: i64) {
+        self.backend.remove_unfinished(before_ms).await;
+    }
+
+    pub(crate) async fn sleep(&self, duration: Duration) {
+        self.backend.sleep(duration).await;
     }
 }
 

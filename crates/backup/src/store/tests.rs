@@ -90,9 +90,9 @@ async fn half_written_files_go_once_nobody_writes_them() {
     let left = || store.locked("me", Lock::Writing, async { Ok::<_, Error>(paths.each_ref().map(|it| it.exists())) });
     store.put("locks/other.writing", Vec::new()).await.unwrap();
     assert_eq!(left().await.unwrap(), [true, true, false, false]);
-    store.backend.delete("locks/other.writing").await.unwrap();
+    store.delete("locks/other.writing").await.unwrap();
     assert_eq!(left().await.unwrap(), [true, false, false, false]);
 
     std::fs::File::create(&paths[0]).unwrap().set_len(STORE_CHUNK_BYTES_MAX + 1).unwrap();
-    assert!(matches!(store.backend.get("chunks/ab/ab").await, Err(Error::Damaged { .. })));
+    assert!(matches!(store.get("chunks/ab/ab").await, Err(Error::Damaged { .. })));
 }
