@@ -221,7 +221,7 @@ impl Journal {
     /// When the oldest round that is not durable was queued, to the tick: a stuck disk shows here.
     #[must_use]
     pub fn oldest_pending_since(&self) -> Option<Mono> {
-        self.running()?.pending.front().map(|(_, since)| *since)
+        self.running()?.oldest_pending_since()
     }
 
     /// Bytes of the log's files, spare ones too; checkpoints do not count.
@@ -325,6 +325,6 @@ impl Journal {
     /// The highest round number that is durable.
     #[must_use]
     pub fn durable_round(&self) -> u64 {
-        self.running().map_or(0, |running| running.durable_round)
+        self.running().map_or(0, Running::durable_round)
     }
 }

@@ -38,9 +38,9 @@ pub(crate) struct Running {
     /// Files that the archive left here.
     pub archive: Vec<(FileId, u64)>,
     /// Rounds that are not durable, with when they were queued.
-    pub pending: VecDeque<(u64, Mono)>,
+    pending: VecDeque<(u64, Mono)>,
     last_round: u64,
-    pub durable_round: u64,
+    durable_round: u64,
 }
 
 impl Running {
@@ -68,8 +68,16 @@ impl Running {
         running
     }
 
+    pub(crate) fn oldest_pending_since(&self) -> Option<Mono> {
+        self.pending.front().map(|(_, since)| *since)
+    }
+
     pub(crate) fn room(&self) -> u64 {
         (self.writer.room() + self.pool.spare_bytes()).saturating_sub(self.queue.bytes())
+    }
+
+    pub(crate) fn durable_round(&self) -> u64 {
+        self.durable_round
     }
 
     pub(crate) fn append(&mut self, round: Round, io: &mut Io) {
