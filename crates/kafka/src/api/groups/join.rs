@@ -41,6 +41,8 @@ pub(crate) async fn answer(call: Arc<Call>, client: Client, request: JoinGroupRe
     };
     let deadline = patience.min(REQUEST_DEADLINE_MAX);
     let answer = ask_and_wait(&call, &request.group_id, deadline, GroupsRequest::Join(join));
+    // A rebalance can take minutes. Do not keep the snapshot of the caller's rights alive for that long.
+    drop(call);
     match answer.await {
         Ok(GroupsReply::Joined(joined)) => success(joined),
         Ok(other) => refused(&unexpected(other), request.member_id, version),

@@ -20,6 +20,8 @@ pub(crate) async fn answer(call: Arc<Call>, request: ListGroupsRequest) -> ListG
     let coordinators = metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).into_iter().flatten();
     let ask = |coordinator: &_| ask_at(&call, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
     let answers = join_all(coordinators.map(ask).collect::<Vec<_>>());
+    // Do not keep this version of the metadata alive while waiting for the coordinator.
+    drop(metadata);
     let (mut groups, mut error_code) = (Vec::new(), 0);
     for answer in answers.await {
         match answer {

@@ -39,6 +39,8 @@ pub(crate) async fn answer(call: Arc<Call>, client: Client, request: OffsetCommi
         topics.extend(commit);
         responses.push(response);
     }
+    // Do not keep this version of the metadata alive while waiting for the coordinator.
+    drop(view);
     let response = OffsetCommitResponse::default();
     if topics.is_empty() {
         return response.with_topics(responses);

@@ -21,6 +21,8 @@ pub(crate) async fn answer(call: Arc<Call>, request: SyncGroupRequest) -> SyncGr
     };
     // The coordinator knows how long the leader may take.
     let answer = ask_and_wait(&call, &request.group_id, REQUEST_DEADLINE_MAX, GroupsRequest::Sync(sync));
+    // A rebalance can take minutes. Do not keep the snapshot of the caller's rights alive for that long.
+    drop(call);
     let response = SyncGroupResponse::default();
     match answer.await {
         Ok(GroupsReply::Synced(synced)) => response

@@ -15,8 +15,8 @@ pub(crate) async fn answer(call: Arc<Call>, request: AddOffsetsToTxnRequest) -> 
     if let Err(denied) = authorize_offsets(&call.caller, &request.transactional_id, &request.group_id) {
         return response.with_error_code(denied.code());
     }
-    let metadata = call.broker.metadata();
-    let Some(partition) = metadata.coordinator(CoordinatorKind::ConsumerGroups, &request.group_id) else {
+    let partition = call.broker.metadata().coordinator(CoordinatorKind::ConsumerGroups, &request.group_id);
+    let Some(partition) = partition else {
         return response.with_error_code(ResponseError::CoordinatorNotAvailable.code());
     };
     let id = request.transactional_id.to_string();

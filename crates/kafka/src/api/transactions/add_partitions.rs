@@ -22,7 +22,6 @@ use crate::topics::{TopicRef, View};
 const SEVERAL_SINCE: i16 = 4;
 
 pub(crate) async fn answer(call: Arc<Call>, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
-    let view = call.view(false);
     let response = AddPartitionsToTxnResponse::default();
     if call.version < SEVERAL_SINCE {
         let transaction = AddPartitionsToTxnTransaction::default()
@@ -30,20 +29,21 @@ pub(crate) async fn answer(call: Arc<Call>, request: AddPartitionsToTxnRequest) 
             .with_producer_id(request.v3_and_below_producer_id)
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
-        let results = add(&call, &view, transaction).await.topic_results;
+        let results = add(&call, transaction).await.topic_results;
         return response.with_results_by_topic_v3_and_below(results);
     }
     if let Err(denied) = call.caller.authorize_cluster() {
         return response.with_error_code(denied.code());
     }
-    let results = join_all(request.transactions.into_iter().map(|one| add(&call, &view, one)));
+    let results = join_all(request.transactions.into_iter().map(|one| add(&call, one)));
     response.with_results_by_transaction(results.await)
 }
 
 /// All partitions of a transaction, or none.
-async fn add(call: &Call, view: &View, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
+async fn add(call: &Call, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
     let (name, topics) = (transaction.transactional_id, transaction.topics);
-    let (partitions, unknown) = groups(view, &topics);
+    let view = call.view(false);
+    let (partitions, unknown) = groups(&view, &topics);
     let authorized = call.caller.authorize(ResourceType::TransactionalId, &name).map_err(ResponseError::from);
     if unknown {
         let results = results(&topics, |topic, partition| {
@@ -54,6 +54,8 @@ async fn add(call: &Call, view: &View, transaction: AddPartitionsToTxnTransactio
         });
         return AddPartitionsToTxnResult::default().with_transactional_id(name).with_topic_results(results);
     }
+    // Do not keep this version of the metadata alive while waiting for the coordinator.
+    drop(view);
     let id = name.to_string();
     let producer = producer(transaction.producer_id, transaction.producer_epoch);
     let asked = InPartitions { id: id.clone(), producer, partitions };

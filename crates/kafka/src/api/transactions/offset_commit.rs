@@ -47,6 +47,8 @@ pub(crate) async fn answer(call: Arc<Call>, request: TxnOffsetCommitRequest) -> 
         responses
             .push(TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone()).with_partitions(partitions));
     }
+    // Do not keep this version of the metadata alive while waiting for the coordinator.
+    drop(view);
     if !topics.is_empty()
         && let Err(error) = commit(&call, &request, topics).await.map_err(known_to_producers)
     {
@@ -66,8 +68,7 @@ fn known_to_producers(error: ResponseError) -> ResponseError {
 }
 
 async fn commit(call: &Call, request: &TxnOffsetCommitRequest, topics: Vec<TopicCommit>) -> Result<(), ResponseError> {
-    let metadata = call.broker.metadata();
-    let group = metadata.coordinator(CoordinatorKind::ConsumerGroups, &request.group_id);
+    let group = call.broker.metadata().coordinator(CoordinatorKind::ConsumerGroups, &request.group_id);
     let group = group.ok_or(ResponseError::NotCoordinator)?;
     let id = request.transactional_id.to_string();
     let producer = producer(request.producer_id, request.producer_epoch);
