@@ -176,11 +176,10 @@ pub(crate) async fn start(
         match api {
             // Clients that ask for the versions do not know them yet (KIP-511). Every client reads version 0.
             ApiKey::ApiVersions => {
-                return Ok(now(
-                    api,
-                    Context { version: 0, ..context }.answer(api::api_versions::unsupported(supported)),
-                ));
+                let response = api::api_versions::unsupported(supported);
+                return Ok(now(api, Context { version: 0, ..context }.answer(response)));
             }
+            // Version 0 is served although it is not advertised: Burrow sends it without asking.
             ApiKey::ListOffsets if version == 0 => {}
             _ => return Err(Refused::Version { api, version }),
         }
