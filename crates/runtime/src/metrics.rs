@@ -52,9 +52,7 @@ impl Gauge {
 
     /// Adds `delta`, which may be negative.
     pub fn add(&self, delta: f64) {
-        let add = |bits| Some((f64::from_bits(bits) + delta).to_bits());
-        // The closure always returns Some, so this cannot fail; the result is the old value, of no use here.
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        add_f64(&self.0, delta);
     }
 
     /// The present value.
@@ -73,13 +71,13 @@ struct HistogramInner {
     bounds: &'static [f64],
     /// One per bound, and one for what is above all of them; not cumulative.
     counts: Vec<AtomicU64>,
-    sum: Gauge,
+    sum: AtomicU64,
 }
 
 impl Histogram {
     fn new(bounds: &'static [f64]) -> Self {
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
-        Histogram(Arc::new(HistogramInner { bounds, counts, sum: Gauge::default() }))
+        Histogram(Arc::new(HistogramInner { bounds, counts, sum: AtomicU64::new(0) }))
     }
 
     /// Counts one value. NaN is ignored.
@@ -89,7 +87,7 @@ impl Histogram {
         }
         let bucket = self.0.bounds.partition_point(|bound| *bound < value);
         self.0.counts[bucket].fetch_add(1, Ordering::Relaxed);
-        self.0.sum.add(value);
+        add_f64(&self.0.sum, value);
     }
 
     /// (bound, values up to it), and how many values there are: read once, so that they fit together.
@@ -108,6 +106,12 @@ impl Histogram {
     pub fn count(&self) -> u64 {
         self.0.counts.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
+}
+
+fn add_f64(cell: &AtomicU64, delta: f64) {
+    let add = |bits| Some((f64::from_bits(bits) + delta).to_bits());
+    // The closure always returns Some, so this cannot fail; the result is the old value, of no use here.
+    let _ = cell.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
 }
 
 #[derive(Clone, Debug)]
@@ -226,7 +230,8 @@ impl Registry {
                     Series::Gauge(gauge) => text.rendered(labels, Number(gauge.get())),
                     Series::Histogram(histogram) => {
                         let (buckets, count) = histogram.cumulative();
-                        text.rendered_histogram(labels, buckets.into_iter(), histogram.0.sum.get(), count);
+                        let sum = f64::from_bits(histogram.0.sum.load(Ordering::Relaxed));
+                        text.rendered_histogram(labels, buckets.into_iter(), sum, count);
                     }
                 }
             }
