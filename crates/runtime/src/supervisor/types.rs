@@ -124,7 +124,7 @@ pub enum Cause {
     #[display("panicked: {_0}")]
     Panicked(String),
     /// It was dropped, as when its runtime stopped.
-    #[display("killed by request")]
+    #[display("cancelled")]
     Killed,
 }
 
