@@ -203,16 +203,25 @@ impl Lanes {
         let mut dropped = 0;
         for lane in &self.lanes {
             let Queues { urgent, rest } = &mut *lane.queues.lock();
-            for (queue, budget) in [(urgent, &self.urgent_budget), (rest, &self.budget)] {
-                for queued in queue.iter().filter(|queued| !keep(queued)) {
-                    budget.give_back(1, queued.bytes);
-                    dropped += 1;
-                }
-                queue.retain(&keep);
-            }
+            dropped += retain(urgent, &self.urgent_budget, &keep) + retain(rest, &self.budget, &keep);
         }
         dropped
     }
+}
+
+/// Keeps some; returns how many went.
+fn retain(queue: &mut VecDeque<Queued>, budget: &Budget, keep: impl Fn(&Queued) -> bool) -> usize {
+    let (mut messages, mut bytes) = (0, 0);
+    queue.retain(|queued| {
+        let keep = keep(queued);
+        if !keep {
+            messages += 1;
+            bytes += queued.bytes;
+        }
+        keep
+    });
+    budget.give_back(messages, bytes);
+    messages
 }
 
 /// What a message takes in memory and on the wire, to within a few dozen bytes per entry.
