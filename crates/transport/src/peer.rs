@@ -288,6 +288,7 @@ impl Peer {
     pub fn remove(&self, reason: &str) {
         let (outgoing, incoming) = {
             let mut link = self.link.lock();
+            link.lost_at.get_or_insert_with(Instant::now);
             (link.outgoing.take(), link.incoming.take().map(|(conn, _)| conn))
         };
         for conn in [outgoing, incoming].iter().flatten() {
