@@ -187,6 +187,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn exit_reasons_keep_their_stored_texts() {
+        let texts = [
+            (ExitReason::GuestShutdown, "guest-shutdown"),
+            (ExitReason::GuestReset, "guest-reset"),
+            (ExitReason::GuestPanicked, "guest-panicked"),
+            (ExitReason::BootFailed, "boot-failed"),
+            (ExitReason::GuestOutOfMemory, "guest-out-of-memory"),
+            (ExitReason::AgentTimeout, "agent-timeout"),
+            (ExitReason::Killed, "killed"),
+            (ExitReason::HypervisorFailed, "hypervisor-failed"),
+            (ExitReason::Lost, "lost"),
+            (ExitReason::Superseded, "superseded"),
+            (ExitReason::HostShutdown, "host-shutdown"),
+            (ExitReason::HostDiskFull, "host-disk-full"),
+            (ExitReason::UncleanShutdown, "unclean-shutdown"),
+        ];
+        for (reason, text) in texts {
+            assert_eq!(reason.to_string(), text);
+        }
+    }
+
+    #[test]
     fn the_cluster_recognizes_exit_reasons() {
         assert_eq!(ExitReason::GuestShutdown.to_string(), compute::GUEST_SHUTDOWN);
         assert_eq!(ExitReason::UncleanShutdown.to_string(), compute::UNCLEAN_SHUTDOWN);
