@@ -65,14 +65,15 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
         end_shim(&record, &directory)?;
         return Ok(Found::Gone { detail: "the hypervisor was gone when muster was started again".to_owned() });
     };
-    let connected = match &mut process.shim {
-        _ if record.hypervisor != qemu::KIND => Err(TakeoverError::UnknownHypervisor(record.hypervisor.clone())),
-        Some(shim) => {
-            shim.attach(&directory, host.leases.slot(record.id(), record.epoch()));
-            Ok(connect_when_running(&directory, shim.paused.subscribe()).await?)
-        }
-        None if record.shim.is_some() => Err(TakeoverError::ShimGone),
-        None => connect_now(&directory).await,
+    let connected = if record.hypervisor != qemu::KIND {
+        Err(TakeoverError::UnknownHypervisor(record.hypervisor.clone()))
+    } else if let Some(shim) = &mut process.shim {
+        shim.attach(&directory, host.leases.slot(record.id(), record.epoch()));
+        Ok(connect_when_running(&directory, shim.pauses()).await?)
+    } else if record.shim.is_some() {
+        Err(TakeoverError::ShimGone)
+    } else {
+        connect_now(&directory).await
     };
     match connected {
         Ok(connections) => {

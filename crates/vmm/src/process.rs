@@ -83,7 +83,7 @@ impl Process {
 
     /// Follows [`is_paused`](Self::is_paused). Closed if there is no shim.
     pub(crate) fn pauses(&self) -> watch::Receiver<bool> {
-        self.shim.as_ref().map_or_else(|| watch::channel(false).1, |shim| shim.paused.subscribe())
+        self.shim.as_deref().map_or_else(|| watch::channel(false).1, Shim::pauses)
     }
 
     pub(crate) fn pid(&self) -> u32 {

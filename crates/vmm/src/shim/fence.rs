@@ -37,7 +37,7 @@ pub(super) struct Fence {
     network: NetworkThread,
     /// On CLOCK_BOOTTIME. None if the lease is unlimited.
     deadline: Option<Duration>,
-    pub(super) state: State,
+    state: State,
     timer: AsyncFd<OwnedFd>,
     kill_timer: KillTimer,
 }
@@ -47,6 +47,10 @@ impl Fence {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         let (timer, kill_timer) = (sys::watch(timer)?, KillTimer::new()?);
         Ok(Fence { hypervisor, network, deadline: Some(Duration::ZERO), state: State::Waiting, timer, kill_timer })
+    }
+
+    pub(super) fn state(&self) -> State {
+        self.state
     }
 
     pub(super) fn status(&self) -> Status {

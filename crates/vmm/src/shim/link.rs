@@ -49,7 +49,7 @@ pub(crate) struct Shim {
     /// The connection with which it was started, until [`attach`](Self::attach).
     first: Option<Connection>,
     /// True until the shim says otherwise.
-    pub(crate) paused: watch::Sender<bool>,
+    paused: watch::Sender<bool>,
     tasks: JoinSet<()>,
     kill_at: Option<Instant>,
 }
@@ -106,6 +106,10 @@ impl Shim {
                 tokio::time::sleep(RECONNECT_PAUSE).await;
             }
         });
+    }
+
+    pub(crate) fn pauses(&self) -> watch::Receiver<bool> {
+        self.paused.subscribe()
     }
 
     /// After the hypervisor's end: waits until the shim has released its ports. Returns the hypervisor's status if the

@@ -102,7 +102,7 @@ impl Server {
             if told.replace(status) != Some(status) {
                 daemon = daemon.filter(|daemon| daemon.send_now(&status).is_ok());
             }
-            if daemon.is_none() && self.fence.state == State::Waiting {
+            if daemon.is_none() && self.fence.state() == State::Waiting {
                 return Err(io::Error::other("the node ended before the guest was started"));
             }
             tokio::select! {
