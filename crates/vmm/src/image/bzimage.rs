@@ -5,7 +5,7 @@
 
 use std::io::Read;
 
-use super::elf::{self, number_at};
+use super::elf::{self, u16_at, u32_at};
 
 const SETUP_SECTORS_AT: usize = 0x1f1;
 const BOOT_FLAG_AT: usize = 0x1fe;
@@ -52,7 +52,7 @@ pub(crate) fn check_header(header: &[u8]) -> Result<(), BzImageError> {
     if header.starts_with(elf::MAGIC) {
         return check_machine(header);
     }
-    let is_bzimage = number_at(header, BOOT_FLAG_AT, 2) == Some(0xaa55)
+    let is_bzimage = u16_at(header, BOOT_FLAG_AT) == Some(0xaa55)
         && header.get(HEADER_MAGIC_AT..HEADER_MAGIC_AT + 4) == Some(b"HdrS".as_slice());
     if is_bzimage { Ok(()) } else { Err(BzImageError::NotAKernel) }
 }
@@ -60,7 +60,7 @@ pub(crate) fn check_header(header: &[u8]) -> Result<(), BzImageError> {
 /// The release that a bzImage names in its first sectors, such as `6.1.0-59-amd64`.
 pub(crate) fn release(setup: &[u8]) -> Option<&str> {
     setup.get(HEADER_MAGIC_AT..)?.strip_prefix(b"HdrS")?;
-    let at = number_at(setup, KERNEL_VERSION_AT, 2).filter(|at| *at != 0)? + SECTOR_BYTES;
+    let at = u16_at(setup, KERNEL_VERSION_AT).filter(|at| *at != 0)? + SECTOR_BYTES;
     let word = setup.get(at..)?.split(|byte| b" \0".contains(byte)).next()?;
     str::from_utf8(word).ok().filter(|word| !word.is_empty())
 }
@@ -71,7 +71,7 @@ pub(crate) fn unpack(kernel: &[u8]) -> Result<Option<Vec<u8>>, BzImageError> {
     if kernel.starts_with(elf::MAGIC) {
         return Ok(None);
     }
-    if number_at(kernel, VERSION_AT, 2).ok_or(BzImageError::Truncated)? < VERSION_WITH_PAYLOAD {
+    if u16_at(kernel, VERSION_AT).ok_or(BzImageError::Truncated)? < VERSION_WITH_PAYLOAD {
         return Ok(None);
     }
     let payload = payload(kernel).ok_or(BzImageError::Truncated)?;
@@ -95,8 +95,8 @@ fn payload(kernel: &[u8]) -> Option<&[u8]> {
         0 => 4,
         sectors => usize::from(sectors),
     };
-    let begin = (setup_sectors + 1) * SECTOR_BYTES + number_at(kernel, PAYLOAD_OFFSET_AT, 4)?;
-    kernel.get(begin..begin.checked_add(number_at(kernel, PAYLOAD_LENGTH_AT, 4)?)?)
+    let begin = (setup_sectors + 1) * SECTOR_BYTES + u32_at(kernel, PAYLOAD_OFFSET_AT)?;
+    kernel.get(begin..begin.checked_add(u32_at(kernel, PAYLOAD_LENGTH_AT)?)?)
 }
 
 /// Memory grows with what was really unpacked, not with what `size` promises.
@@ -138,17 +138,17 @@ fn has_pvh_entry(elf: &[u8]) -> bool {
     const PT_NOTE: usize = 4;
     let notes = |index: usize| {
         // e_phoff and e_phentsize; then p_type, p_offset and p_filesz.
-        let header = elf.get(number_at(elf, 32, 4)? + index * number_at(elf, 54, 2)?..)?;
-        let segment = elf.get(number_at(header, 8, 4)?..)?.get(..number_at(header, 32, 4)?);
-        segment.filter(|_| number_at(header, 0, 4) == Some(PT_NOTE))
+        let header = elf.get(u32_at(elf, 32)? + index * u16_at(elf, 54)?..)?;
+        let segment = elf.get(u32_at(header, 8)?..)?.get(..u32_at(header, 32)?);
+        segment.filter(|_| u32_at(header, 0) == Some(PT_NOTE))
     };
-    (0..number_at(elf, 56, 2).unwrap_or(0))
+    (0..u16_at(elf, 56).unwrap_or(0))
         .filter_map(notes)
         .any(|notes| notes.windows(PVH_NOTE.len()).any(|it| it == PVH_NOTE))
 }
 
 fn check_machine(elf: &[u8]) -> Result<(), BzImageError> {
-    match number_at(elf, ELF_MACHINE_AT, 2).ok_or(BzImageError::Truncated)? as u16 {
+    match u16_at(elf, ELF_MACHINE_AT).ok_or(BzImageError::Truncated)? as u16 {
         ELF_MACHINE => Ok(()),
         other => Err(BzImageError::OtherMachine(other)),
     }
