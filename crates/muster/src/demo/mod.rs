@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use crate::dev::{Cluster, Plan, api_flag, ready_fields, starting_fields};
 use crate::requests::{GetClusterStatus, Request, VmCreate, VmLogsFollow, VmWait};
+use crate::signals::Signals;
 use crate::{remote, terminal};
 
 /// The VM that the demo makes.
@@ -59,12 +60,16 @@ impl Progress {
 /// Runs the demo and stays until Ctrl-C, or leaves at once with `--exit`.
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let began = Instant::now();
-    let mut temporary = None;
-    let dir = match args.get_one::<PathBuf>("data-dir") {
-        Some(dir) => dir,
-        None => &temporary.insert(Temporary::make()?).0,
+    // Catch signals first, so that Ctrl-C cannot leave the temporary directory behind.
+    let signals = Signals::catch()?;
+    let (dir, temporary) = match args.get_one::<PathBuf>("data-dir") {
+        Some(dir) => (dir.clone(), None),
+        None => {
+            let temporary = Temporary::make()?;
+            (temporary.0.clone(), Some(temporary))
+        }
     };
-    let (plan, held) = Plan::open(dir, None, args)?;
+    let (plan, held) = Plan::open(&dir, None, args, signals)?;
     let told = Progress { began, format: remote::format(args) };
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     told.step("starting", starting_fields(&plan), &starting)?;

@@ -58,8 +58,12 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Creates the directory if need be, locks it, and chooses the nodes' ports.
-    pub(crate) fn open(dir: &Path, nodes: Option<usize>, args: &ArgMatches) -> anyhow::Result<(Plan, HeldPorts)> {
-        let signals = Signals::catch()?;
+    pub(crate) fn open(
+        dir: &Path,
+        nodes: Option<usize>,
+        args: &ArgMatches,
+        signals: Signals,
+    ) -> anyhow::Result<(Plan, HeldPorts)> {
         let first = super::first_node(args)?;
         std::fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let dir = dir.canonicalize().with_context(|| format!("cannot open {}", dir.display()))?;

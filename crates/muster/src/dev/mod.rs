@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 pub(crate) use cluster::{Cluster, Plan};
 use layout::{FirstNode, NodePlace};
 
+use crate::signals::Signals;
 use crate::terminal::misuse;
 use crate::{remote, terminal};
 
@@ -22,7 +23,8 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let began = Instant::now();
     let dir = args.get_one::<PathBuf>("data-dir").cloned().unwrap_or_else(|| "muster-dev".into());
     let nodes = args.get_one::<u16>("nodes").map(|nodes| usize::from(*nodes));
-    let (plan, held) = Plan::open(&dir, nodes, args)?;
+    let signals = Signals::catch()?;
+    let (plan, held) = Plan::open(&dir, nodes, args, signals)?;
     let format = remote::format(args);
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     terminal::tell(format, "starting", starting_fields(&plan), starting)?;
