@@ -18,7 +18,7 @@ use crate::Ports;
 use crate::common::{latest, moment};
 use crate::topic::consume::{ERRORS, read_range};
 use crate::topic::position::ends;
-use crate::topic::records::{RecordView, given};
+use crate::topic::records::RecordView;
 
 const TAIL_DEFAULT: u32 = 100;
 /// Records that are searched at once, going backwards.
@@ -170,7 +170,7 @@ fn merge(partitions: Vec<Typed<AuditRecord>>) -> Typed<AuditRecord> {
 }
 
 fn decode(record: RecordView) -> Result<AuditRecord, OpError> {
-    serde_json::from_slice(&given("value", record.value.unwrap_or_default(), record.encoding)?).map_err(|error| {
+    serde_json::from_slice(&record.encoding.decode("value", record.value.unwrap_or_default())?).map_err(|error| {
         OpError::new(ErrorCode::Corrupt, format!("the audit entry at offset {} cannot be read: {error}", record.offset))
     })
 }

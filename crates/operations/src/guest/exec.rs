@@ -17,7 +17,7 @@ struct Input {
     #[schemars(length(min = 1, max = 63))]
     name: String,
     #[serde(flatten)]
-    process: super::ProcessInput,
+    process: super::GuestCommandInput,
     /// All of its input.
     #[serde(default)]
     stdin: String,
@@ -54,7 +54,7 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let (name, id) = (&input.name, &super::new_id(&call)?);
-    let stdin = super::decode("stdin", input.stdin, input.encoding)?;
+    let stdin = input.encoding.decode("stdin", input.stdin)?;
     let process = input.process.checked()?;
     super::act(&call, name, id, Action::Start { process, terminal: None }).await?;
     let (fed, collected) =

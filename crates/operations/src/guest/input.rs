@@ -52,7 +52,7 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let chunk = Chunk { offset: input.offset, bytes: super::decode("data", input.data, input.encoding)? };
+    let chunk = Chunk { offset: input.offset, bytes: input.encoding.decode("data", input.data)? };
     let (offset, closed) = super::write(&call, &input.name, &input.id, chunk, input.end).await?;
     Ok(Output { offset, closed })
 }

@@ -129,7 +129,7 @@ fn new_id(call: &Call<Ports>) -> Result<String, OpError> {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct ProcessInput {
+struct GuestCommandInput {
     /// The program and its arguments; by default a shell.
     #[serde(default)]
     command: Vec<String>,
@@ -142,9 +142,9 @@ struct ProcessInput {
     workdir: Option<String>,
 }
 
-impl ProcessInput {
+impl GuestCommandInput {
     fn checked(self) -> Result<Process, OpError> {
-        let ProcessInput { command: arguments, env, user, workdir } = self;
+        let GuestCommandInput { command: arguments, env, user, workdir } = self;
         if let Some(entry) = env.iter().find(|entry| entry.find('=').is_none_or(|at| at == 0)) {
             return Err(OpError::field("env", format!("must be NAME=VALUE, is {entry:?}")));
         }
@@ -154,15 +154,6 @@ impl ProcessInput {
             return Err(OpError::field("command", problem));
         }
         Ok(process)
-    }
-}
-
-pub(crate) fn decode(field: &str, data: String, encoding: Encoding) -> Result<Vec<u8>, OpError> {
-    match encoding {
-        Encoding::Text => Ok(data.into_bytes()),
-        Encoding::Base64 => {
-            BASE64.decode(data.as_bytes()).map_err(|error| OpError::field(field, format!("is not base64: {error}")))
-        }
     }
 }
 

@@ -13,7 +13,7 @@ struct Input {
     #[schemars(length(min = 1, max = 63))]
     name: String,
     #[serde(flatten)]
-    process: super::ProcessInput,
+    process: super::GuestCommandInput,
     /// An id of your choice, which makes it safe to repeat the call; by default a random one.
     #[schemars(length(min = 1, max = 64))]
     id: Option<String>,

@@ -40,7 +40,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let data = crate::guest::decode("data", input.data, crate::kv::Encoding::Base64)?;
+    let data = crate::kv::Encoding::Base64.decode("data", input.data)?;
     if input.offset == 0 {
         super::progress::check_version(&call).await?;
     }

@@ -51,6 +51,18 @@ pub(crate) enum Encoding {
     Base64,
 }
 
+impl Encoding {
+    /// The bytes that `text` stands for. An error names `field`.
+    pub(crate) fn decode(self, field: &str, text: String) -> Result<Vec<u8>, OpError> {
+        match self {
+            Encoding::Text => Ok(text.into_bytes()),
+            Encoding::Base64 => BASE64
+                .decode(text.as_bytes())
+                .map_err(|error| OpError::field(field, format!("is not valid base64: {error}"))),
+        }
+    }
+}
+
 /// A key and what it holds.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct KeyView {
@@ -99,7 +111,7 @@ pub fn plain_text(value: &[u8]) -> Option<&str> {
 
 /// The bytes that a text stands for, if they are not too many for a value.
 pub(crate) fn bytes_of(field: &str, text: String, encoding: Encoding) -> Result<Bytes, OpError> {
-    let bytes = crate::topic::records::given(field, text, encoding)?;
+    let bytes = Bytes::from(encoding.decode(field, text)?);
     match bytes.len() {
         0..=KV_VALUE_BYTES_MAX => Ok(bytes),
         size => Err(value_too_large(field, &human::bytes(size))),

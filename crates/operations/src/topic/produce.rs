@@ -14,7 +14,7 @@ use stream::record::encode_batch_within;
 use stream::topic::{WriteRefused, WriteRules};
 use stream::{ProducerStamp, Record};
 
-use super::records::{given, partition_of};
+use super::records::partition_of;
 use crate::Ports;
 use crate::common::{count, failure, random, unexpected};
 use crate::kv::{Encoding, LIMITS};
@@ -93,7 +93,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         return Err(too_large);
     }
     let values = values(&input)?;
-    let key = input.key.map(|key| given("key", key, input.encoding)).transpose()?;
+    let key = input.key.map(|key| input.encoding.decode("key", key).map(Bytes::from)).transpose()?;
     let name = u128::from_be_bytes(match &call.once {
         Some(once) => once.next_command(),
         None => random(&call)?,
@@ -156,7 +156,7 @@ fn too_large(input: &Input, bytes_max: usize) -> OpError {
 
 /// The value of each record.
 fn values(input: &Input) -> Result<Vec<Option<Bytes>>, OpError> {
-    let decode = |text: &str| given("value", text.to_owned(), input.encoding).map(Some);
+    let decode = |text: &str| input.encoding.decode("value", text.to_owned()).map(Bytes::from).map(Some);
     match (input.value.as_deref(), input.tombstone) {
         (None, true) if input.key.is_some() => Ok(vec![None]),
         (_, true) => Err(OpError::field("tombstone", "needs a key and no value")),

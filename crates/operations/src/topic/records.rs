@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use data_encoding::BASE64;
 use engine::PartitionBatches;
-use rpc::OpError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::record::decode_batch;
@@ -79,17 +78,6 @@ pub(crate) fn visible_records(
 ) -> Result<Vec<(i64, Record)>, BatchError> {
     let hidden = header.is_control() || read.aborted.iter().flatten().any(|aborted| aborted.includes(header));
     if hidden { Ok(Vec::new()) } else { decode_batch(batch) }
-}
-
-/// The bytes that the caller gave in `field`.
-pub(crate) fn given(field: &str, text: String, encoding: Encoding) -> Result<Bytes, OpError> {
-    match encoding {
-        Encoding::Text => Ok(text.into_bytes().into()),
-        Encoding::Base64 => {
-            let decoded = BASE64.decode(text.as_bytes());
-            decoded.map(Bytes::from).map_err(|error| OpError::field(field, format!("is not valid base64: {error}")))
-        }
-    }
 }
 
 /// Which partition a record goes to: as Java's producer chooses it, so that records of a key stay together whoever writes them.

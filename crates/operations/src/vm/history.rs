@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::Ports;
 use crate::common::{latest, time_text};
 use crate::limits::{SEARCH_PREVIEW_BYTES_MAX, SEARCH_RECORDS_MAX, SEARCHES_MAX};
-use crate::topic::records::given;
 use crate::topic::scan::{Filter, Leaders, Match, Order, Query, scan};
 
 const SEARCH_TIME: Millis = Millis(5_000);
@@ -93,7 +92,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn decode(Match { record, .. }: Match) -> Option<Change> {
-    serde_json::from_slice(&given("value", record.value?, record.encoding).ok()?).ok()
+    serde_json::from_slice(&record.encoding.decode("value", record.value?).ok()?).ok()
 }
 
 fn text(output: Output) -> String {
