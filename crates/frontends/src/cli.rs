@@ -287,8 +287,9 @@ fn field(spec: &Spec, name: &str, schema: &Value, matches: &ArgMatches) -> Resul
     };
     let mut texts = [given(name), given(&alternative(name))].concat();
     if let Some(Local::Environment) = local::of(spec, name) {
-        let of_files = local::read_env_files(&given(local::ENV_FILE));
-        texts = [of_files.map_err(|problem| OpError::field(local::ENV_FILE, problem.to_string()))?, texts].concat();
+        let of_files = local::read_env_files(&given(local::ENV_FILE))
+            .map_err(|problem| OpError::field(local::ENV_FILE, problem.to_string()))?;
+        texts = [of_files, texts].concat();
     }
     Ok(match (local::of(spec, name), kind(schema)) {
         (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem.to_string()))?,

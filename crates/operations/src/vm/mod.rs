@@ -179,10 +179,15 @@ pub(crate) async fn change(
     name: &str,
     change: metadata::Command,
 ) -> Result<Option<VmView>, OpError> {
-    let (_, metadata) = crate::common::command(call, change).await.map_err(|error| match error.code {
-        ErrorCode::NotFound => find(&call.context.core.metadata(), name).err().unwrap_or(error),
-        _ => error,
-    })?;
+    let metadata = match crate::common::command(call, change).await {
+        Ok((_, metadata)) => metadata,
+        Err(error) if error.code == ErrorCode::NotFound => {
+            // If the VM exists, the error is about something that the VM refers to.
+            let metadata = call.context.core.metadata();
+            return Err(if metadata.vm(name).is_some() { error } else { missing(&metadata, name) });
+        }
+        Err(error) => return Err(error),
+    };
     let Some(vm) = metadata.vm(name) else { return Ok(None) };
     Ok(Some(current_view(call, &metadata, vm).await))
 }
