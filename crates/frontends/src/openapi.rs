@@ -6,9 +6,7 @@ use base::ErrorCode;
 use rpc::{Guard, Idempotency, Registry, Spec};
 use serde_json::{Map, Value, json};
 
-use crate::rest::{
-    DEADLINE_HEADER, HEAD_TOO_LARGE, IDEMPOTENCY_HEADER, NOT_JSON, OF_OPERATIONS, head_too_large, status_of,
-};
+use crate::rest::{DEADLINE_HEADER, HEAD_TOO_LARGE, IDEMPOTENCY_HEADER, OF_OPERATIONS, head_too_large, status_of};
 
 /// The document, pretty-printed, with a newline at its end.
 pub fn text<C: Send + Sync + 'static>(registry: &Registry<C>, version: &str) -> String {
@@ -167,9 +165,8 @@ fn responses(spec: &Spec) -> Value {
     for code in spec.all_errors() {
         by_status.entry(status_of(code)).or_default().push(format!("`{code}`"));
     }
-    // The content type matters only to operations whose input travels in a body.
     let has_body = spec.route.method.has_body();
-    for refusal in OF_OPERATIONS.iter().filter(|refusal| has_body || refusal.status != NOT_JSON.status) {
+    for refusal in OF_OPERATIONS.iter().filter(|refusal| has_body || !refusal.of_bodies) {
         let says = format!("`{}` ({})", refusal.code, refusal.when);
         by_status.entry(refusal.status.as_u16()).or_default().push(says);
     }

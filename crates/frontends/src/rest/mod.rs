@@ -28,7 +28,7 @@ mod websocket;
 pub use browser::console::ConsoleFiles;
 pub use handler::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
 pub use listener::Listener;
-pub(crate) use problem::{HEAD_TOO_LARGE, NOT_JSON, OF_OPERATIONS, head_too_large};
+pub(crate) use problem::{HEAD_TOO_LARGE, OF_OPERATIONS, head_too_large};
 pub use problem::{refusals, status_of};
 pub use server::{Served, ServerLimits, serve, serve_service};
 pub use service::{Service, ServiceRequest};

@@ -55,29 +55,47 @@ pub(crate) struct Refusal {
     pub code: ErrorCode,
     /// When, as a sentence for the OpenAPI document.
     pub when: &'static str,
+    /// Only operations whose input travels in a body can be refused so.
+    pub of_bodies: bool,
 }
 
 impl Refusal {
-    const fn new(status: StatusCode, code: ErrorCode, when: &'static str) -> Refusal {
-        Refusal { status, code, when }
-    }
-
     pub fn problem(&self, message: impl Into<String>, hint: &str) -> Problem {
         Problem { error: OpError::new(self.code, message).hint(hint), status: self.status }
     }
 }
 
-pub(crate) const BODY_TOO_SLOW: Refusal =
-    Refusal::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::DeadlineExceeded, "the body did not arrive in time");
-pub(crate) const BODY_TOO_LARGE: Refusal =
-    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, "the body is too large");
-pub(crate) const NOT_JSON: Refusal =
-    Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ErrorCode::InvalidArgument, "the body is not `application/json`");
-pub(crate) const NO_CONNECTION_LEFT: Refusal =
-    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Busy, "too many connections");
+pub(crate) const BODY_TOO_SLOW: Refusal = Refusal {
+    status: StatusCode::REQUEST_TIMEOUT,
+    code: ErrorCode::DeadlineExceeded,
+    when: "the body did not arrive in time",
+    of_bodies: false,
+};
+pub(crate) const BODY_TOO_LARGE: Refusal = Refusal {
+    status: StatusCode::PAYLOAD_TOO_LARGE,
+    code: ErrorCode::TooLarge,
+    when: "the body is too large",
+    of_bodies: false,
+};
+pub(crate) const NOT_JSON: Refusal = Refusal {
+    status: StatusCode::UNSUPPORTED_MEDIA_TYPE,
+    code: ErrorCode::InvalidArgument,
+    when: "the body is not `application/json`",
+    of_bodies: true,
+};
+pub(crate) const NO_CONNECTION_LEFT: Refusal = Refusal {
+    status: StatusCode::SERVICE_UNAVAILABLE,
+    code: ErrorCode::Busy,
+    when: "too many connections",
+    of_bodies: false,
+};
 /// Of a path, not of an operation.
-pub(crate) const NO_SUCH_METHOD: Refusal =
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::InvalidArgument, "the path does not take this method");
+pub(crate) const NO_SUCH_METHOD: Refusal = Refusal {
+    status: StatusCode::METHOD_NOT_ALLOWED,
+    code: ErrorCode::InvalidArgument,
+    when: "the path does not take this method",
+    of_bodies: false,
+};
 
 /// What HTTP itself refuses, without a body: a head that is too large.
 pub(crate) const HEAD_TOO_LARGE: [StatusCode; 2] =
