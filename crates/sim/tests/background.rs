@@ -32,10 +32,10 @@ fn assert_checkers_were_used(stats: &Stats) {
         "alerts awaited",
         "images imported and copied",
         "image files removed",
-        "audit trails compared",
+        "audit entries compared",
         "console lines awaited",
         "published offsets compared",
-        "keys awaited",
+        "runs with shared keys",
         "messages sent to Erlang nodes",
     ] {
         assert!(stats.background.contains_key(what), "no {what}:\n{stats}");

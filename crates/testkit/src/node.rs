@@ -210,10 +210,13 @@ impl Node {
     /// # Errors
     /// If it is not running, does not end in time, or ends with a failure.
     pub fn stop(&mut self) -> anyhow::Result<()> {
+        let failed_tasks = |node: &Node| node.log().matches("task given up").count();
+        let failed_before = failed_tasks(self);
         self.signal(Signal::Terminate)?;
         let finished = self.process()?.wait(STOP_LIMIT)?;
         self.process = None;
         ensure!(finished.status.success(), "{} ended with {}:\n{}", self.name, finished.status, finished.text());
+        ensure!(failed_tasks(self) == failed_before, "a task of {} failed during the stop:\n{}", self.name, self.log());
         Ok(())
     }
 

@@ -39,7 +39,6 @@ pub struct ConsoleLines {
     pub lines: Vec<String>,
 }
 
-/// Runs until the queue closes.
 pub(crate) async fn run(context: Context, queue: mpsc::Receiver<ConsoleLines>) {
     // Adopted guests deliver their output at once, before this node knows that they exist.
     until_ready(&*context.core, &*context.clock).await;
@@ -63,6 +62,8 @@ async fn distribute(context: &Context, mut queue: mpsc::Receiver<ConsoleLines>) 
             tracing::warn!(%vm, "console lines lost: their topic does not take them");
         }
     }
+    // The node is stopping, and would take a task that returns for a failed one.
+    keep_running(&mut writers).await
 }
 
 /// The queue of one VM's writer.
@@ -247,6 +248,7 @@ mod tests {
         for (incarnation, line) in [(1, "a"), (1, "b"), (1, "c"), (2, "d"), (2, "e")] {
             lines.try_send(ConsoleLines { incarnation: VmIncarnation(incarnation), ..say(1, line) }).unwrap();
         }
+        drop(lines);
         let mut worker = pin!(distribute(&context, queue));
         for expected in ["a", "bc", "de"] {
             assert_eq!(worker.as_mut().now_or_never(), None);

@@ -60,7 +60,7 @@ pub struct Workers {
     pub attachments: Arc<Attachments>,
     pub consoles: mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
-    /// By name. The node runs each of them until it stops; none returns while `consoles` is open.
+    /// By name. The node runs each of them until it stops; none returns.
     pub tasks: Vec<(&'static str, BoxFuture<'static, ()>)>,
 }
 

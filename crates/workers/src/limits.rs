@@ -8,7 +8,7 @@ pub const STATE_ANSWER_WITHIN: Millis = Millis(1_000);
 pub const OFFSETS_TOPIC_INTERVAL: Millis = Millis(1_000);
 /// Bytes of one value or batch in `__consumer_offsets`. The record of a larger group lists only the members that fit.
 pub const OFFSETS_TOPIC_RECORD_BYTES_MAX: usize = 1_000_000;
-/// Pieces of all consoles that wait to be passed to their VMs' queues. Above it, the sender waits.
+/// Pieces of all consoles that wait to be passed to their VMs' queues. Further ones are dropped.
 pub const CONSOLES_WAITING_MAX: usize = 4_096;
 /// Pieces of one VM's console that wait for its topic; further lines are dropped with a warning.
 pub const CONSOLE_WAITING_MAX: usize = 1_024;

@@ -197,6 +197,7 @@ impl Outside {
             for record in self.own_topics.new_records(group, update) {
                 let verdict = self.own_topics.audited(record);
                 self.check(own_topics::AUDITED, verdict);
+                self.counts.push("audit entries compared");
             }
         } else if topic == OFFSETS_TOPIC {
             for record in self.own_topics.new_records(group, update) {

@@ -70,8 +70,8 @@ impl WorkerProcess {
             ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, ..HealthReport::default() }))
         });
         let mut tasks = Tasks::default();
-        for (_, task) in workers.tasks {
-            tasks.spawn(task);
+        for (name, task) in workers.tasks {
+            tasks.spawn(task.map(move |()| panic!("the worker {name} has returned")).boxed());
         }
         WorkerProcess {
             boot: node.boot,

@@ -17,5 +17,7 @@ pub async fn run(client: Client) {
         client.pause(10, 1_500).await;
     }
     client.eventually(SHARED, |outside| unshared(&outside.state, &running_members(outside))).await;
-    client.count("keys awaited");
+    if client.state().cluster_keys.values().any(|key| key.copies.len() > 1) {
+        client.count("runs with shared keys");
+    }
 }

@@ -46,7 +46,6 @@ pub async fn audit(client: Client) {
             })
         })
         .await;
-    client.count("audit trails compared");
 }
 
 pub async fn print(client: Client) {
@@ -81,7 +80,8 @@ fn print_line(client: &Client, number: u64) -> bool {
     // The guest reboots after every hundredth line, and in each epoch.
     let incarnation = VmIncarnation(vm.epoch.0 + number / 100);
     let lines = ConsoleLines { vm: vm.id, epoch: vm.epoch, incarnation, lines: vec![number.to_string()] };
-    host.consoles.try_send(lines).is_ok() && outside.state.topics.contains_key(&console_topic(PRINTER))
+    assert!(host.consoles.try_send(lines).is_ok(), "the worker takes no console lines");
+    outside.state.topics.contains_key(&console_topic(PRINTER))
 }
 
 /// Other clients commit the offsets, and restore and delete topics with them.
@@ -97,7 +97,7 @@ pub async fn monitor_offsets(client: Client) {
         let published = outside.own_topics.offsets.get(writers::GROUP).cloned().unwrap_or_default();
         if published == committed {
             outside.awaited.remove(OFFSETS);
-            outside.counts.push("published offsets compared");
+            outside.counts.extend(committed.keys().map(|_| "published offsets compared"));
             return;
         }
         outside.awaited.insert(OFFSETS, format!("the topic has {published:?}, and the coordinator {committed:?}"));

@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use stream::{Record, Update};
 
 pub const AUDITED: &str = "each audit entry is written once, in order";
-pub const CONSOLE: &str = "a console repeats no line, and loses none without a fault";
+pub const CONSOLE: &str = "a console repeats no line, and recovers from faults";
 pub const OFFSETS: &str = "__consumer_offsets follows the coordinators";
 
 /// The version of Kafka's `OffsetCommitKey`.
