@@ -80,6 +80,13 @@ codes! {
 }
 
 impl ErrorCode {
+    /// Like [`ErrorCode::is_transient`], for a caller that also waits for a new leader or a restarting node.
+    #[must_use]
+    pub fn is_outage(self) -> bool {
+        use ErrorCode::{LeaderChanged, NoLeader, NotLeader, ShuttingDown};
+        self.is_transient() || matches!(self, LeaderChanged | NoLeader | NotLeader | ShuttingDown)
+    }
+
     /// Whether the same request can succeed after a pause, without anybody changing anything.
     ///
     /// The first attempt may have taken effect, so only a request that is harmless to repeat may be sent again.

@@ -33,8 +33,7 @@ impl Failure {
 
     /// Whether the same request may succeed later, or at another leader.
     pub(crate) fn is_transient(&self) -> bool {
-        use ErrorCode::{LeaderChanged, NoLeader, NotLeader, ShuttingDown};
-        self.code.is_transient() || matches!(self.code, LeaderChanged | NoLeader | NotLeader | ShuttingDown)
+        self.code.is_outage()
     }
 }
 

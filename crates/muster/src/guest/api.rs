@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use base::ErrorCode::{Busy, LeaderChanged, NoLeader, NotLeader, ShuttingDown};
+use base::ErrorCode::Busy;
 use clap::ArgMatches;
 use frontends::cli::as_typed;
 use rpc::OpError;
@@ -47,9 +47,7 @@ impl Api {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            let outage =
-                error.code.is_transient() || matches!(error.code, ShuttingDown | NoLeader | NotLeader | LeaderChanged);
-            let may_pass = error.code == Busy || (outage && self.reached.load(Ordering::SeqCst));
+            let may_pass = error.code == Busy || (error.code.is_outage() && self.reached.load(Ordering::SeqCst));
             let lasted = failing_since.get_or_insert_with(Instant::now).elapsed();
             if !may_pass || lasted > OUTAGE_MAX {
                 return Err(error);
