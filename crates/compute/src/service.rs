@@ -174,7 +174,8 @@ impl VmRecord {
 
 /// Completes any change of a VM that was at the start `before`, in a cluster of so many nodes.
 pub fn settle(vm: &mut VmRecord, before: StartId, nodes: usize) {
-    let (begins, fails_over) = (vm.start_id() != before, vm.spec.no_failover(nodes).is_none());
+    let begins = vm.start_id() != before;
+    let fails_over = vm.spec.no_failover(nodes).is_none();
     let Some(service) = &mut vm.service else { return };
     if matches!(vm.phase, VmPhase::Running | VmPhase::Stopped | VmPhase::Failed) {
         service.failed_starts = None;
@@ -306,7 +307,8 @@ pub(crate) fn ended(vm: &mut VmRecord, code: Option<i32>, reason: &str, now: Wal
     if let Some(service) = &mut vm.service {
         service.exit = Some(Exit { code, reason: reason.clone() });
     }
-    let (policy, success) = (vm.spec.restart(), code.map_or(reason == GUEST_SHUTDOWN, |code| code == 0));
+    let policy = vm.spec.restart();
+    let success = code.map_or(reason == GUEST_SHUTDOWN, |code| code == 0);
     if vm.desired != VmDesired::Running || vm.phase == VmPhase::Stopping || (success && policy != Restart::Always) {
         return stopped(vm, &reason, now);
     }

@@ -40,7 +40,8 @@ impl InSync {
 impl NodeCore {
     /// Notes a write that needs more than a majority, or refuses it if too few replicas are reachable.
     pub(super) fn expect_in_sync(&mut self, origin: Origin, produce: &Produce) -> Result<(), RequestError> {
-        let (metadata, group) = (&self.replicas.metadata, produce.group);
+        let metadata = &self.replicas.metadata;
+        let group = produce.group;
         let replicas_min = metadata.partition_config(group).map_or(1, |config| topic::replicas_min(&config));
         if produce.acks != Acks::All || replicas_min <= metadata.voters(group) / 2 + 1 {
             return Ok(());

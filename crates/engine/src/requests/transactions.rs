@@ -53,7 +53,8 @@ impl NodeCore {
         match self.try_produce(origin, &produce) {
             Ok(()) => {}
             Err(NotTaken::Unverified { producer_id, epoch }) => {
-                let (group, id) = (produce.group, transaction.clone());
+                let group = produce.group;
+                let id = transaction.clone();
                 // Before the question: a coordinator on this node answers at once.
                 let key = (group, producer_id);
                 self.requests.unverified.0.insert(key, vec![Waiting { origin, produce, transaction }]);
@@ -78,10 +79,8 @@ impl NodeCore {
             return Err(error(ErrorCode::FailedPrecondition, "the producer has not begun a transaction"));
         };
         let asked = InPartitions { id: transaction.id.clone(), producer, partitions: vec![partition] };
-        let request = match transaction.joins {
-            true => TransactionsRequest::Add(asked),
-            false => TransactionsRequest::Verify(asked),
-        };
+        let request =
+            if transaction.joins { TransactionsRequest::Add(asked) } else { TransactionsRequest::Verify(asked) };
         let deadline = self.now.mono.plus(TRANSACTION_VERIFY_WAIT);
         let request = Request::Transactions { group, request };
         self.submit(Client::Internal(name), deadline, Target::Leader(group), request);
@@ -119,12 +118,13 @@ impl NodeCore {
     pub(super) fn end_transaction(&mut self, origin: Origin, group: GroupId, marker: Marker) {
         let record = self.replicas.metadata.partitions.get(&group);
         let coordinates = record.is_some_and(|record| record.coordinates.is_some());
-        let taken = self.with_replicas(|replicas, now| match coordinates {
-            true => {
+        let taken = self.with_replicas(|replicas, now| {
+            if coordinates {
                 let asked = CoordinatorRequest::Groups(GroupsRequest::EndTransaction(marker));
                 replicas.ask_coordinator(origin, group, asked, now)
+            } else {
+                replicas.end_transaction(origin, group, &marker, now)
             }
-            false => replicas.end_transaction(origin, group, &marker, now),
         });
         self.answer_if_refused(origin, group, taken);
     }

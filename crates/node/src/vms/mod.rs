@@ -120,7 +120,9 @@ async fn run_in_order(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, repo
     while let Some(action) = actions.recv().await {
         let (report, error) = match action {
             VmAction::Start(start) => {
-                let (vm, epoch, incarnation) = (start.vm, start.epoch, start.incarnation);
+                let vm = start.vm;
+                let epoch = start.epoch;
+                let incarnation = start.incarnation;
                 let spec = StartVm {
                     id: vm,
                     name: start.name,
