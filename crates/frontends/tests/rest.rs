@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use base::{ErrorCode, Millis, Mono, Now, Wall};
-use frontends::rest::{Probes, RestFrontend, Served, ServerLimits, serve};
+use frontends::rest::{Probes, Readiness, RestFrontend, Served, ServerLimits, serve};
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::StreamExt;
 use proptest::prelude::*;
@@ -125,8 +125,8 @@ impl Observer for Nobody {
 struct NotReady;
 
 impl Probes for NotReady {
-    fn ready(&self) -> BoxFuture<'static, Result<(), String>> {
-        std::future::ready(Err("joining".into())).boxed()
+    fn ready(&self) -> BoxFuture<'static, Readiness> {
+        std::future::ready(Readiness::NotReady { reason: "joining".into() }).boxed()
     }
     fn metrics(&self) -> BoxFuture<'static, String> {
         std::future::ready("muster_up 1\n".into()).boxed()

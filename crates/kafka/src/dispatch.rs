@@ -92,7 +92,8 @@ pub(crate) struct Answer {
 impl Answer {
     /// Appends the frame; after an error `out` is as it was.
     pub(crate) fn encode(self, out: &mut Parts) -> Result<(), EncodeError> {
-        let (start, before) = (out.own.len(), out.len());
+        let start = out.own.len();
+        let before = out.len();
         out.own.put_i32(0);
         let header = ResponseHeader::default().with_correlation_id(self.correlation_id);
         let encoded = header
@@ -168,7 +169,8 @@ pub(crate) async fn start(
     let Some([a, b, c, d, id @ ..]) = frame.first_chunk::<8>() else {
         return Err(Refused::Short { bytes: frame.len() });
     };
-    let (api_key, version) = (i16::from_be_bytes([*a, *b]), i16::from_be_bytes([*c, *d]));
+    let api_key = i16::from_be_bytes([*a, *b]);
+    let version = i16::from_be_bytes([*c, *d]);
     let context = Context { version, correlation_id: i32::from_be_bytes(*id) };
     let supported = Supported::find(api_key).ok_or(Refused::Unknown { api_key, version })?;
     let api = supported.api;
@@ -305,7 +307,8 @@ async fn produce(request: Admitted<'_>, client: Client) -> Result<PendingOutcome
     let request = decode(body, context.version)?;
     let meter = call.meters.of(&call.broker.metadata(), call.caller.user(), &client.id, QuotaKind::ProducedBytes);
     let for_bytes = client.throttle(meter.map(|meter| meter.charge(bytes as u64)));
-    let (connection, time) = (client.connection.clone(), client.time.clone());
+    let connection = client.connection.clone();
+    let time = client.time.clone();
     let throttle_ms = move || client.throttle(None).max(for_bytes);
     let checks = api::produce::start(call.clone(), context, throttle_ms, request);
     let started = connection.slow_checks.run(&call.workers, time, checks).await;

@@ -6,10 +6,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use frontends::render::{self, Format};
+use operations::outputs::ClientConfig;
 use rpc::{OpError, Spec};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::client::Client;
+use crate::requests::decode;
 use crate::{remote, terminal};
 
 /// Saves the PEM files, and prints settings that refer to them.
@@ -21,17 +23,16 @@ pub(crate) fn run(client: &Client, spec: &Spec, input: &Value) -> Result<(), OpE
     // Before the call, which may replace a password.
     let directory = std::env::current_dir().map_err(cannot_save)?;
     rustix::fs::access(&directory, rustix::fs::Access::WRITE_OK).map_err(|error| cannot_save(error.into()))?;
-    let (mut output, user) = (client.value(spec, input)?, input["name"].as_str().unwrap_or_default());
+    let mut config: ClientConfig = decode(spec, &client.value(spec, input)?)?;
+    let user = config.name.as_str();
     for (part, owner, mode) in [("ca", "muster", 0o644), ("certificate", user, 0o644), ("key", user, 0o600)] {
-        if let Some(Value::Object(settings)) = output.get_mut("settings")
-            && let Some(Value::String(pem)) = settings.remove(&format!("ssl.{part}.pem"))
-        {
+        if let Some(pem) = config.settings.remove(&format!("ssl.{part}.pem")) {
             let path = save(&directory, &format!("{owner}-{part}"), &pem, mode).map_err(cannot_save)?;
             terminal::complain(&format!("saved {}", path.display()));
-            settings.insert(format!("ssl.{part}.location"), path.display().to_string().into());
+            config.settings.insert(format!("ssl.{part}.location"), path.display().to_string());
         }
     }
-    terminal::print(render::output(spec, &output, Format::Human)).map_err(remote::cannot_print)
+    terminal::print(render::output(spec, &json!(config), Format::Human)).map_err(remote::cannot_print)
 }
 
 /// Never overwrites a file: earlier settings may refer to it.

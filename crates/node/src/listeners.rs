@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base::Millis;
 use engine::{Reply, Request, Target};
-use frontends::rest::{self, Probes, RestFrontend, Served, ServerLimits, serve, serve_service};
+use frontends::rest::{self, Probes, Readiness, RestFrontend, Served, ServerLimits, serve, serve_service};
 use futures::future::{BoxFuture, join_all};
 use kafka::{Listener, ListenerConfig, check_overcommit};
 use operations::Ports;
@@ -230,15 +230,16 @@ async fn unless_stopped(stop: &CancellationToken) -> TaskResult {
 }
 
 impl Probes for Scraper {
-    fn ready(&self) -> BoxFuture<'static, Result<(), String>> {
+    fn ready(&self) -> BoxFuture<'static, Readiness> {
         let status = self.handle.request_within(PROBE_WITHIN, Target::Here, Request::Status);
         Box::pin(async move {
-            match status.await {
-                Ok(Reply::Status(status)) if status.ready => Ok(()),
-                Ok(Reply::Status(status)) => Err(status.reason),
-                Ok(other) => Err(format!("unexpected answer {other:?}")),
-                Err(error) => Err(error.message),
-            }
+            let reason = match status.await {
+                Ok(Reply::Status(status)) if status.ready => return Readiness::Ready,
+                Ok(Reply::Status(status)) => status.reason,
+                Ok(other) => format!("unexpected answer {other:?}"),
+                Err(error) => error.message,
+            };
+            Readiness::NotReady { reason }
         })
     }
 

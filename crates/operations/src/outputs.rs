@@ -15,6 +15,8 @@ pub use crate::manifest::plan::Output as Plan;
 pub use crate::node::list::NodeView;
 pub use crate::sso::start::Output as StartedLogin;
 pub use crate::token::create::Output as JoinToken;
+pub use crate::topic::records::RecordView;
+pub use crate::user::client_config::Output as ClientConfig;
 pub use crate::vm::VmView;
 pub use crate::vm::inspect::Output as VmDetails;
 pub use crate::vm::phase::{ReportedPhase, VmPhase};

@@ -14,7 +14,6 @@ use futures::{Stream, StreamExt};
 use rpc::{Invocation, Method, OpError, Output, Permission};
 use serde_json::{Value, json};
 
-use super::RestFrontend;
 use super::body::{self, Bodies};
 use super::caller::credentials;
 use super::fixed::Fixed;
@@ -24,6 +23,7 @@ use super::origin;
 use super::problem::{NO_CONNECTION_LEFT, NO_SUCH_METHOD, Problem};
 use super::service::Mounted;
 use super::waits::Waits;
+use super::{Readiness, RestFrontend};
 use crate::http::input_from;
 
 /// How long the caller will wait, in milliseconds.
@@ -175,10 +175,12 @@ fn ndjson(items: impl Stream<Item = Result<Value, OpError>> + Send + 'static, bu
     (StatusCode::OK, [(header::CONTENT_TYPE, kind)], Body::from_stream(lines)).into_response()
 }
 
-fn readiness(ready: Result<(), String>) -> Response {
+fn readiness(ready: Readiness) -> Response {
     match ready {
-        Ok(()) => json_response(StatusCode::OK, &json!({ "ready": true })),
-        Err(reason) => json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "ready": false, "reason": reason })),
+        Readiness::Ready => json_response(StatusCode::OK, &json!({ "ready": true })),
+        Readiness::NotReady { reason } => {
+            json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "ready": false, "reason": reason }))
+        }
     }
 }
 

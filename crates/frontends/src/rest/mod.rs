@@ -38,10 +38,16 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use rpc::Pipeline;
 
+/// Whether the node is a member that can do its work.
+pub enum Readiness {
+    Ready,
+    NotReady { reason: String },
+}
+
 /// What the frontend asks the node besides operations.
 pub trait Probes: Send + Sync {
-    /// Whether the node is a member that can do its work; otherwise why not.
-    fn ready(&self) -> BoxFuture<'static, Result<(), String>>;
+    /// The answer to `/readyz`.
+    fn ready(&self) -> BoxFuture<'static, Readiness>;
     /// All metrics, in Prometheus' text format 0.0.4.
     fn metrics(&self) -> BoxFuture<'static, String>;
     /// The same of all nodes.

@@ -11,8 +11,8 @@ use clap::ArgMatches;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use operations::limits::{BUNDLE_EVENTS_MAX, RECENT_LOG_BYTES_MAX};
-use operations::outputs::ClusterStatus;
-use operations::{Diagnosis, redact};
+use operations::outputs::{ClusterStatus, RecordView};
+use operations::{Diagnosis, NodeReport, redact};
 use rpc::{OpError, human};
 use serde_json::{Value, json};
 
@@ -132,11 +132,18 @@ impl Bundle {
 
     fn answer(&mut self, operation: &str, name: &str, answer: Value) -> anyhow::Result<()> {
         match operation {
-            "node.report" => answer["files"].as_object().into_iter().flatten().try_for_each(|(file, text)| {
-                self.text(&format!("nodes/{}/{}", file_name(name), file_name(file)), text.as_str().unwrap_or_default())
-            }),
+            "node.report" => {
+                let report: NodeReport = decode(spec(operation), &answer)?;
+                for (file, text) in &report.files {
+                    self.text(&format!("nodes/{}/{}", file_name(name), file_name(file)), text)?;
+                }
+                Ok(())
+            }
             "topic.consume" => {
-                let event = |record: &Value| serde_json::from_str::<Value>(record["value"].as_str()?).ok();
+                let event = |record: &Value| {
+                    let record: RecordView = decode(spec(operation), record).ok()?;
+                    serde_json::from_str::<Value>(&record.value?).ok()
+                };
                 self.json("cluster/events.json", answer.as_array().into_iter().flatten().filter_map(event).collect())
             }
             _ => self.json(&format!("cluster/{operation}.json"), answer),

@@ -176,11 +176,13 @@ fn announce(service: &Service, status: &ClusterStatus, config: &Config) -> anyho
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_lists_exist_and_need_no_input() {
+    fn the_lists_need_no_input_and_return_rows() {
         let registry = operations::registry().unwrap();
         for (operation, _) in super::CONTENTS {
             let spec = registry.get(operation).unwrap().spec();
             assert!(!spec.fields().any(|(field, _)| spec.requires(field)), "{operation}");
+            let fields = spec.output()["properties"].as_object().unwrap();
+            assert!(fields.values().any(|field| field["type"] == "array"), "{operation} would always look empty");
         }
     }
 }

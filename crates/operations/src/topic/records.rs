@@ -12,7 +12,7 @@ use crate::kv::{Encoding, plain_text};
 
 /// A record of a topic.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct RecordView {
+pub struct RecordView {
     pub partition: usize,
     pub offset: i64,
     /// Milliseconds since 1970.
@@ -20,12 +20,12 @@ pub(crate) struct RecordView {
     /// Null if the record has none.
     pub key: Option<String>,
     /// How `key` is encoded here.
-    pub key_encoding: Encoding,
+    pub(crate) key_encoding: Encoding,
     /// Null if the record has none: in compacted topics it deletes its key.
     pub value: Option<String>,
     /// How `value` is encoded here.
-    pub encoding: Encoding,
-    pub headers: Vec<HeaderView>,
+    pub(crate) encoding: Encoding,
+    pub(crate) headers: Vec<HeaderView>,
     /// The record in the `format` that was asked for, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub formatted: Option<String>,

@@ -45,11 +45,11 @@ struct Input {
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
-    name: String,
+pub struct Output {
+    pub name: String,
     library: Library,
     /// As the library takes them in a program. They contain a password or a private key.
-    settings: BTreeMap<String, String>,
+    pub settings: BTreeMap<String, String>,
     /// When the certificate expires, in milliseconds since 1970. Null with a password.
     expires_ms: Option<i64>,
 }

@@ -1,6 +1,6 @@
 //! Users, their roles and passwords.
 
-mod client_config;
+pub(crate) mod client_config;
 mod client_settings;
 mod create;
 pub(crate) mod declared;
