@@ -216,6 +216,8 @@ impl SimConfig {
             let faults = match plant {
                 // A node must take long to read its state after a start.
                 Plant::ImagesCollectedByOldState => vec![Fault::Kill, Fault::StuckDisk, Fault::SlowDisk],
+                // An answer must be later than a whole attempt, because the core repeats lost requests by itself.
+                Plant::AuditRetriesUnderNewId => vec![Fault::Pause, Fault::StuckDisk],
                 _ => vec![Fault::Kill, Fault::Partition, Fault::Transfer],
             };
             return SimConfig {

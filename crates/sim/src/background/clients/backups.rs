@@ -47,6 +47,10 @@ pub async fn run(client: Client) {
     operator.client.reach(|state| state.backups.schedule.is_some().then(|| unschedule.clone())).await;
     while let Err(error) = operator.last_round().await {
         operator.client.with(|outside| outside.awaited.insert(POSSIBLE, error.message));
+        // A node may have died with a lock.
+        if operator.client.state().backups.job.is_none() {
+            operator.client.lock().store.age_locks();
+        }
         operator.client.pause(500, 1_000).await;
     }
     operator.client.with(|outside| outside.awaited.remove(POSSIBLE));

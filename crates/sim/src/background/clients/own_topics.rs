@@ -18,6 +18,9 @@ use crate::check::background::own_topics::{AUDITED, CONSOLE, OFFSETS};
 
 /// The VM whose console is checked.
 pub const PRINTER: &str = "printer";
+/// So many audit entries, or console lines, make a batch that fits into the smallest simulated segment.
+const UNWRITTEN_MAX: usize = 25;
+const LINES_PER_BOOT: u64 = 100;
 
 fn name_of(process: &ProcessHandle) -> String {
     format!("process {} of node {}", process.port.incarnation().0, process.id())
@@ -30,9 +33,12 @@ pub async fn audit(client: Client) {
         if let Some(node) = client.some_member() {
             let mut outside = client.lock();
             let process = outside.processes[&node].clone();
-            let entry = AuditEntry::new("simulated", number.to_string(), Some(&name_of(&process)), None);
-            process.audit.push(process.port.now(), AuditPartition::Changes, entry);
-            outside.own_topics.unwritten.entry(name_of(&process)).or_default().push_back(number.to_string());
+            let unwritten = outside.own_topics.unwritten.entry(name_of(&process)).or_default();
+            if unwritten.len() < UNWRITTEN_MAX {
+                unwritten.push_back(number.to_string());
+                let entry = AuditEntry::new("simulated", number.to_string(), Some(&name_of(&process)), None);
+                process.audit.push(process.port.now(), AuditPartition::Changes, entry);
+            }
         }
         client.pause(5, 60).await;
     }
@@ -77,8 +83,7 @@ fn print_line(client: &Client, number: u64) -> bool {
     let outside = client.lock();
     let Some(vm) = outside.state.vm(PRINTER) else { return false };
     let Some(host) = vm.assignment.and_then(|assignment| outside.processes.get(&assignment.node)) else { return false };
-    // The guest reboots after every hundredth line, and in each epoch.
-    let incarnation = VmIncarnation(vm.epoch.0 + number / 100);
+    let incarnation = VmIncarnation(vm.epoch.0 + number / LINES_PER_BOOT);
     let lines = ConsoleLines { vm: vm.id, epoch: vm.epoch, incarnation, lines: vec![number.to_string()] };
     assert!(host.consoles.try_send(lines).is_ok(), "the worker takes no console lines");
     outside.state.topics.contains_key(&console_topic(PRINTER))

@@ -22,6 +22,15 @@ pub struct StoreFiles {
     pub has_rotted: bool,
 }
 
+impl StoreFiles {
+    /// Has the effect on locks of waiting for their lifetime, which is longer than a run.
+    pub fn age_locks(&mut self) {
+        for (_, lock) in self.files.iter_mut().filter(|(path, _)| path.starts_with("locks/")) {
+            lock.modified_ms -= backup::limits::STORE_LOCK_LIFETIME.as_millis() as i64;
+        }
+    }
+}
+
 struct StoredFile {
     data: Bytes,
     modified_ms: i64,
