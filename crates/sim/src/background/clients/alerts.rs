@@ -19,8 +19,9 @@ pub async fn run(client: Client) {
         client.pause(200, 2_000).await;
     }
     let Some(node) = client.some_member() else { return };
+    // A node takes over the alert of a removed one of the same name, if its own disk is full before that is cleared.
     let is_raised = move |outside: &Outside| {
-        outside.state.alerts.values().any(|it| it.alert.key.kind == DISK && it.alert.reported_by == Some(node))
+        outside.state.alerts.keys().any(|key| key.kind == DISK && key.subject == outside.state.member_name(node))
     };
     let uncleared =
         |outside: &mut Outside| is_raised(outside).then(|| format!("the alert of node {node} is not cleared"));
