@@ -1,6 +1,6 @@
 //! Who is calling, through the API or as a Kafka client.
 
-use base::Wall;
+use base::{StartId, Wall};
 use minicbor::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -48,6 +48,8 @@ pub enum Identity {
     Token(TokenHash),
     /// A token of the identity provider.
     External { issuer: String, name: String, groups: Vec<String>, expires: Wall },
+    /// A guest, for which the node of its VM vouches.
+    Guest(StartId),
 }
 
 impl Identity {
@@ -61,6 +63,16 @@ impl Identity {
             Identity::Certificate { .. } | Identity::ExternalCertificate { .. } => "certificate",
             Identity::Token(_) => "token",
             Identity::External { .. } => "sso",
+            Identity::Guest(_) => "vm",
+        }
+    }
+
+    /// The start of the VM, if the caller is a guest.
+    #[must_use]
+    pub fn guest(&self) -> Option<StartId> {
+        match self {
+            Identity::Guest(start) => Some(*start),
+            _ => None,
         }
     }
 }
@@ -68,7 +80,7 @@ impl Identity {
 /// A caller with their rights at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Principal {
-    /// In the audit trail, limits and ACLs: a user's name, `token:NAME`, `sso:NAME`, `local` or `anonymous`.
+    /// In the audit trail, limits and ACLs: a user's name, `token:NAME`, `sso:NAME`, `vm:NAME`, `local` or `anonymous`.
     pub name: String,
     pub identity: Identity,
     pub grants: Vec<Grant>,

@@ -54,6 +54,14 @@ impl Grant {
     pub fn allows(&self, role: Role, name: &str) -> bool {
         self.role >= role && name.starts_with(&self.prefix)
     }
+
+    /// The rights that both grants give, if there are any.
+    #[must_use]
+    pub fn intersection(&self, other: &Grant) -> Option<Grant> {
+        let (shorter, longer) = if self.prefix.len() <= other.prefix.len() { (self, other) } else { (other, self) };
+        let overlap = longer.prefix.starts_with(&shorter.prefix);
+        overlap.then(|| Grant { role: self.role.min(other.role), prefix: longer.prefix.clone() })
+    }
 }
 
 impl fmt::Display for Grant {

@@ -162,6 +162,17 @@ fn parse_hex<const N: usize>(text: &str) -> Result<[u8; N], ParseHexError> {
     Ok(out)
 }
 
+/// One start of a VM. Leases and identities belong to a start, so that nothing granted to one affects the next.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+pub struct StartId {
+    #[n(0)]
+    pub vm: VmId,
+    #[n(1)]
+    pub epoch: VmEpoch,
+    #[n(2)]
+    pub incarnation: VmIncarnation,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

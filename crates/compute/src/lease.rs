@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::simulation::{Plant, planted};
-use base::{Millis, Mono, NodeId, VmEpoch, VmId, VmIncarnation};
+use base::{Millis, Mono, NodeId, StartId};
 use minicbor::{Decode, Encode};
 
 use crate::{VmLease, VmRecord};
@@ -27,17 +27,6 @@ pub const LEASE_EXPIRY: Millis = Millis(LEASE_TTL.0 + LEASE_TTL.0 / 100 + 1_000)
 pub const LEASE_NODES_MIN: usize = 3;
 /// An expiry that was proposed and does not show is proposed again after this long.
 const EXPIRY_RETRY: Millis = Millis(1_000);
-
-/// One start of a VM. Leases are about starts, so that nothing granted or proposed for one affects the next.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
-pub struct StartId {
-    #[n(0)]
-    pub vm: VmId,
-    #[n(1)]
-    pub epoch: VmEpoch,
-    #[n(2)]
-    pub incarnation: VmIncarnation,
-}
 
 /// Whether a start depends on a lease. While its guest lives, this only moves forward, unless the cluster shrinks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]

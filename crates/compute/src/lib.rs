@@ -4,7 +4,9 @@
 //! This crate knows no hypervisors, files or clocks. A node only does what the reconciler asks for, and the cluster only
 //! believes reports under the current epoch and incarnation.
 
+pub mod addresses;
 mod console;
+mod identity;
 mod lease;
 pub mod lifecycle;
 pub mod limits;
@@ -16,6 +18,7 @@ pub mod service;
 mod vm;
 mod volume;
 
+pub use base::StartId;
 pub use console::*;
 pub use lease::*;
 pub use options::*;

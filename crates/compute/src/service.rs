@@ -48,6 +48,9 @@ pub struct Service {
     /// Since cluster version 4.
     #[n(9)]
     pub written_volumes: Option<Vec<u64>>,
+    /// The roles with which its last guest was started. Since cluster version 4.
+    #[n(10)]
+    pub roles_at_start: Option<Vec<auth::Grant>>,
 }
 
 /// The end of a start.
@@ -177,6 +180,9 @@ pub fn settle(vm: &mut VmRecord, before: StartId, nodes: usize) {
     let begins = vm.start_id() != before;
     let fails_over = vm.spec.no_failover(nodes).is_none();
     let Some(service) = &mut vm.service else { return };
+    if begins {
+        service.roles_at_start = vm.spec.roles().map(<[_]>::to_vec);
+    }
     if matches!(vm.phase, VmPhase::Running | VmPhase::Stopped | VmPhase::Failed) {
         service.failed_starts = None;
     }

@@ -268,6 +268,14 @@ pub enum Request {
     /// Renews the leases of this node's VMs, like [`Request::KeepLease`]. From cluster version 3 on.
     #[n(22)]
     RenewVms(#[n(0)] Vec<StartId>),
+    /// The request of a guest: see [`Request::sent_by`]. From cluster version 4 on.
+    #[n(23)]
+    Fenced {
+        #[n(0)]
+        guest: StartId,
+        #[n(1)]
+        request: Box<Request>,
+    },
     /// The producers that this node's replica of a partition remembers; target `Here`.
     #[n(17)]
     Producers {

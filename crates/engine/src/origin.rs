@@ -32,6 +32,7 @@ pub(crate) enum Internal {
     VmReport,
     VmBarrier,
     VmLeases,
+    GuestBarrier,
     Publish {
         sequence: u64,
     },

@@ -52,6 +52,7 @@ fn requests() {
         Request::ReplicaSizes,
         Request::Quorum,
         Request::RenewVms(starts()),
+        Request::DeleteRecords { group, offset: 5 }.sent_by(starts().pop()),
         Request::Groups { group, request: GroupsRequest::List },
         Request::Transactions { group, request: TransactionsRequest::List },
         Request::ProduceInTransaction {
@@ -68,6 +69,7 @@ fn requests() {
         Request::ProduceInTransaction { .. } | Request::EndTransaction { .. } | Request::Producers { .. } => V3,
         Request::ReplicaSizes | Request::Quorum | Request::RenewVms(_) => V3,
         Request::KeepLease { .. } | Request::ConsensusStats { .. } => V2,
+        Request::Fenced { .. } => base::ClusterVersion::V4,
         _ => V1,
     };
     fixtures.each(since, &requests);

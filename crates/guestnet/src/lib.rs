@@ -3,13 +3,13 @@
 //! ```text
 //!                                      ┌─ tcp, udp ── sockets of the host
 //!   QEMU ── ethernet ── router, policy ┼─ resolver ── the host's name servers
-//!                                      └─ uplink ──── the daemon, and through it other VMs
+//!                                      └─ uplink ──── the daemon, and through it other VMs and the cluster
 //! ```
 //!
 //! Invariants:
 //! - No packet of a guest reaches the host's network. Only its payload does, through a socket that the policy allowed.
 //! - Whatever a guest sends, memory and sockets stay within [`limits`].
-//! - Everything but traffic between VMs works without the daemon.
+//! - Everything but traffic to other VMs and the cluster works without the daemon.
 //! - No timer runs while nothing is in progress.
 
 mod dhcp;
@@ -31,6 +31,7 @@ mod shared;
 mod tcp;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 mod udp;
 mod udp_port;
 mod uplink;

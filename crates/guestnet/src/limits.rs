@@ -43,3 +43,6 @@ pub const BATCH_BYTES: usize = 72 << 10;
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// A panic ends only its connection, but is logged. So many end the network, lest a guest fill the disk.
 pub const PANICS_MAX: usize = 100;
+
+/// Connections of the guest to Kafka and the API of its cluster. More are refused.
+pub const CLUSTER_CONNECTIONS_MAX: usize = 256;

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base::VmEpoch;
+use base::{VmEpoch, VmIncarnation};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
@@ -22,6 +22,7 @@ use crate::policy::Policy;
 use crate::publish::{self, Listener, Ports};
 use crate::router::Router;
 use crate::shared::Shared;
+use crate::tunnels::{self, Tunnels};
 use crate::uplink::{self, Uplink};
 use crate::{protocol, queue};
 
@@ -31,6 +32,9 @@ pub struct Config {
     /// The VM's directory, where the daemon looks for the network's socket.
     pub directory: PathBuf,
     pub epoch: u64,
+    pub incarnation: u64,
+    /// Whether the VM has a role.
+    pub uses_cluster: bool,
     /// Each the text of a [`compute::PublishedPort`].
     pub publish: Vec<String>,
     /// As in [`compute::Network`].
@@ -45,6 +49,7 @@ pub struct Network {
     policy: Policy,
     pub(crate) published: Vec<Listener>,
     daemon: UnixListener,
+    tunnels: UnixListener,
 }
 
 impl Network {
@@ -54,16 +59,19 @@ impl Network {
     /// A port that cannot be bound, with what to do about it.
     pub fn bind(config: Config) -> io::Result<Network> {
         let rules = config.egress.as_ref().map(|rules| rules.iter().map(|rule| rule.parse()).collect());
-        let policy = Policy::new(rules.transpose().map_err(io::Error::other::<compute::NetworkError>)?);
+        let mut policy = Policy::new(rules.transpose().map_err(io::Error::other::<compute::NetworkError>)?);
+        policy.uses_cluster = config.uses_cluster;
         let ports = compute::Network::parse_publish(&config.publish).map_err(io::Error::other)?;
         let published = ports.iter().map(Listener::bind).collect::<io::Result<_>>()?;
-        let daemon = listen(&config.directory).map_err(|error| {
+        let failed = |error| {
             io::Error::other(format!("cannot create the network's socket in {}: {error}", config.directory.display()))
-        })?;
+        };
+        let daemon = listen(&config.directory, protocol::UPLINK_SOCKET).map_err(failed)?;
+        let tunnels = listen(&config.directory, protocol::TUNNEL_SOCKET).map_err(failed)?;
         // If this fails, connections are refused earlier than the limits say.
         let maximum = getrlimit(Resource::Nofile).maximum;
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-        Ok(Network { config, policy, published, daemon })
+        Ok(Network { config, policy, published, daemon, tunnels })
     }
 
     /// # Errors
@@ -81,11 +89,14 @@ impl Network {
         let (to_guest, for_guest) = mpsc::channel(GUEST_QUEUE);
         let (arrivals, arrived) = mpsc::channel(GUEST_QUEUE);
         let (to_daemon, for_daemon) = queue::channel();
-        let shared = Arc::new(Shared::new(to_guest, Uplink::new(to_daemon), self.policy, self.config.name_servers));
+        let tunnels = Tunnels::new(VmIncarnation(self.config.incarnation));
+        let shared =
+            Arc::new(Shared::new(to_guest, Uplink::new(to_daemon), self.policy, tunnels, self.config.name_servers));
         let mut tasks = JoinSet::new();
         publish::serve(self.published, &arrivals, &mut tasks)?;
         let daemon = tokio::net::UnixListener::from_std(self.daemon)?;
         tasks.spawn(uplink::serve(shared.clone(), daemon, VmEpoch(self.config.epoch), for_daemon));
+        tasks.spawn(tunnels::serve(shared.clone(), tokio::net::UnixListener::from_std(self.tunnels)?));
         tasks.spawn(write_frames(for_guest, writer));
         match Router::new(shared).run(reader, arrived).await {
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => Ok(()),
@@ -94,9 +105,9 @@ impl Network {
     }
 }
 
-fn listen(directory: &Path) -> io::Result<UnixListener> {
+fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
     let directory = File::open(directory)?;
-    let path = protocol::socket_in(&directory);
+    let path = protocol::socket_in(&directory, name);
     // That of an earlier start. If it stays, binding says so.
     let _ = std::fs::remove_file(&path);
     let listener = UnixListener::bind(&path)?;

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use base::VmId;
+pub(crate) use compute::addresses::{address_of, vm_at};
 use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::wire::{
     IPV4_HEADER_LEN, Icmpv4DstUnreachable, Icmpv4Packet, IpProtocol, Ipv4Packet, Ipv4Repr, TCP_HEADER_LEN, TcpPacket,
@@ -15,8 +15,6 @@ pub(crate) const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 pub(crate) const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(GATEWAY, 53);
 pub(crate) const MTU: usize = 1_500;
 pub(crate) const PAYLOAD_BYTES_MAX: usize = u16::MAX as usize - IPV4_HEADER_LEN;
-/// A VM's address is this plus its id. The block is reserved, so it hides no real network.
-const VM_ADDRESSES: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 
 const ECHO_REPLY: u8 = 0;
 const UNREACHABLE: u8 = 3;
@@ -24,14 +22,6 @@ const ECHO_REQUEST: u8 = 8;
 const ICMP_HEADER_LEN: usize = 8;
 /// How much of a datagram's payload an ICMP error quotes (RFC 792).
 const QUOTED_BYTES: usize = 8;
-
-pub(crate) fn address_of(vm: VmId) -> Option<Ipv4Addr> {
-    VM_ADDRESSES.to_bits().checked_add(vm.0.try_into().ok()?).map(Ipv4Addr::from).filter(|ip| !ip.is_broadcast())
-}
-
-pub(crate) fn vm_at(address: Ipv4Addr) -> Option<VmId> {
-    address.to_bits().checked_sub(VM_ADDRESSES.to_bits()).filter(|_| !address.is_broadcast()).map(|id| VmId(id.into()))
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Transport {

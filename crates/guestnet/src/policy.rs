@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use compute::addresses::{is_internal, node_at, resolve_cluster_host};
 pub(crate) use compute::is_closed_to_guests as is_forbidden;
 use compute::{EgressHosts, EgressRule, Protocol};
 
@@ -25,6 +26,8 @@ pub(crate) enum Verdict {
 
 pub(crate) struct Policy {
     egress: Option<Vec<EgressRule>>,
+    /// Whether the VM has a role, and so may connect to the nodes whatever its egress rules say.
+    pub uses_cluster: bool,
     guard: Option<Guard>,
     /// Whether a daemon keeps `guard` up to date.
     guard_is_current: bool,
@@ -37,18 +40,21 @@ pub(crate) struct Policy {
 impl Policy {
     pub fn new(egress: Option<Vec<EgressRule>>) -> Policy {
         let (learned, answerable) = (Expiring::new(LEARNED_ADDRESSES_MAX), Expiring::new(ANSWERED_FLOWS_MAX));
-        Policy { egress, guard: None, guard_is_current: false, learned, answerable }
+        Policy { egress, uses_cluster: false, guard: None, guard_is_current: false, learned, answerable }
     }
 
     /// Whether the guest may begin `flow`. `is_local` says whether this host has an address.
     pub fn decide(&self, now: Duration, flow: Flow, is_local: impl Fn(Ipv4Addr) -> bool) -> Verdict {
         let address = *flow.remote.ip();
+        if self.uses_cluster && flow.transport == Transport::Tcp && node_at(address).is_some() {
+            return Verdict::Allow;
+        }
         if is_forbidden(address) || !self.is_listed(now, flow) {
             return Verdict::Refuse;
         }
         match &self.guard {
             _ if vm_at(address).is_some() => Verdict::Allow,
-            _ if self.is_guarded(flow, is_local) => Verdict::Refuse,
+            _ if is_internal(address) || self.is_guarded(flow, is_local) => Verdict::Refuse,
             None => Verdict::Defer,
             // It may be a node that has joined since.
             Some(guard) if !self.guard_is_current && guard.ports.contains(&flow.remote.port()) => Verdict::Defer,
@@ -61,7 +67,7 @@ impl Policy {
         let (address, port) = (*flow.remote.ip(), flow.remote.port());
         let guards =
             |guard: &Guard| guard.ports.contains(&port) && (guard.addresses.contains(&address) || is_local(address));
-        self.guard.as_ref().is_some_and(guards)
+        !is_internal(address) && self.guard.as_ref().is_some_and(guards)
     }
 
     fn is_listed(&self, now: Duration, flow: Flow) -> bool {
@@ -74,11 +80,16 @@ impl Policy {
                 None => true,
             };
             let host = match &rule.hosts {
-                EgressHosts::Addresses(addresses) => addresses.contains(&address) && vm_at(address).is_none(),
+                EgressHosts::Addresses(addresses) => addresses.contains(&address) && !is_internal(address),
                 _ => self.learned.get(&(index, address), now).is_some(),
             };
             protocol && host && rule.ports.as_ref().is_none_or(|ports| ports.contains(&flow.remote.port()))
         })
+    }
+
+    /// The address of one of the cluster's own names. Without a role, these are the names of VMs like any other.
+    pub fn resolve_cluster_host(&self, name: &str) -> Option<Ipv4Addr> {
+        resolve_cluster_host(name).filter(|_| self.uses_cluster)
     }
 
     /// A query carries data to whoever serves its name, so only names that may be reached are looked up.
@@ -94,12 +105,12 @@ impl Policy {
     }
 
     pub fn on_resolved(&mut self, now: Duration, name: &str, address: Ipv4Addr, ttl: Duration) {
-        let lifetime = match (name.ends_with(VM_DOMAIN), vm_at(address)) {
+        let lifetime = match (name.ends_with(VM_DOMAIN), is_internal(address)) {
             // No other VM ever gets this address.
             (true, _) => FOR_EVER,
             // An outside name server cannot open the way to a VM.
-            (false, Some(_)) => return,
-            (false, None) => ttl.max(LEARNED_FOR),
+            (false, true) => return,
+            (false, false) => ttl.max(LEARNED_FOR),
         };
         for (index, _) in self.egress.iter().flatten().enumerate().filter(|(_, rule)| names(rule, name)) {
             self.learned.insert((index, address), (), now + lifetime);

@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use base::{VmEpoch, VmId};
+use base::{VmEpoch, VmId, VmIncarnation};
 use minicbor::{Decode, Encode};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use crate::limits::{BATCH_BYTES, MESSAGE_BYTES_MAX};
@@ -26,9 +26,34 @@ pub enum ToDaemon {
     /// Which VM has this name?
     #[n(1)]
     Lookup(#[n(0)] String),
+    /// The guest opens a TCP connection that the daemon has to carry.
+    #[n(3)]
+    Connect(#[n(0)] Connect),
     /// For that VM.
     #[n(2)]
     Packet(#[n(0)] VmId, #[n(1)] Payload),
+}
+
+/// A request for a tunnel. The daemon answers with [`Tunnel::Accept`] or [`ToShim::Refused`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Connect {
+    /// Random, so that the answer cannot be meant for an earlier shim of the VM.
+    #[n(0)]
+    pub id: u64,
+    #[n(1)]
+    pub incarnation: VmIncarnation,
+    #[n(2)]
+    pub to: SocketAddrV4,
+    #[n(3)]
+    pub guest_port: u16,
+}
+
+/// The daemon's first message in a tunnel. The bytes of one TCP connection follow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum Tunnel {
+    /// The answer to the [`Connect`] with this id.
+    #[n(0)]
+    Accept(#[n(0)] u64),
 }
 
 /// From the daemon.
@@ -38,6 +63,9 @@ pub enum ToShim {
     Guard(#[n(0)] Guard),
     #[n(1)]
     Found(#[n(0)] String, #[n(1)] Option<VmId>),
+    /// The [`Connect`] with this id leads nowhere.
+    #[n(3)]
+    Refused(#[n(0)] u64),
     /// From that VM.
     #[n(2)]
     Packet(#[n(0)] VmId, #[n(1)] Payload),
@@ -70,9 +98,12 @@ impl Guard {
     }
 }
 
-/// The socket in a VM's directory, whose own path may be too long for a socket address.
-pub(crate) fn socket_in(directory: &File) -> PathBuf {
-    format!("/proc/self/fd/{}/network.sock", directory.as_raw_fd()).into()
+pub(crate) const UPLINK_SOCKET: &str = "network.sock";
+pub(crate) const TUNNEL_SOCKET: &str = "tunnels.sock";
+
+/// A socket in a VM's directory, whose own path may be too long for a socket address.
+pub(crate) fn socket_in(directory: &File, name: &str) -> PathBuf {
+    format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()).into()
 }
 
 /// Connects to the network of the VM in `directory`.
@@ -81,7 +112,18 @@ pub(crate) fn socket_in(directory: &File) -> PathBuf {
 /// If it does not run.
 pub async fn connect(directory: &Path) -> io::Result<UnixStream> {
     let directory = File::open(directory)?;
-    UnixStream::connect(socket_in(&directory)).await
+    UnixStream::connect(socket_in(&directory, UPLINK_SOCKET)).await
+}
+
+/// Opens a tunnel to the network of the VM in `directory`.
+///
+/// # Errors
+/// If it does not run.
+pub async fn open_tunnel(directory: &Path, tunnel: Tunnel) -> io::Result<UnixStream> {
+    let directory = File::open(directory)?;
+    let mut stream = UnixStream::connect(socket_in(&directory, TUNNEL_SOCKET)).await?;
+    stream.write_all(&encode(&tunnel)).await?;
+    Ok(stream)
 }
 
 /// A message with its length.

@@ -21,6 +21,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// None if `message` is no query.
 pub(crate) async fn answer(shared: &Shared, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
     let query = Query::parse(message)?;
+    if let Some(address) = shared.policy.lock().resolve_cluster_host(&query.name) {
+        return query.answer(RCODE::NoError, Some(address));
+    }
     if !query.is_ordinary() || !shared.policy.lock().may_resolve(&query.name) {
         return query.answer(RCODE::Refused, None);
     }

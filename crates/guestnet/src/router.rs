@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
+use compute::addresses::is_internal;
 use smoltcp::wire::UDP_HEADER_LEN;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::OwnedReadHalf;
@@ -232,7 +233,7 @@ impl Router {
     /// turn, because the guest may still hold a recent one in TIME-WAIT. There are more of them than flows.
     fn unused_flow(&mut self, transport: Transport, client: Client) -> Flow {
         let address = match client.address.ip().to_canonical() {
-            IpAddr::V4(address) if !is_forbidden(address) && vm_at(address).is_none() => address,
+            IpAddr::V4(address) if !is_forbidden(address) && !is_internal(address) => address,
             _ => GATEWAY,
         };
         loop {

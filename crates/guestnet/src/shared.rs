@@ -14,12 +14,14 @@ use crate::ethernet;
 use crate::limits::LARGE_CONNECTIONS_MAX;
 use crate::packet::{GUEST, Packet};
 use crate::policy::Policy;
+use crate::tunnels::Tunnels;
 use crate::uplink::Uplink;
 
 pub(crate) struct Shared {
     /// Frames with their lengths. Senders wait while the guest does not read.
     pub to_guest: mpsc::Sender<Vec<u8>>,
     pub uplink: Uplink,
+    pub tunnels: Tunnels,
     pub name_servers: Option<Vec<SocketAddr>>,
     pub large_buffers: Semaphore,
     pub guard_changed: Notify,
@@ -33,12 +35,14 @@ impl Shared {
         to_guest: mpsc::Sender<Vec<u8>>,
         uplink: Uplink,
         policy: Policy,
+        tunnels: Tunnels,
         name_servers: Option<Vec<SocketAddr>>,
     ) -> Shared {
         Shared {
             to_guest,
             uplink,
             name_servers,
+            tunnels,
             large_buffers: Semaphore::new(LARGE_CONNECTIONS_MAX),
             guard_changed: Notify::new(),
             policy: Mutex::new(policy),

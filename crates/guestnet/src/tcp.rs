@@ -14,24 +14,38 @@ use rustix::net::sockopt;
 use smoltcp::socket::tcp::{RecvError, Socket, State};
 use smoltcp::wire::Icmpv4DstUnreachable;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
 use crate::endpoint::Endpoint;
 use crate::limits::{CONNECT_WITHIN, KEEPALIVE_AFTER, LARGE_BUFFER_BYTES, SMALL_BUFFER_BYTES};
 use crate::packet::{Flow, GUEST, NAME_SERVER, Packet};
 use crate::queue::Receiver;
-use crate::resolver;
 use crate::shared::{Shared, check_source, random};
+use crate::{resolver, tunnels};
 
 pub(crate) trait HostStream: AsyncRead + AsyncWrite + Unpin {
+    /// Sets the options of a socket.
+    fn prepare(&self) {}
+
     /// Whether the other end gets a reset when the stream is dropped, or the process ends.
     fn reset_on_close(&self, _reset: bool) {}
 }
 
 impl HostStream for DuplexStream {}
 
+impl HostStream for UnixStream {}
+
 impl HostStream for TcpStream {
+    fn prepare(&self) {
+        // These fail only on a broken socket, which the first read reports.
+        let _ = self.set_nodelay(true);
+        let _ = sockopt::set_socket_keepalive(self, true);
+        let _ = sockopt::set_tcp_keepidle(self, KEEPALIVE_AFTER);
+        // Until the guest has said that it is done.
+        self.reset_on_close(true);
+    }
+
     fn reset_on_close(&self, reset: bool) {
         // It fails only on a socket that is broken already.
         let _ = sockopt::set_socket_linger(self, reset.then_some(Duration::ZERO));
@@ -39,14 +53,26 @@ impl HostStream for TcpStream {
 }
 
 /// A connection that the guest opens. Its SYN is answered only once the destination has answered ours.
-pub(crate) async fn outbound(shared: &Shared, flow: Flow, syn: Packet, mut segments: Receiver) {
+pub(crate) async fn outbound(shared: &Shared, flow: Flow, syn: Packet, segments: Receiver) {
     if flow.remote == NAME_SERVER {
         let (near, far) = tokio::io::duplex(SMALL_BUFFER_BYTES);
         tokio::join!(join(shared, flow, Some(&syn.bytes), segments, near), resolver::serve(shared, far));
-        return;
+    } else if compute::addresses::is_internal(*flow.remote.ip()) {
+        join_once_connected(shared, flow, syn, segments, tunnels::connect(shared, flow)).await;
+    } else {
+        join_once_connected(shared, flow, syn, segments, connect(flow.remote)).await;
     }
+}
+
+async fn join_once_connected<S: HostStream>(
+    shared: &Shared,
+    flow: Flow,
+    syn: Packet,
+    mut segments: Receiver,
+    connecting: impl Future<Output = io::Result<S>>,
+) {
     let connected = tokio::select! {
-        connected = connect(flow.remote) => connected,
+        connected = connecting => connected,
         // Repeated SYNs.
         () = async { while segments.recv().await.is_some() {} } => return,
     };
@@ -69,14 +95,9 @@ pub(crate) async fn join_socket(
     flow: Flow,
     syn: Option<&[u8]>,
     segments: Receiver,
-    stream: TcpStream,
+    stream: impl HostStream,
 ) {
-    // These fail only on a broken socket, which the first read reports.
-    let _ = stream.set_nodelay(true);
-    let _ = sockopt::set_socket_keepalive(&stream, true);
-    let _ = sockopt::set_tcp_keepidle(&stream, KEEPALIVE_AFTER);
-    // Until the guest has said that it is done.
-    stream.reset_on_close(true);
+    stream.prepare();
     join(shared, flow, syn, segments, stream).await;
 }
 

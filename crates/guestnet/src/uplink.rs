@@ -8,7 +8,7 @@ use base::{VmEpoch, VmId};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::unix::ReadHalf;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
 
 use crate::limits::{BATCH_BYTES, QUERIES_MAX};
 use crate::packet::{Packet, address_of};
@@ -21,17 +21,28 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 pub(crate) struct Uplink {
     queue: queue::Sender,
     budget: Budget,
+    attached: watch::Sender<bool>,
     found: broadcast::Sender<(String, Option<VmId>)>,
 }
 
 impl Uplink {
     pub fn new(queue: queue::Sender) -> Uplink {
-        Uplink { queue, budget: Budget::default(), found: broadcast::Sender::new(QUERIES_MAX) }
+        Uplink {
+            queue,
+            budget: Budget::default(),
+            attached: watch::Sender::new(false),
+            found: broadcast::Sender::new(QUERIES_MAX),
+        }
     }
 
     /// The message is lost if the daemon is down or does not keep up.
     pub fn send(&self, message: &ToDaemon) {
         self.budget.send_or_drop(&self.queue, protocol::encode(message));
+    }
+
+    pub async fn until_attached(&self) {
+        // The sender is alive, so this cannot fail.
+        let _ = self.attached.subscribe().wait_for(|attached| *attached).await;
     }
 
     /// Asks until a daemon answers.
@@ -54,9 +65,12 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener, epoch: Vm
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
+                    shared.uplink.attached.send_replace(true);
                     let ended = converse(&shared, stream, epoch, &mut queue).await;
                     tracing::debug!(?ended, "the daemon has left the guest's network");
                     shared.policy.lock().on_daemon_lost();
+                    shared.uplink.attached.send_replace(false);
+                    shared.tunnels.on_daemon_lost();
                 }
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             },
@@ -93,6 +107,7 @@ async fn read(shared: &Shared, reader: ReadHalf<'_>) -> io::Result<()> {
                 shared.policy.lock().on_guard(guard);
                 shared.guard_changed.notify_one();
             }
+            ToShim::Refused(id) => shared.tunnels.on_refused(id),
             ToShim::Found(name, vm) => drop(shared.uplink.found.send((name, vm))),
             ToShim::Packet(from, payload) => {
                 let Some(remote) = address_of(from) else { continue };

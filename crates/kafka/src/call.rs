@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use base::Millis;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use engine::{Request, Target};
 use kafka_protocol::messages::ApiKey;
 
+use crate::PendingReply;
 use crate::access::{Caller, NotAdmitted};
 use crate::client::ConnectionState;
 use crate::listener::Shared;
@@ -42,8 +44,13 @@ impl Call {
     /// Looks up the rights that the connection has now.
     fn new(shared: &Arc<Shared>, connection: &ConnectionState, api: ApiKey, version: i16) -> Result<Self, NotAdmitted> {
         let rights = connection.login.admit(&shared.broker.metadata(), api, &shared.reporter)?;
-        let caller = Caller::new(api, rights, connection.host, shared.reporter.clone());
+        let caller = Caller::new(api, rights, &connection.login, shared.reporter.clone());
         Ok(Call { shared: shared.clone(), version, caller: Arc::new(caller) })
+    }
+
+    /// Like [`crate::Broker::request`], with the epoch of the caller's VM if it has one.
+    pub(crate) fn request(&self, target: Target, deadline: Millis, request: Request) -> PendingReply {
+        self.shared.broker.request(target, deadline, request.sent_by(self.caller.guest))
     }
 
     /// The same request with current rights, after it has waited.

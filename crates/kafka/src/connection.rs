@@ -27,6 +27,12 @@ use crate::parts::Parts;
 /// Small responses that are ready are written together, up to this many bytes.
 const WRITE_BYTES: usize = 256 << 10;
 
+/// A connection from which nothing has been read.
+pub(crate) enum Accepted {
+    Tcp(TcpStream),
+    Guest(base::StartId, Box<dyn tls::Duplex>),
+}
+
 /// Why the listener closed a connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Closed {
@@ -61,10 +67,18 @@ struct Account {
 /// Waits for the client's first byte, and for its TLS handshake if it begins one.
 async fn accept(
     shared: &Shared,
-    stream: TcpStream,
+    stream: Accepted,
     host: IpAddr,
     pending: PendingLogin,
 ) -> Result<(tls::Stream, Arc<ConnectionState>), Closed> {
+    let state = |login| Arc::new(ConnectionState::new(host, login, shared.metrics.throttled.clone()));
+    let stream = match stream {
+        Accepted::Tcp(stream) => stream,
+        Accepted::Guest(start, stream) => {
+            let login = Login::of_guest(&shared.broker.metadata(), host, start);
+            return Ok((tls::Stream::Guest(stream), state(login)));
+        }
+    };
     let idle = shared.config.idle_timeout;
     let accepted = timeout(Duration::from_millis(idle.0), shared.security.acceptor().accept(stream));
     let stream = accepted.await.map_err(|_| Closed::Idle(idle))??;
@@ -72,13 +86,13 @@ async fn accept(
         shared.catch_up.wait(&*shared.broker).await;
     }
     let login = Login::new(&shared.broker.metadata(), host, &stream, pending);
-    Ok((stream, Arc::new(ConnectionState::new(host, login, shared.metrics.throttled.clone()))))
+    Ok((stream, state(login)))
 }
 
 /// Serves one client until it disconnects or has to be disconnected. Reads no more than it may buffer.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
-    stream: TcpStream,
+    stream: Accepted,
     peer: SocketAddr,
     pending: PendingLogin,
 ) -> Result<(), Closed> {

@@ -13,14 +13,15 @@ use base::limits::{
     KAFKA_REQUESTS_BYTES_MAX, KAFKA_RESPONSES_BYTES_MAX, KAFKA_SPARED_FILES,
 };
 use runtime::{CancellationToken, Clock, Gauge, IoThreads, Registry};
+use tls::GuestConnection;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{Id, JoinSet};
 use tracing::{debug, error, info, warn};
 
 use crate::access::{CatchUp, PendingLogin, PendingLogins, Reporter, Security, is_enforced};
-use crate::connection::Closed;
+use crate::connection::{Accepted, Closed};
 use crate::connection_table::ConnectionTable;
 use crate::dispatch::Refused;
 use crate::frame::FrameError;
@@ -115,6 +116,7 @@ pub(crate) struct Shared {
 /// A bound Kafka listener.
 pub struct Listener {
     socket: TcpListener,
+    guests: Option<mpsc::Receiver<GuestConnection>>,
     shared: Arc<Shared>,
 }
 
@@ -146,7 +148,13 @@ impl Listener {
             connections: ConnectionTable::default(),
             workers: Handle::current(),
         };
-        Ok(Listener { socket, shared: Arc::new(shared) })
+        Ok(Listener { socket, guests: None, shared: Arc::new(shared) })
+    }
+
+    /// Also serves the connections of VMs.
+    #[must_use]
+    pub fn with_guests(self, guests: mpsc::Receiver<GuestConnection>) -> Listener {
+        Listener { guests: Some(guests), ..self }
     }
 
     /// The address it listens on, with the actual port if the configuration has port 0.
@@ -164,7 +172,7 @@ impl Listener {
     }
 
     /// Serves connections on `threads` until `shutdown`; then all are closed.
-    pub async fn run(self, threads: IoThreads, shutdown: CancellationToken) {
+    pub async fn run(mut self, threads: IoThreads, shutdown: CancellationToken) {
         let (mut open, max) = (OpenConnections::default(), self.shared.config.connections_max);
         let mut connections = JoinSet::new();
         let mut full = false;
@@ -186,7 +194,7 @@ impl Listener {
                         logins.close_older_than(self.shared.config.login_timeout, Clock.now().mono);
                     }
                 }
-                accepted = self.socket.accept() => {
+                accepted = next_client(&self.socket, self.guests.as_mut()) => {
                     let (stream, peer) = match accepted {
                         Ok(accepted) => accepted,
                         Err(error) => {
@@ -220,6 +228,28 @@ impl Listener {
     }
 }
 
+/// Cancel safe.
+async fn next_client(
+    socket: &TcpListener,
+    guests: Option<&mut mpsc::Receiver<GuestConnection>>,
+) -> io::Result<(Accepted, SocketAddr)> {
+    tokio::select! {
+        accepted = socket.accept() => accepted.map(|(stream, peer)| (Accepted::Tcp(stream), peer)),
+        Some(connection) = async { guests?.recv().await } => {
+            Ok((Accepted::Guest(connection.guest, connection.stream), connection.peer))
+        }
+    }
+}
+
+/// Moves the socket to the thread of its task.
+fn adopt(stream: TcpStream, peer: SocketAddr) -> io::Result<TcpStream> {
+    let stream = runtime::adopt_socket(stream)?;
+    if let Err(error) = stream.set_nodelay(true) {
+        debug!(%peer, %error, "cannot set TCP_NODELAY");
+    }
+    Ok(stream)
+}
+
 /// The host of each connection's task, and how many each host has.
 #[derive(Default)]
 struct OpenConnections {
@@ -248,18 +278,18 @@ impl OpenConnections {
 
 async fn serve(
     shared: Arc<Shared>,
-    stream: TcpStream,
+    stream: Accepted,
     peer: SocketAddr,
     pending: PendingLogin,
     shutdown: CancellationToken,
 ) {
-    let stream = match runtime::adopt_socket(stream) {
-        Ok(stream) => stream,
-        Err(error) => return warn!(%peer, %error, "cannot serve a Kafka connection"),
+    let stream = match stream {
+        Accepted::Tcp(stream) => match adopt(stream, peer) {
+            Ok(stream) => Accepted::Tcp(stream),
+            Err(error) => return warn!(%peer, %error, "cannot serve a Kafka connection"),
+        },
+        guest @ Accepted::Guest(..) => guest,
     };
-    if let Err(error) = stream.set_nodelay(true) {
-        debug!(%peer, %error, "cannot set TCP_NODELAY");
-    }
     let _counted = Counted::new(&shared.metrics.connections);
     let (overdue, host) = (pending.close.clone(), peer.ip().to_canonical());
     let ended = tokio::select! {

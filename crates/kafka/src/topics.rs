@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use auth::acl::ResourceType;
 use base::{GroupId, Millis, NodeId, TopicId};
+use compute::addresses::{KAFKA_PORT, broker_host};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
@@ -99,12 +100,16 @@ impl View {
 
     /// A broker that clients can connect to.
     pub(crate) fn broker(&self, node: NodeId) -> Option<BrokerAddress> {
-        self.metadata.nodes.get(&node).and_then(BrokerAddress::of)
+        self.metadata.nodes.get(&node).and_then(|node| BrokerAddress::of(node, &self.caller))
     }
 
     /// Those of the nodes that `is_up`: clients would wait for the others.
     pub(crate) fn brokers(&self, is_up: impl Fn(NodeId) -> bool) -> impl Iterator<Item = BrokerAddress> {
-        self.metadata.nodes.values().filter(move |node| is_up(node.member.node)).filter_map(BrokerAddress::of)
+        self.metadata
+            .nodes
+            .values()
+            .filter(move |node| is_up(node.member.node))
+            .filter_map(|node| BrokerAddress::of(node, &self.caller))
     }
 }
 
@@ -123,15 +128,20 @@ pub(crate) struct BrokerAddress {
 }
 
 impl BrokerAddress {
-    fn of(record: &NodeRecord) -> Option<BrokerAddress> {
+    fn of(record: &NodeRecord, caller: &Caller) -> Option<BrokerAddress> {
         let member = &record.member;
-        let (host, port) = member.address.kafka.rsplit_once(':')?;
-        let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
+        let (host, port) = if caller.guest.is_some() {
+            (broker_host(member.node), KAFKA_PORT)
+        } else {
+            let (host, port) = member.address.kafka.rsplit_once(':')?;
+            let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
+            (host.to_owned(), port.parse().ok()?)
+        };
         let rack = member.labels.get("rack").or_else(|| member.labels.get("zone"));
         Some(BrokerAddress {
             id: broker_id(member.node)?,
-            host: StrBytes::from_string(host.to_owned()),
-            port: i32::from(port.parse::<u16>().ok()?),
+            host: StrBytes::from_string(host),
+            port: i32::from(port),
             rack: rack.map(|rack| StrBytes::from_string(rack.clone())),
         })
     }

@@ -172,6 +172,7 @@ impl Metadata {
             Command::ChangeWebhook { name, change } => self.change_webhook(context, name, change),
             Command::ChangeBackups { change } => self.change_backups(context, change),
             Command::ChangeBeam { name, change } => self.change_beam(context, name, change),
+            Command::Fenced { guest, command } => self.apply_fenced(context, *guest, command),
             Command::Once { key, command } => self.apply_once(context, *key, command),
             Command::GrantLease { ttl_ms } => self.grant_lease(context, *ttl_ms, None),
             Command::GrantOwnedLease { ttl_ms, owner } => self.grant_lease(context, *ttl_ms, Some(owner.clone())),

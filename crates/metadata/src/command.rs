@@ -362,6 +362,14 @@ pub enum Command {
         #[n(1)]
         command: Box<Command>,
     },
+    /// The command of a guest. It is refused if the guest has been replaced.
+    #[n(151)]
+    Fenced {
+        #[n(0)]
+        guest: StartId,
+        #[n(1)]
+        command: Box<Command>,
+    },
     /// The history loses the values of the keys that were deleted up to this revision.
     #[n(145)]
     EraseDeletedValues {
@@ -587,12 +595,30 @@ pub enum Command {
 }
 
 impl Command {
-    /// The command itself, without the [`Command::Once`] around it.
+    /// The command itself, without the [`Command::Fenced`] and [`Command::Once`] around it.
     #[must_use]
     pub fn body(&self) -> &Command {
-        match self {
+        match self.unfenced() {
             Command::Once { command, .. } => command,
             body => body,
+        }
+    }
+
+    /// The command without the [`Command::Fenced`] around it.
+    #[must_use]
+    pub fn unfenced(&self) -> &Command {
+        match self {
+            Command::Fenced { command, .. } => command,
+            command => command,
+        }
+    }
+
+    /// Fences the command if its sender is a guest.
+    #[must_use]
+    pub fn sent_by(self, guest: Option<StartId>) -> Command {
+        match guest {
+            Some(guest) => Command::Fenced { guest, command: Box::new(self) },
+            None => self,
         }
     }
 }

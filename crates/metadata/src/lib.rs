@@ -24,6 +24,7 @@ mod coordinators;
 mod departures;
 mod domains;
 mod events;
+mod guests;
 mod images;
 mod kafka_access;
 mod kv;

@@ -211,11 +211,8 @@ impl Command {
             Command::ReplaceReplica { .. } | Command::Reassign { .. } => row(V3, BOUNDED, Accept, &[]),
 
             // VMs and volumes.
-            Command::CreateVm { spec, .. } => {
-                let since = if spec.options.is_some() { V3 } else { V1 };
-                row(since, UNBOUNDED, Refuse, &[CreatesPartitions])
-            }
-            Command::UpdateVm { .. } => row(V3, UNBOUNDED, Refuse, &[]),
+            Command::CreateVm { spec, .. } => row(spec.since(), UNBOUNDED, Refuse, &[CreatesPartitions]),
+            Command::UpdateVm { spec, .. } => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
             Command::StartVm { .. } | Command::AssignVm { .. } | Command::ExplainVm { .. } => {
                 row(V1, BOUNDED, Refuse, &[])
             }
@@ -333,10 +330,10 @@ impl Command {
                         let cost = UNBOUNDED.plus(partitions_bytes(name, *partitions, *replication_factor));
                         row(V3, cost, Refuse, &[CreatesPartitions])
                     }
-                    RestorePart::Volume { .. }
-                    | RestorePart::Image(_)
-                    | RestorePart::ImageName(..)
-                    | RestorePart::Vm(..) => row(V3, UNBOUNDED, Refuse, &[]),
+                    RestorePart::Volume { .. } | RestorePart::Image(_) | RestorePart::ImageName(..) => {
+                        row(V3, UNBOUNDED, Refuse, &[])
+                    }
+                    RestorePart::Vm(_, spec, ..) => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
                     RestorePart::State(_) => row(V3, UNBOUNDED.with_copies(1), Refuse, &[]),
                 },
                 BackupChange::Publish { objects, .. } => {
@@ -354,6 +351,7 @@ impl Command {
                 }
             },
 
+            Command::Fenced { command, .. } => Properties { since: V4, ..command.properties() },
             Command::Once { command, .. } => {
                 let inner = command.properties();
                 let since = inner.since.max(V2);

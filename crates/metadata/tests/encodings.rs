@@ -105,6 +105,7 @@ fn services() {
 
     let mut fixtures = Fixtures::of(CRATE, "services");
     let service = Service {
+        roles_at_start: None,
         revision: 2,
         fencing: compute::Fencing::On,
         exit: Some(Exit { code: Some(3), reason: "why".into() }),
@@ -135,6 +136,11 @@ fn service_commands() -> Vec<Command> {
         Command::ExpireVm { start: compute::StartId { vm, epoch: VmEpoch(6), incarnation: VmIncarnation(7) } },
         Command::DeleteOrphanVm { vm },
         Command::ForgetPreviousVmSpec { vm },
+        Command::DeleteOrphanVm { vm }.sent_by(Some(compute::StartId {
+            vm,
+            epoch: VmEpoch(6),
+            incarnation: VmIncarnation(7),
+        })),
     ]
 }
 

@@ -11,6 +11,7 @@ mod encodings;
 #[path = "../../wire/tests/fixtures/mod.rs"]
 mod fixtures;
 mod growth;
+mod guests;
 mod images;
 mod kv;
 mod once;

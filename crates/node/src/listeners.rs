@@ -117,6 +117,7 @@ impl Listeners {
         let operations = operations::registry().map_err(NodeError::start("the API"))?;
         tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
         tasks::start(tree, "listeners/removal", stop_once_removed(handle.clone(), stop.clone()))?;
+        let guests = crate::access::guests::serve(&handle, &services);
         let shared = Arc::new(handle.clone());
         let io_threads = scraper.transport.io_threads();
         let ports = Ports {
@@ -147,7 +148,7 @@ impl Listeners {
             services: vec![(schema_registry::PREFIX, schemas.clone())],
         };
         // All are asked to end by `stop`, before the tree, which waits for nobody: clients go first.
-        let (kafka, stopped) = (self.kafka.run(io_threads, stop.child_token()), stop.clone());
+        let (kafka, stopped) = (self.kafka.with_guests(guests.kafka).run(io_threads, stop.child_token()), stop.clone());
         let node = handle.clone();
         tasks::start(tree, "listeners/kafka", async move {
             node.knows_access_mode().await;
@@ -162,7 +163,12 @@ impl Listeners {
                 unless_stopped(&stopped).await
             })?;
         }
-        let api = self.sockets.into_iter().map(rest::Listener::Unix).chain([with_tls(self.api)]).collect();
+        let api = self
+            .sockets
+            .into_iter()
+            .map(rest::Listener::Unix)
+            .chain([with_tls(self.api), rest::Listener::Guests(guests.api)])
+            .collect();
         let gone = CancellationToken::new();
         let (last, stopped) = (gone.clone().drop_guard(), stop.clone());
         tasks::start(tree, "listeners/api", async move {

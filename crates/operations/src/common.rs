@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{ErrorCode, GroupId, Millis, Mono, NodeId, Wall};
 use engine::{NodeStatus, Reply, Request, RequestError, Target};
 use futures::FutureExt;
-use futures::future::{Either, join_all, select};
+use futures::future::{BoxFuture, Either, join_all, select};
 use metadata::{Command, CommandResult, Metadata, NodeRecord, OnceKey};
 use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
@@ -76,6 +76,16 @@ pub(crate) fn failure(error: RequestError) -> OpError {
     if general { failed.hint(rpc::remedy(error.code)) } else { failed }
 }
 
+/// Like [`crate::Core::request`], with the epoch of the caller's VM if it has one. Every change goes through here.
+pub(crate) fn ask_core(
+    call: &Call<Ports>,
+    target: Target,
+    deadline: Mono,
+    request: Request,
+) -> BoxFuture<'static, Result<Reply, RequestError>> {
+    call.context.core.request(target, deadline, request.sent_by(call.principal.identity.guest()))
+}
+
 /// Has a command applied, and returns its result with the cluster's state of then or later. Durable on return: a
 /// majority of the voters has it on disk.
 pub(crate) async fn command(call: &Call<Ports>, command: Command) -> Result<(CommandResult, Arc<Metadata>), OpError> {
@@ -111,7 +121,7 @@ async fn proposed(call: &Call<Ports>, deadline: Mono, command: Command) -> Resul
         latest(call).await?;
     }
     let target = Target::Leader(GroupId::META);
-    let asked = call.context.core.request(target, deadline, Request::Command(command));
+    let asked = ask_core(call, target, deadline, Request::Command(command));
     match asked.await.map_err(failure)? {
         Reply::Command { result: CommandResult::Refused { code, message }, .. } => Err(OpError::new(code, message)),
         Reply::Command { index, result } => Ok((index, result)),

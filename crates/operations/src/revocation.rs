@@ -14,7 +14,8 @@ fn is_revocable(caller: &Principal) -> bool {
 /// Whether the caller's login and roles still hold in `metadata`.
 pub(crate) fn check(call: &Call<Ports>, metadata: &Metadata) -> Result<(), OpError> {
     let caller = &call.principal;
-    if metadata.access.mode == AccessMode::Off || !is_revocable(caller) {
+    let has_all_rights = metadata.access.mode == AccessMode::Off && caller.identity.guest().is_none();
+    if has_all_rights || !is_revocable(caller) {
         return Ok(());
     }
     rpc::require_still(caller, metadata.principal(&caller.identity, call.clock.now().wall).as_ref())

@@ -232,3 +232,17 @@ fn alerts_name_only_what_a_role_sees() {
     assert!(alerts("viewer").contains("volume bank-a is lost") && alerts("viewer").contains("topic bank-a"));
     assert!(alerts("viewer:shop-").contains("volume shop-a is lost") && !alerts("viewer:shop-").contains("bank-a"));
 }
+
+#[test]
+fn nobody_gives_a_vm_more_than_they_have() {
+    let world = shared_cluster();
+    let team = |operation, input| ask(&world, "operator:shop-", operation, input);
+    for role in ["admin:shop-", "viewer", "operator:sho", "viewer:bank-"] {
+        assert!(is_denied(&team("vm.create", json!({ "name": "shop-b", "role": [role] }))), "{role}");
+        assert!(is_denied(&team("vm.update", json!({ "name": "shop-a", "role": [role] }))), "{role}");
+    }
+    team("vm.create", json!({ "name": "shop-b", "role": ["operator:shop-b", "viewer:shop-"] })).unwrap();
+    ask(&world, "admin", "vm.update", json!({ "name": "shop-b", "role": ["admin"] })).unwrap();
+    assert!(is_denied(&team("vm.update", json!({ "name": "shop-b", "command": ["sh"] }))));
+    team("vm.update", json!({ "name": "shop-b", "unset": ["role"] })).unwrap();
+}

@@ -11,6 +11,7 @@ use crate::{Credentials, LoopbackOnly, OpError};
 pub enum Proof<'a> {
     Local,
     Anonymous,
+    Guest(base::StartId),
     Password { user: String, password: String },
     Token(&'a str),
     Certificate(&'a auth::CertificateProof),
@@ -23,6 +24,16 @@ impl Credentials {
     /// `unauthenticated` if there is none and one is needed, or if the connection cannot carry one.
     pub fn proof(&self, mode: AccessMode) -> Result<Proof<'_>, OpError> {
         let relayed = self.forwarded || self.foreign_origin;
+        match self.guest {
+            // A proxy or a browser in the guest must not lend the VM's roles to strangers.
+            Some(_) if relayed => {
+                let message = "the roles of a VM do not apply to proxied requests or to web pages";
+                return Err(refused(message, "call the API from the VM's program, without forwarding headers"));
+            }
+            // Other credentials do not count, because they would outlast the VM's epoch.
+            Some(start) => return Ok(Proof::Guest(start)),
+            None => {}
+        }
         let local = !relayed && self.socket.map_or(self.peer.is_none(), |socket| socket.trusted);
         if mode == AccessMode::Off {
             if !self.open_port {

@@ -16,6 +16,8 @@ pub struct Credentials {
     pub peer: Option<IpAddr>,
     /// The other end of the Unix socket.
     pub socket: Option<SocketPeer>,
+    /// The VM from which the connection comes. `peer` is its address among VMs.
+    pub guest: Option<base::StartId>,
     pub tls: bool,
     /// The listener admits other hosts without a login until logins are enforced, as the schema registry's does.
     pub open_port: bool,

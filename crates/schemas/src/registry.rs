@@ -61,7 +61,8 @@ impl Registry {
             self.cluster.barrier(REQUEST_DEADLINE_DEFAULT).await?;
             let (seen, mut plan) = self.plan(request).await?;
             let Some(change) = plan.change.take() else { return Ok(plan.body(&CommandResult::Done)) };
-            match self.cluster.propose(REQUEST_DEADLINE_DEFAULT, Command::ChangeSchemas { seen, change }).await? {
+            let command = Command::ChangeSchemas { seen, change }.sent_by(request.caller.identity.guest());
+            match self.cluster.propose(REQUEST_DEADLINE_DEFAULT, command).await? {
                 CommandResult::Refused { code: ErrorCode::StaleEpoch, .. } => {}
                 CommandResult::Refused { code, message } => return Err(Error::of_cluster(code, &message)),
                 result => return Ok(plan.body(&result)),

@@ -19,7 +19,7 @@ commands! {
     ChangeSchemas ChangeSecrets ChangeSso ChangeVolume ChangeWebhook ConfigureBroker ConfigureCluster ConfigureTopic
     CreateAcls CreateAssignedTopic CreateCoordinators CreateOffsetsTopic CreateToken CreateTopic CreateVm DeleteAcls
     DeleteKeys DeleteOrphanVm DeleteTopic DeleteVm DrainNode EndLease EraseDeletedValues EvictVm ExpireVm ExplainVm
-    FinishVolumeTask ForgetNode ForgetPreviousVmSpec GrantLease GrantOwnedLease GrowAssignedTopic GrowTopic
+    Fenced FinishVolumeTask ForgetNode ForgetPreviousVmSpec GrantLease GrantOwnedLease GrowAssignedTopic GrowTopic
     HoldVersion NodeLost Once OpenSession PutKey Reassign RemoveNode RemoveReplica ReplaceReplica ReplicaVoter
     ReportVm RetireReplica RevokeToken SetClusterVersion SetQuotas SetScramCredentials StartAudit StartVm StopVm
     TrimOutbox UpdateNode UpdateVm

@@ -139,7 +139,7 @@ const OF_COMPACTION: [Plant; 9] = [
 ];
 
 /// Mistakes that only runs with VMs that fail over can show.
-const OF_FAILOVER: [Plant; 9] = [
+const OF_FAILOVER: &[Plant] = &[
     Plant::VmLeaseFromArrival,
     Plant::VmLeaseNotAwaited,
     Plant::VmLeaseOfOldEpoch,
@@ -149,10 +149,13 @@ const OF_FAILOVER: [Plant; 9] = [
     Plant::UnfencedVmExpires,
     Plant::RemovalSkipsVmLease,
     Plant::StaleConsoleAccepted,
+    Plant::StaleGuestCommandApplied,
+    Plant::StaleGuestWriteAccepted,
+    Plant::GuestsJudgedByOldTables,
 ];
 
 /// Mistakes that only runs with background work can show.
-const OF_BACKGROUND: [Plant; 18] = [
+const OF_BACKGROUND: &[Plant] = &[
     Plant::BackupTakesOffsetsLast,
     Plant::RestoreForgetsKeys,
     Plant::BackupSkipsBatchAtEnd,

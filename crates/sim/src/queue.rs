@@ -84,6 +84,8 @@ pub enum Ev {
     Reassign,
     /// The next step of the VMs that fail over.
     Failover,
+    /// A write of a guest that has just been replaced arrives.
+    LateGuest(base::StartId),
     /// The workers of all nodes and their clients go on.
     Background,
     /// Something of the clients with transactions and groups.

@@ -250,6 +250,7 @@ impl World {
             Ev::Keyed(client) => self.keyed_step(client),
             Ev::Consumer { consumer } => self.consumer_step(consumer),
             Ev::Locks => self.locks_step(),
+            Ev::LateGuest(start) => self.write_late(start),
             Ev::Failover => self.failover_step(),
             Ev::Reassign => self.reassign_step(),
             Ev::Applications(step) => self.applications_step(step),

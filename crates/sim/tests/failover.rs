@@ -26,6 +26,18 @@ fn each_outage_alone_is_survived_in_time() {
 
 #[test]
 fn no_vm_runs_twice_with_every_fault() {
-    check(&config(61_000), 30, &[("VM leases expired", 5), ("VMs updated", 10), ("console lines", 200)]);
+    check(
+        &config(61_000),
+        30,
+        &[
+            ("VM leases expired", 5),
+            ("VMs updated", 10),
+            ("console lines", 200),
+            ("records of guests", 100),
+            ("offsets of guests", 100),
+            ("keys of guests", 100),
+            ("writes of replaced guests", 100),
+        ],
+    );
     check(&SimConfig { nodes: 5, ..config(62_000) }, 10, &[("VM leases expired", 2)]);
 }

@@ -26,7 +26,7 @@ pub use certificate::{Description, Identity, certificate_pem};
 pub use client_authorities::ClientAuthorities;
 pub use error::Error;
 pub use fingerprint::Fingerprint;
-pub use stream::{ClientCertificate, Issuer, ReadHalf, Stream, WriteHalf};
+pub use stream::{ClientCertificate, Duplex, GuestConnection, Issuer, ReadHalf, Stream, WriteHalf};
 pub use trust::{ClientStream, ConnectError, Trust, offered_authorities};
 
 /// Offered through ALPN by clients that pin the cluster's authority. They get its certificate even from a node that has

@@ -11,10 +11,24 @@ use tokio_rustls::server::TlsStream;
 
 use crate::{Description, Fingerprint};
 
+/// Bytes in both directions.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+/// A connection from a VM, for which the VM's node vouches. It needs no TLS, because it never crosses a network in the clear.
+pub struct GuestConnection {
+    pub guest: base::StartId,
+    /// The VM's address among VMs, and the guest's port.
+    pub peer: std::net::SocketAddr,
+    pub stream: Box<dyn Duplex>,
+}
+
 /// An accepted connection. TLS buffers what is written, so writers must flush.
 pub enum Stream {
     Plain(TcpStream),
     Encrypted(Box<TlsStream<TcpStream>>, Issuer),
+    Guest(Box<dyn Duplex>),
 }
 
 /// Who issued the client's certificate, if it has one.
@@ -29,12 +43,14 @@ pub enum Issuer {
 pub enum ReadHalf<'a> {
     Plain(tcp::ReadHalf<'a>),
     Encrypted(tokio::io::ReadHalf<&'a mut TlsStream<TcpStream>>),
+    Guest(tokio::io::ReadHalf<&'a mut Box<dyn Duplex>>),
 }
 
 /// See [`Stream::split`].
 pub enum WriteHalf<'a> {
     Plain(tcp::WriteHalf<'a>),
     Encrypted(tokio::io::WriteHalf<&'a mut TlsStream<TcpStream>>),
+    Guest(tokio::io::WriteHalf<&'a mut Box<dyn Duplex>>),
 }
 
 /// A certificate of a trusted authority, valid at the handshake, whose key the client has. It may have been revoked.
@@ -75,6 +91,10 @@ impl Stream {
                 let (from, to) = tokio::io::split(&mut **stream);
                 (ReadHalf::Encrypted(from), WriteHalf::Encrypted(to))
             }
+            Stream::Guest(stream) => {
+                let (from, to) = tokio::io::split(stream);
+                (ReadHalf::Guest(from), WriteHalf::Guest(to))
+            }
         }
     }
 }
@@ -88,6 +108,7 @@ macro_rules! delegate {
     ($this:ident.$method:ident($($argument:ident),*)) => {
         match $this.get_mut() {
             Self::Plain(inner) => Pin::new(inner).$method($($argument),*),
+            Self::Guest(inner) => Pin::new(inner).$method($($argument),*),
             Self::Encrypted(inner, ..) => Pin::new(inner).$method($($argument),*),
         }
     };

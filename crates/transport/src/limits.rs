@@ -15,7 +15,9 @@ pub const PEER_CONTROL_QUEUE_BYTES_MAX: usize = 16 << 20;
 /// Streams of one peer's bulk channel; a Raft group always takes the same one.
 pub const PEER_BULK_STREAMS: usize = 4;
 /// Byte streams that one node has open to another: images, commands in guests, guests' packets.
-pub const PEER_STREAMS_MAX: u32 = 256;
+pub const PEER_STREAMS_MAX: u32 = 256 + PEER_TUNNELS_MAX;
+/// Those of the streams that may carry guests' TCP connections.
+pub const PEER_TUNNELS_MAX: u32 = 1_024;
 /// Frames received on one channel that wait for the engine.
 pub const INBOX_FRAMES_MAX: usize = 1_024;
 /// Bytes of frames received on one channel that wait for the engine.

@@ -202,6 +202,8 @@ impl Launch<'_> {
                 publish: options.network.publish.iter().map(ToString::to_string).collect(),
                 egress: options.network.egress.clone(),
                 name_servers: None,
+                incarnation: self.spec.incarnation.0,
+                uses_cluster: options.roles.is_some(),
             },
             user: guest.user,
         };

@@ -187,6 +187,12 @@ super::table! {
             "The VMs of a node that is declared dead move before their leases have expired.",
         StaleConsoleAccepted "stale-console-accepted"
             "A console takes lines of an earlier epoch after those of a later one.",
+        StaleGuestCommandApplied "stale-guest-command-applied"
+            "The command of a guest is applied although its VM was replaced.",
+        StaleGuestWriteAccepted "stale-guest-write-accepted"
+            "A leader takes the records and offsets of a guest although its VM was replaced.",
+        GuestsJudgedByOldTables "guests-judged-by-old-tables"
+            "A leader checks a guest's epoch without a read barrier.",
 
         // ---- engine ----
         LeadBeforeNoop "lead-before-noop"

@@ -7,6 +7,7 @@ mod program;
 
 use std::collections::BTreeMap;
 
+use base::ClusterVersion;
 use minicbor::{Decode, Encode};
 
 pub use disks::*;
@@ -33,6 +34,21 @@ pub struct VmOptions {
     /// User data for cloud-init, for an image of a whole system.
     #[n(6)]
     pub cloud_init: Option<String>,
+    /// The roles with which the guest uses its cluster. `None` keeps it out. Since cluster version 4.
+    #[n(7)]
+    pub roles: Option<Vec<auth::Grant>>,
+}
+
+impl crate::VmSpec {
+    /// The first cluster version at which every node can store these settings.
+    #[must_use]
+    pub fn since(&self) -> ClusterVersion {
+        match &self.options {
+            None => ClusterVersion::V1,
+            Some(options) if options.roles.is_some() => ClusterVersion::V4,
+            Some(_) => ClusterVersion::V3,
+        }
+    }
 }
 
 /// Where a VM runs, and what happens when it ends.

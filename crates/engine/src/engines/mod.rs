@@ -92,6 +92,7 @@ impl Request {
     fn group(&self) -> Option<GroupId> {
         match self {
             Request::Produce(produce) | Request::ProduceInTransaction { produce, .. } => Some(produce.group),
+            Request::Fenced { request, .. } => request.group(),
             Request::ReadLog(read) => Some(read.group),
             Request::ReadPartition(read) => Some(read.group),
             Request::TransferLeader { group, .. }

@@ -34,7 +34,9 @@ impl NodeCore {
             return None;
         };
         let puts = |pending: &Pending| match &pending.request {
-            Request::Command(Command::PutKey { key: of, value: put, .. }) => of == name && put == value,
+            Request::Command(command) => {
+                matches!(command.unfenced(), Command::PutKey { key: of, value: put, .. } if of == name && put == value)
+            }
             _ => false,
         };
         self.requests.pending.range(..key).find(|(_, pending)| puts(pending)).map(|(put, _)| *put)

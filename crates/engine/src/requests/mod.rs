@@ -5,6 +5,7 @@
 //! tried again when that is safe: commands carry a session and sequence, so a retry is applied once.
 
 mod deadlines;
+mod fenced;
 mod forwards;
 mod held;
 mod in_sync;
@@ -24,12 +25,13 @@ use metadata::{Command, CommandEnvelope, CommandOrigin, CommandResult};
 use multiraft::{Proposal, ProposeError, Role};
 use wire::EntryKind;
 
+use self::fenced::FencedRequests;
 use self::in_sync::InSync;
 use self::once::Once;
 use self::outcomes::{may_repeat, may_retry, no_certain_refusal, refusal_as_error};
 use self::reads::{OnceConfirmed, ReadPoints};
 use self::shared::SharedReads;
-use self::transactions::{Unverified, is_marker_written};
+use self::transactions::{TransactionalWrite, Unverified, is_marker_written};
 use crate::core::{NodeCore, Stage};
 use crate::engines::Letter;
 use crate::errors::{busy, error, too_many_writes};
@@ -109,6 +111,7 @@ pub(crate) struct Requests {
     shared: SharedReads,
     unverified: Unverified,
     in_sync: InSync,
+    fenced: FencedRequests,
 }
 
 impl Requests {
@@ -151,7 +154,7 @@ impl NodeCore {
         if self.requests.pending.len() < REQUESTS_PENDING_MAX {
             return self.submit(client, deadline, target, request);
         }
-        if let Request::Produce(produce) | Request::ProduceInTransaction { produce, .. } = &request {
+        if let Request::Produce(produce) | Request::ProduceInTransaction { produce, .. } = request.unfenced() {
             self.replicas.expect_retry(produce, self.now.wall);
         }
         self.tell_client(client, request, Err(busy(REQUESTS_PENDING_MAX, "requests")));
@@ -174,7 +177,9 @@ impl NodeCore {
     fn submit(&mut self, client: Client, deadline: Mono, target: Target, request: Request) {
         self.requests.next += 1;
         let key = self.requests.next;
-        if target == Target::Here && matches!(request, Request::Produce(_) | Request::ProduceInTransaction { .. }) {
+        if target == Target::Here
+            && matches!(request.unfenced(), Request::Produce(_) | Request::ProduceInTransaction { .. })
+        {
             if self.stage < Stage::Running {
                 self.requests.early_writes.push(key);
             } else {
@@ -280,6 +285,7 @@ impl NodeCore {
         match request {
             Request::Command(body) => self.propose_command(Some(origin), command, body),
             Request::Produce(produce) => self.produce(origin, &produce),
+            Request::Fenced { guest, request } => self.execute_fenced(origin, guest, *request),
             Request::ReadLog(read) => self.with_replicas(|replicas, _| replicas.read_log(origin, &read)),
             Request::Status => self.answer_for_all(origin, &request, Reply::Status(Box::new(self.status()))),
             Request::ConsensusStats { listed_max } => {
@@ -313,7 +319,7 @@ impl NodeCore {
                 self.ask_coordinator(origin, group, CoordinatorRequest::Transactions { request, producer_id });
             }
             Request::ProduceInTransaction { produce, transaction } => {
-                self.produce_in_transaction(origin, produce, transaction);
+                self.produce_in_transaction(TransactionalWrite { origin, produce, transaction, guest: None });
             }
             Request::EndTransaction { group, marker } => self.end_transaction(origin, group, marker),
             Request::Producers { group } => self.list_producers(origin, group),
@@ -570,7 +576,13 @@ impl NodeCore {
         match client {
             Client::Request(id) => self.effects.push(Effect::Reply { id, outcome: refusal_as_error(outcome) }),
             Client::Internal(what) => self.internal_done(what, request, outcome),
-            Client::Engine(engine, id) => self.mail(engine, Letter::Answer { id, outcome }),
+            Client::Engine(engine, id) => {
+                if request == Request::ReadPoint {
+                    // The other engine must have the tables when it learns that they are current.
+                    self.share_tables();
+                }
+                self.mail(engine, Letter::Answer { id, outcome });
+            }
         }
     }
 
@@ -581,6 +593,7 @@ impl NodeCore {
             Internal::VmReport => self.run_local(|local, view| local.vms.report_done(request, &outcome, view)),
             Internal::VmLeases => self.run_local(|local, view| local.vms.renewed(outcome, view)),
             Internal::VmBarrier => self.run_local(|local, _| local.vms.barrier_done(outcome.is_ok())),
+            Internal::GuestBarrier => self.guest_barrier_done(outcome.is_ok()),
             Internal::Publish { sequence } => self.control(|controllers, view| {
                 controllers.outbox.published(sequence, outcome.is_ok(), view.metadata, view.now.mono)
             }),

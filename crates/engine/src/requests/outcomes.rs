@@ -18,7 +18,7 @@ pub(super) fn may_retry(pending: &Pending, failure: &RequestError) -> bool {
         ErrorCode::NotLeader => true,
         // May have been done: only what is applied once all the same.
         ErrorCode::LeaderChanged => may_repeat(&pending.request),
-        ErrorCode::Busy => !matches!(pending.request, Request::Produce(_)) && may_repeat(&pending.request),
+        ErrorCode::Busy => !matches!(pending.request.unfenced(), Request::Produce(_)) && may_repeat(&pending.request),
         // An idempotent producer's earlier batch is not there yet.
         ErrorCode::OutOfOrder => {
             matches!(&pending.request, Request::Produce(produce) if stamped(produce))
@@ -30,7 +30,7 @@ pub(super) fn may_retry(pending: &Pending, failure: &RequestError) -> bool {
 
 /// Whether doing it twice is the same as doing it once.
 pub(super) fn may_repeat(request: &Request) -> bool {
-    match request {
+    match request.unfenced() {
         Request::Command(_) | Request::ReadPoint | Request::KeepLease { .. } | Request::ReadPartition(_) => true,
         Request::Quorum | Request::RenewVms(_) => true,
         Request::Groups { .. } | Request::Transactions { .. } | Request::EndTransaction { .. } => true,
@@ -52,7 +52,7 @@ pub(super) fn stamped(produce: &Produce) -> bool {
 
 /// What the last try was refused for says nothing of a change whose earlier try may have been carried out.
 pub(super) fn no_certain_refusal(request: &Request, outcome: Outcome) -> Outcome {
-    let changes = matches!(request, Request::Command(_) | Request::Produce(_));
+    let changes = matches!(request.unfenced(), Request::Command(_) | Request::Produce(_));
     let open = |code, last: &str| {
         Err(error(
             code,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base::limits::{PARTITION_INFLIGHT_BYTES_MAX, TRANSACTION_MARKER_RETRY};
 use base::simulation::{Plant, planted};
-use base::{ErrorCode, GroupId};
+use base::{ErrorCode, GroupId, StartId};
 use bytes::Bytes;
 use coordinator::{
     GroupsReply, GroupsRequest, InPartitions, InTransaction, Marker, Producer, TransactionError, TransactionsReply,
@@ -26,12 +26,15 @@ use crate::{Outcome, Produce, Reply, Request, RequestError, Target, Transactiona
 
 /// Records that wait for a coordinator's word, by partition and producer.
 #[derive(Default)]
-pub(super) struct Unverified(BTreeMap<(GroupId, i64), Vec<Waiting>>);
+pub(super) struct Unverified(BTreeMap<(GroupId, i64), Vec<TransactionalWrite>>);
 
-struct Waiting {
-    origin: Origin,
-    produce: Produce,
-    transaction: Transactional,
+/// A request to append the records of a transaction.
+pub(super) struct TransactionalWrite {
+    pub origin: Origin,
+    pub produce: Produce,
+    pub transaction: Transactional,
+    /// The sender, if it is a guest. It may be replaced while its records wait.
+    pub guest: Option<StartId>,
 }
 
 fn bytes(produce: &Produce) -> usize {
@@ -39,31 +42,36 @@ fn bytes(produce: &Produce) -> usize {
 }
 
 impl NodeCore {
-    pub(super) fn produce_in_transaction(&mut self, origin: Origin, produce: Produce, transaction: Transactional) {
+    pub(super) fn produce_in_transaction(&mut self, write: TransactionalWrite) {
+        let origin = write.origin;
+        let produce = &write.produce;
+        if let Some(refusal) = write.guest.and_then(|guest| self.stale_guest(guest)) {
+            return self.answer(origin, Err(refusal));
+        }
         let header = produce.batches.first().and_then(|batch| BatchHeader::read(batch).ok());
         let producer_id = header.map_or(-1, |header| header.producer_id);
         if let Some(waiting) = self.requests.unverified.0.get_mut(&(produce.group, producer_id)) {
             let held: usize = waiting.iter().map(|one| bytes(&one.produce)).sum();
-            if held + bytes(&produce) > PARTITION_INFLIGHT_BYTES_MAX {
+            if held + bytes(produce) > PARTITION_INFLIGHT_BYTES_MAX {
                 let refusal = busy(PARTITION_INFLIGHT_BYTES_MAX, "bytes of a producer's records");
-                return self.not_taken(origin, &produce, NotTaken::ForNow(refusal));
+                return self.not_taken(origin, produce, NotTaken::ForNow(refusal));
             }
-            return waiting.push(Waiting { origin, produce, transaction });
+            return waiting.push(write);
         }
-        match self.try_produce(origin, &produce) {
+        match self.try_produce(origin, produce) {
             Ok(()) => {}
             Err(NotTaken::Unverified { producer_id, epoch }) => {
                 let group = produce.group;
-                let id = transaction.clone();
+                let id = write.transaction.clone();
                 // Before the question: a coordinator on this node answers at once.
                 let key = (group, producer_id);
-                self.requests.unverified.0.insert(key, vec![Waiting { origin, produce, transaction }]);
+                self.requests.unverified.0.insert(key, vec![write]);
                 if let Err(refusal) = self.ask_whether_it_belongs(group, &id, Producer { id: producer_id, epoch }) {
                     self.requests.unverified.0.remove(&key);
                     self.answer(origin, Err(refusal));
                 }
             }
-            Err(reason) => self.not_taken(origin, &produce, reason),
+            Err(reason) => self.not_taken(origin, produce, reason),
         }
     }
 
@@ -95,21 +103,21 @@ impl NodeCore {
                 if let Some(partition) = self.replicas.partition(group) {
                     partition.verified(producer_id, epoch, number);
                 }
-                for Waiting { origin, produce, transaction } in waiting {
-                    self.produce_in_transaction(origin, produce, transaction);
+                for write in waiting {
+                    self.produce_in_transaction(write);
                 }
                 return;
             }
             Ok(Reply::Transactions(TransactionsReply::Refused(refused))) => refusal(refused),
             _ => NotTaken::ForNow(error(ErrorCode::Busy, "the transaction's coordinator does not answer: try again")),
         };
-        for Waiting { origin, produce, transaction } in waiting {
-            let header = produce.batches.first().and_then(|batch| BatchHeader::read(batch).ok());
+        for write in waiting {
+            let header = write.produce.batches.first().and_then(|batch| BatchHeader::read(batch).ok());
             if header.is_some_and(|header| header.producer_epoch == epoch) {
-                self.not_taken(origin, &produce, refusal.clone());
+                self.not_taken(write.origin, &write.produce, refusal.clone());
             } else {
                 // Of another instance of the producer, about which nothing was said.
-                self.produce_in_transaction(origin, produce, transaction);
+                self.produce_in_transaction(write);
             }
         }
     }

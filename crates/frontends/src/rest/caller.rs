@@ -14,6 +14,7 @@ pub(super) fn credentials(parts: &Parts) -> Result<Credentials, OpError> {
     Ok(Credentials {
         peer: connection.socket.is_none().then(|| connection.peer.ip()),
         socket: connection.socket,
+        guest: connection.guest,
         tls: connection.tls.is_some(),
         certificate: connection.certificate.clone(),
         forwarded: headers.keys().any(is_added_by_proxies),

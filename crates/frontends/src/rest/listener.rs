@@ -1,11 +1,14 @@
-//! Where connections come from: TCP with or without TLS, or a Unix socket.
+//! Where connections come from: TCP with or without TLS, a Unix socket, or guests.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use tls::{AcceptError, Acceptor};
-use tokio::io::{AsyncRead, AsyncWrite};
+use futures::FutureExt;
+use tls::{AcceptError, Acceptor, Duplex, GuestConnection};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
+
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use super::idle::{Activity, Source};
@@ -15,6 +18,7 @@ use super::websocket::AfterUpgrade;
 pub enum Listener {
     Tcp(TcpListener, Acceptor),
     Unix(UnixListener),
+    Guests(mpsc::Receiver<GuestConnection>),
 }
 
 /// Without certificates.
@@ -25,12 +29,17 @@ impl From<TcpListener> for Listener {
 }
 
 impl Listener {
-    pub(super) async fn accept(&self) -> io::Result<Accepted> {
+    pub(super) async fn accept(&mut self) -> io::Result<Accepted> {
         match self {
             Listener::Tcp(listener, acceptor) => {
                 listener.accept().await.map(|(stream, peer)| Accepted::Tcp(stream, peer, acceptor.clone()))
             }
             Listener::Unix(listener) => listener.accept().await.map(|(stream, _)| Accepted::Unix(stream)),
+            Listener::Guests(arrivals) => match arrivals.recv().await {
+                Some(connection) => Ok(Accepted::Guest(connection)),
+                // The node is stopping.
+                None => std::future::pending().await,
+            },
         }
     }
 }
@@ -39,10 +48,8 @@ impl Listener {
 pub(super) enum Accepted {
     Tcp(TcpStream, SocketAddr, Acceptor),
     Unix(UnixStream),
+    Guest(GuestConnection),
 }
-
-pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// What is known of a connection. Each of its requests has it as an extension.
 #[derive(Clone)]
@@ -52,6 +59,7 @@ pub(super) struct Connection {
     pub tls: Option<Acceptor>,
     pub certificate: Option<auth::CertificateProof>,
     pub socket: Option<rpc::SocketPeer>,
+    pub guest: Option<base::StartId>,
     pub activity: Arc<Activity>,
     pub after_upgrade: AfterUpgrade,
 }
@@ -67,6 +75,7 @@ impl Accepted {
     pub fn peer(&self) -> SocketAddr {
         match self {
             Accepted::Tcp(_, peer, _) => *peer,
+            Accepted::Guest(connection) => connection.peer,
             Accepted::Unix(_) => (Ipv4Addr::LOCALHOST, 0).into(),
         }
     }
@@ -74,6 +83,7 @@ impl Accepted {
     pub fn source(&self) -> Source {
         match self {
             Accepted::Tcp(_, peer, _) => Source::Network(auth::network_of(peer.ip())),
+            Accepted::Guest(connection) => Source::Network(connection.peer.ip()),
             Accepted::Unix(stream) => Source::User(stream.peer_cred().map_or(u32::MAX, |peer| peer.uid())),
         }
     }
@@ -81,7 +91,8 @@ impl Accepted {
     /// Finds out who is there. Over TCP that waits for the client's first byte.
     pub async fn open(self, activity: Arc<Activity>) -> Result<(Box<dyn Duplex>, Connection), AcceptError> {
         let (peer, after_upgrade) = (self.peer(), AfterUpgrade::default());
-        let plain = Connection { peer, tls: None, certificate: None, socket: None, activity, after_upgrade };
+        let plain =
+            Connection { peer, tls: None, certificate: None, socket: None, guest: None, activity, after_upgrade };
         match self {
             Accepted::Tcp(stream, _, acceptor) => {
                 let _ = stream.set_nodelay(true);
@@ -94,6 +105,9 @@ impl Accepted {
                 let socket = Some(crate::socket::peer_of(&stream));
                 Ok((Box::new(stream), Connection { socket, ..plain }))
             }
+            Accepted::Guest(GuestConnection { guest, stream, .. }) => {
+                Ok((stream, Connection { guest: Some(guest), ..plain }))
+            }
         }
     }
 
@@ -102,6 +116,7 @@ impl Accepted {
         let _ = match self {
             Accepted::Tcp(stream, ..) => rustix::io::write(stream, text.as_bytes()),
             Accepted::Unix(stream) => rustix::io::write(stream, text.as_bytes()),
+            Accepted::Guest(mut connection) => return drop(connection.stream.write(text.as_bytes()).now_or_never()),
         };
     }
 }

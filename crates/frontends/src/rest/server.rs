@@ -86,7 +86,7 @@ pub async fn serve_service(
 }
 
 async fn listen(
-    listener: Listener,
+    mut listener: Listener,
     router: impl FnOnce(&Waits) -> axum::Router,
     limits: ServerLimits,
     stop: impl Future<Output = ()> + Send,

@@ -46,7 +46,15 @@ impl Guest {
         let directory = tempfile::tempdir().unwrap();
         let (egress, name_servers) =
             (Some(egress.iter().map(ToString::to_string).collect()), Some(name_servers.to_vec()));
-        let config = Config { directory: directory.path().into(), epoch: 3, publish: Vec::new(), egress, name_servers };
+        let config = Config {
+            directory: directory.path().into(),
+            epoch: 3,
+            incarnation: 1,
+            uses_cluster: false,
+            publish: Vec::new(),
+            egress,
+            name_servers,
+        };
         let mut network = Network::bind(config).unwrap();
         let [tcp, udp] = [Protocol::Tcp, Protocol::Udp].map(|protocol| {
             let port = PublishedPort { host: ([127, 0, 0, 1], 0).into(), guest: 80, protocol };
@@ -61,7 +69,8 @@ impl Guest {
         let ((frames, outgoing), (packets, incoming)) = (mpsc::channel(8), mpsc::channel(1_000));
         tokio::spawn(write_frames(outgoing, writer));
         tokio::spawn(read_packets(reader, packets));
-        let shared = Arc::new(Shared::new(frames, Uplink::new(queue::channel().0), Policy::new(None), None));
+        let shared =
+            Arc::new(Shared::new(frames, Uplink::new(queue::channel().0), Policy::new(None), Default::default(), None));
         let udp_ports = Ports::of(&network.published[1..]).unwrap();
         Guest { directory, tcp, udp, udp_ports, network: tokio::spawn(network.run(far)), shared, incoming }
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::needs::needs;
 use super::report::{Reporter, shown};
-use super::{ANONYMOUS, INTERFACE};
+use super::{ANONYMOUS, INTERFACE, Login};
 use crate::api::create_topics::Failure;
 use crate::limits::KAFKA_REQUEST_REFUSALS_MAX;
 
@@ -51,6 +51,7 @@ pub(crate) struct Caller {
     pub(crate) api: ApiKey,
     /// As of the start of the request.
     pub(crate) rights: KafkaRights,
+    pub(crate) guest: Option<base::StartId>,
     host: IpAddr,
     reporter: Arc<Reporter>,
     /// A topic is looked up for each of its partitions, but reported once.
@@ -58,8 +59,8 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    pub(crate) fn new(api: ApiKey, rights: KafkaRights, host: IpAddr, reporter: Arc<Reporter>) -> Caller {
-        Caller { api, rights, host, reporter, reported: Mutex::default() }
+    pub(crate) fn new(api: ApiKey, rights: KafkaRights, login: &Login, reporter: Arc<Reporter>) -> Caller {
+        Caller { api, rights, guest: login.guest, host: login.host, reporter, reported: Mutex::default() }
     }
 
     /// Its name in quotas.

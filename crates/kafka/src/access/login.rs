@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use auth::acl::Subject;
 use auth::{AnonymousConnection, AuditEntry, Identity};
-use base::{Millis, Mono};
+use base::{Millis, Mono, StartId};
 use engine::{Request, Target};
 use kafka_protocol::messages::ApiKey;
 use metadata::{KafkaRights, Metadata};
@@ -26,6 +26,8 @@ pub(crate) enum NotAdmitted {
     Unencrypted,
     #[error("the user was deleted, or the certificate or token has expired or was revoked")]
     Revoked,
+    #[error("the VM was replaced, or has lost its access to the cluster")]
+    Replaced,
     #[error("the rights of an admin cannot be confirmed without a leader")]
     Unconfirmed,
     #[error("none of the user's groups is mapped to a role")]
@@ -41,6 +43,8 @@ pub(crate) enum NotAdmitted {
 pub(crate) struct Login {
     pub(super) host: IpAddr,
     pub(super) encrypted: bool,
+    /// The VM that the connection comes from. A guest cannot log in as anybody else.
+    pub(crate) guest: Option<StartId>,
     state: Mutex<State>,
 }
 
@@ -64,7 +68,13 @@ impl Login {
         });
         let valid = user.is_some() && metadata.principal(&identity, Clock.now().wall).is_some();
         let state = State { identity, user, pending: (!valid).then_some(pending), listed: None };
-        Login { host, encrypted: stream.is_encrypted(), state: Mutex::new(state) }
+        Login { host, encrypted: stream.is_encrypted(), guest: None, state: Mutex::new(state) }
+    }
+
+    pub(crate) fn of_guest(metadata: &Metadata, host: IpAddr, start: StartId) -> Login {
+        let user = metadata.vms.get(&start.vm).map(|vm| vm.principal_name());
+        let state = State { identity: Identity::Guest(start), user, pending: None, listed: None };
+        Login { host, encrypted: false, guest: Some(start), state: Mutex::new(state) }
     }
 
     pub(crate) fn is_pending(&self) -> bool {
@@ -89,6 +99,10 @@ impl Login {
         let subject = match &self.state.lock().identity {
             Identity::Anonymous if is_enforced(metadata) => Err(NotAdmitted::Anonymous),
             Identity::Anonymous => Ok(None),
+            identity @ Identity::Guest(_) => match metadata.principal(identity, Clock.now().wall) {
+                Some(guest) => Ok(Some(Subject { user: guest.name, grants: guest.grants, host: self.host })),
+                None => Err(NotAdmitted::Replaced),
+            },
             identity => self.subject(metadata, identity).map(Some),
         };
         match subject.map(|subject| metadata.kafka_rights(subject)) {

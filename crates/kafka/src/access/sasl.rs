@@ -106,7 +106,8 @@ impl<'a> Sasl<'a> {
     pub(crate) async fn handshake(&mut self, context: Context, request: SaslHandshakeRequest) -> Outcome {
         self.shared.catch_up.wait(&*self.shared.broker).await;
         let enabled = self.shared.broker.metadata().access.decoy_seed.is_some();
-        let offered: Vec<_> = Mechanism::offered(self.login.encrypted).filter(|_| enabled).collect();
+        let offered: Vec<_> =
+            Mechanism::offered(self.login.encrypted).filter(|_| enabled && self.login.guest.is_none()).collect();
         let names = offered.iter().map(|it| it.name().into()).collect();
         let response = SaslHandshakeResponse::default().with_mechanisms(names);
         let (illegal, unsupported) = (ResponseError::IllegalSaslState, ResponseError::UnsupportedSaslMechanism);

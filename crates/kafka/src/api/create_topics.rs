@@ -186,7 +186,7 @@ pub(crate) async fn command_result(call: &Call, command: Command, deadline: Mill
 
 async fn propose(call: &Call, command: Command, deadline: Millis) -> Result<CommandResult, Failure> {
     let request = Request::Command(command);
-    match call.broker.request(Target::Leader(GroupId::META), deadline, request).await {
+    match call.request(Target::Leader(GroupId::META), deadline, request).await {
         Ok(Reply::Command { result: CommandResult::Refused { code, message }, .. }) => {
             Err((errors::admin(code), message))
         }

@@ -50,7 +50,7 @@ async fn start_at(
     drop(view);
     let request = Request::DeleteRecords { group, offset: partition.offset };
     let change = call.caller.audit(vec![name]);
-    let result = match call.broker.request(Target::Leader(group), deadline, request).await {
+    let result = match call.request(Target::Leader(group), deadline, request).await {
         Ok(Reply::RecordsDeleted { log_start_offset }) => Ok(log_start_offset),
         Ok(_) => Err(errors::read(ErrorCode::Internal)),
         Err(error) if error.code == ErrorCode::OffsetOutOfRange => Err(ResponseError::OffsetOutOfRange),

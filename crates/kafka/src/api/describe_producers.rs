@@ -39,7 +39,7 @@ pub(crate) async fn answer(call: Arc<Call>, request: DescribeProducersRequest) -
 }
 
 pub(super) async fn producers(call: &Call, group: GroupId) -> Result<Vec<ActiveProducer>, ResponseError> {
-    match call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::Producers { group }).await {
+    match call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::Producers { group }).await {
         Ok(Reply::Producers(producers)) => Ok(producers),
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(error) => Err(errors::read(error.code)),

@@ -361,7 +361,7 @@ async fn read_on(
     if let Some(Ok(last)) = batches.last().map(|batch| BatchHeader::read(batch))
         && let Some(next) = lasting(&one.plan_from(last.last_offset() + 1, reader, bytes_max, false))
     {
-        let ask = |read| call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReadLog(read));
+        let ask = |read| call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReadLog(read));
         let lease = call.responses.lease(connection.host);
         connection.read_ahead.start(next, lease, bytes_max.max(one.batch_bytes_max), ask);
     }
@@ -378,7 +378,7 @@ pub(super) async fn carry_out(
         FetchPlan::Tail(batches) => Ok(batches),
         FetchPlan::ReadLog { low, high, bytes_max, from_offset, seek, .. } => {
             let request = Request::ReadLog(ReadLog { group, low, high, bytes_max, seek });
-            let reply = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, request).await;
+            let reply = call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, request).await;
             from_log(group, reply, from_offset, reader.read().compacted_below())
         }
         FetchPlan::Wait => Ok(Vec::new()),

@@ -102,7 +102,7 @@ async fn create_missing(call: &Call, wanted: &Option<Vec<TopicRef>>) {
     missing.retain(|name| view.metadata.check_new_name(name).is_ok());
     if missing.len() < named {
         // A console is made with its VM, perhaps a moment ago through another node: it must not be denied.
-        let _ = call.broker.request(Target::Here, TOPIC_READY_WAIT, Request::Barrier).await;
+        let _ = call.request(Target::Here, TOPIC_READY_WAIT, Request::Barrier).await;
     }
     missing.retain(|name| call.caller.authorize_creation(name).is_ok());
     if missing.is_empty() {

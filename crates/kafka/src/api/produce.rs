@@ -211,7 +211,7 @@ fn write_partition(
         Some(transaction) => Request::ProduceInTransaction { produce, transaction: transaction.clone() },
         None => Request::Produce(produce),
     };
-    let reply = call.broker.request(Target::Here, deadline, request);
+    let reply = call.request(Target::Here, deadline, request);
     async move {
         let result = outcome(reply.await);
         PartitionResult { index, group: Some(group), append_time, result, record_errors: Vec::new() }

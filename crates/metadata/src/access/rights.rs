@@ -32,6 +32,10 @@ impl Metadata {
                 TokenHolder::Invitation(_) => return None,
                 TokenHolder::External { name, groups } => (name.clone(), self.grants_of_groups(groups)?),
             },
+            Identity::Guest(start) => {
+                let vm = self.vm_of_guest(*start).ok()?;
+                (vm.principal_name(), vm.guest_roles()?)
+            }
             Identity::External { expires, .. } if *expires <= now => return None,
             Identity::External { issuer, .. } if *issuer != self.sso.as_ref()?.settings.provider.issuer => return None,
             Identity::External { name, groups, .. } => (name.clone(), self.grants_of_groups(groups)?),

@@ -24,6 +24,7 @@ impl Authenticator for NodeHandle {
             self.await_joining(credentials).await?;
             let identity = match credentials.proof(self.metadata().access.mode)? {
                 Proof::Local => Identity::Local,
+                Proof::Guest(start) => return self.principal(&Identity::Guest(start)).ok_or_else(replaced),
                 Proof::Anonymous => {
                     self.list_anonymous(credentials);
                     Identity::Anonymous
@@ -40,6 +41,10 @@ impl Authenticator for NodeHandle {
     }
 
     fn admit_public(&self, credentials: &Credentials) -> Result<(), OpError> {
+        if credentials.guest.is_some() {
+            return Err(OpError::new(ErrorCode::Unauthenticated, "a VM cannot log in")
+                .hint("it always acts with the roles of its `--role`"));
+        }
         match self.metadata().access.mode {
             AccessMode::Off => LoopbackOnly.admit_public(credentials),
             AccessMode::Trial | AccessMode::Enforced => credentials.check_encrypted(),
@@ -112,4 +117,9 @@ impl NodeHandle {
 
 fn refused(message: &str) -> OpError {
     OpError::new(ErrorCode::Unauthenticated, message).hint("log in with `muster login`, or ask for new credentials")
+}
+
+fn replaced() -> OpError {
+    OpError::new(ErrorCode::Unauthenticated, "this VM was replaced, or has lost its access to the cluster")
+        .hint("`muster vm history` shows what happened to it")
 }

@@ -1,6 +1,7 @@
 //! Logins at this node: who a caller is, by the cluster's current state.
 
 mod authenticator;
+pub(crate) mod guests;
 mod kafka_clients;
 mod passwords;
 pub(crate) mod report;

@@ -430,5 +430,11 @@ async fn ended_by_node(task: impl Future<Output = ()>) -> TaskResult {
 /// Names, besides addresses and `localhost`, by which clients may call the API.
 fn host_names(config: &Config) -> Vec<String> {
     let host = |advertised: &String| advertised.rsplit_once(':').map_or(advertised.clone(), |(host, _)| host.into());
-    config.api_advertise.iter().map(host).chain(config.api_host.clone()).collect()
+    config
+        .api_advertise
+        .iter()
+        .map(host)
+        .chain(config.api_host.clone())
+        .chain([compute::addresses::API_HOST.to_owned()])
+        .collect()
 }

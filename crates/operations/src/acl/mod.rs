@@ -22,7 +22,7 @@ pub(crate) fn operations() -> [Operation<Ports>; 3] {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Rules {
-    /// A user, `sso:NAME`, `token:NAME`, or `*` for all users.
+    /// A user, `sso:NAME`, `token:NAME`, `vm:NAME`, `app:NAME`, or `*` for all users.
     #[schemars(length(min = 1, max = 256))]
     user: String,
     /// A topic, or `*` for all.

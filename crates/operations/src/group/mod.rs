@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::Ports;
-use crate::common::{failure, unexpected};
+use crate::common::{ask_core, failure, unexpected};
 
 pub(crate) mod delete;
 pub(crate) mod describe;
@@ -46,7 +46,7 @@ async fn ask(
     request: GroupsRequest,
 ) -> Result<GroupsReply, OpError> {
     let Some(group) = metadata.coordinator(CoordinatorKind::ConsumerGroups, name) else { return Err(missing(name)) };
-    let asked = call.context.core.request(Target::Leader(group), call.deadline, Request::Groups { group, request });
+    let asked = ask_core(call, Target::Leader(group), call.deadline, Request::Groups { group, request });
     match asked.await.map_err(failure)? {
         Reply::Groups(GroupsReply::Refused(refused)) => Err(refusal(name, &refused)),
         Reply::Groups(reply) => Ok(reply),
@@ -60,7 +60,7 @@ async fn list_all(call: &Call<Ports>, metadata: &Metadata) -> (Vec<Listed>, Vec<
     let deadline = crate::common::fan_out_deadline(call);
     let one = |group| {
         let request = Request::Groups { group, request: GroupsRequest::List };
-        async move { call.context.core.request(Target::Leader(group), deadline, request).await }
+        async move { ask_core(call, Target::Leader(group), deadline, request).await }
     };
     let mut listed = Vec::new();
     let mut unreachable = Vec::new();

@@ -40,7 +40,7 @@ pub(super) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let keys = input.encoding.decode("data", input.data)?;
     let bytes = keys.len();
-    let (node, vm) = super::locate(&call, &input.name).await?;
+    let (node, vm) = super::enter(&call, &input.name).await?;
     call.context.hosts.call(node, call.deadline, super::WriteConsole { vm, keys }).await.map_err(failure)?;
     Ok(Output { bytes })
 }

@@ -82,8 +82,18 @@ pub(crate) async fn locate(call: &Call<Ports>, name: &str) -> Result<(NodeId, Vm
     })
 }
 
+/// Like [`locate`], for a caller who acts inside the guest, and so needs all of its roles.
+async fn enter(call: &Call<Ports>, name: &str) -> Result<(NodeId, VmId), OpError> {
+    let (node, id) = locate(call, name).await?;
+
+    let metadata = call.context.core.metadata();
+    let vm = metadata.vms.get(&id).ok_or_else(|| crate::vm::missing(&metadata, name))?;
+    crate::vm::roles::require_all(call, &vm.spec)?;
+    Ok((node, id))
+}
+
 async fn act(call: &Call<Ports>, name: &str, id: &str, action: Action) -> Result<Answer, OpError> {
-    let (node, vm) = locate(call, name).await?;
+    let (node, vm) = enter(call, name).await?;
     let answer = call.context.hosts.call(node, call.deadline, GuestCommand { vm, id: id.to_owned(), action }).await;
     answer.map_err(|error| OpError::new(error.code, format!("VM {name}: {}", error.message)))
 }

@@ -10,7 +10,7 @@ use engine::{Reply, Request, Target};
 use rpc::{Call, OpError};
 
 use crate::Ports;
-use crate::common::{failure, unexpected};
+use crate::common::{ask_core, failure, unexpected};
 
 pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![grant::operation(), keep::operation(), list::operation(), revoke::operation()]
@@ -18,7 +18,7 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
 
 /// Renews a lease, and returns for how many milliseconds it lasts from when this was called.
 pub(crate) async fn renew(call: &Call<Ports>, lease: LeaseId, deadline: base::Mono) -> Result<u64, OpError> {
-    let asked = call.context.core.request(Target::Leader(GroupId::META), deadline, Request::KeepLease { lease });
+    let asked = ask_core(call, Target::Leader(GroupId::META), deadline, Request::KeepLease { lease });
     match asked.await.map_err(failure)? {
         Reply::LeaseKept { ttl_ms } => Ok(ttl_ms),
         _ => Err(unexpected()),

@@ -16,7 +16,7 @@ use stream::{ProducerStamp, Record};
 
 use super::records::partition_of;
 use crate::Ports;
-use crate::common::{count, failure, random, unexpected};
+use crate::common::{ask_core, count, failure, random, unexpected};
 use crate::kv::{Encoding, LIMITS};
 use crate::rights;
 
@@ -129,7 +129,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         _ => unexpected(),
     })?;
     let produce = Request::Produce(Produce { group, acks: Acks::All, batches: vec![batch] });
-    match call.context.core.request(Target::Leader(group), call.deadline, produce).await.map_err(failure)? {
+    match ask_core(&call, Target::Leader(group), call.deadline, produce).await.map_err(failure)? {
         Reply::Produced { base_offset, .. } => {
             Ok(Output { name: input.name, partition, offset: base_offset, records: count })
         }

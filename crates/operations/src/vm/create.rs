@@ -67,6 +67,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
     options.program.attached = input.attached;
     options.policy.owner = input.owner;
     let mut spec = input.settings.create(&metadata, options)?;
+    super::roles::require_all(&call, &spec)?;
     if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
         // Older nodes cannot store options, so only the default ones are accepted, and are left out of the command.
         if spec.options != Some(default_options()) {

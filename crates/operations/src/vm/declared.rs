@@ -139,6 +139,7 @@ fn create(planner: &mut Planner<'_>, change: &mut Change, input: Value) -> Resul
     let settings: Settings = typed(&input)?;
     settings.authorize(planner.call, &planner.state)?;
     let spec = settings.create(&planner.state, default_options())?;
+    super::roles::require_all(planner.call, &spec)?;
     change.step("vm.create", input);
     planner.rehearse(Command::CreateVm { name: change.name.clone(), spec })
 }
@@ -155,6 +156,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
     if same_image && comparable(describe(&planner.state, &spec)) == comparable(before) {
         return Ok(());
     }
+    super::roles::require_all(planner.call, &spec)?;
     let stay_on = stay_on(&planner.state, &vm, &spec)?;
     change.data_loss = (vm.spec.keeps_root() && !spec.keeps_root()).then(|| ROOT_LOST.into());
     change.step("vm.update", input);

@@ -70,6 +70,7 @@ const LINES: &[Column] = &[
     Column::plain("spread", "/settings/spread"),
     Column::plain("publish", "/settings/publish"),
     Column::plain("egress", "/settings/egress"),
+    Column::plain("role", "/settings/role"),
     Column::plain("volume", "/settings/volume"),
     Column::plain("keep root", "/settings/keep_root"),
     Column::plain("root size", "/settings/root_size"),

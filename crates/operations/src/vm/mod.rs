@@ -27,6 +27,7 @@ pub(crate) mod metrics;
 pub(crate) mod phase;
 mod program;
 mod references;
+pub(crate) mod roles;
 mod rollback;
 #[cfg(test)]
 mod service_tests;

@@ -63,6 +63,9 @@ pub(super) struct Settings {
     publish: Option<Vec<String>>,
     /// What it may connect to: `all` (the default), `none`, or a list of destinations.
     egress: Option<Vec<String>>,
+    /// Let it use Kafka and the API of this cluster, with these roles: each `ROLE[:PREFIX]`, or `none` for ACLs alone.
+    #[schemars(length(max = 32))]
+    role: Option<Vec<String>>,
     /// Volumes to mount, each `NAME:/PATH[:ro]`. They tie the VM to their node.
     volume: Option<Vec<String>>,
     /// Keep the root disk from one start to the next. This ties the VM to its node.
@@ -161,6 +164,7 @@ impl Settings {
         check_cpus(metadata, &spec)?;
         self.apply_policy(&mut options.policy)?;
         self.apply_devices(metadata, &mut options)?;
+        set(&mut options.roles, self.role.as_deref().map(super::roles::parse).transpose()?);
         self.program.apply(&mut options.program)?;
         set(&mut options.cloud_init, self.cloud_init.map(Some));
         check_whole(&options)?;

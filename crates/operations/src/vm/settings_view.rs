@@ -34,6 +34,8 @@ pub struct SettingsView {
     spread: Option<String>,
     pub publish: Vec<String>,
     egress: Option<Vec<String>>,
+    #[serde(default)]
+    role: Vec<String>,
     volume: Vec<String>,
     keep_root: Option<bool>,
     root_size: Option<String>,
@@ -47,7 +49,7 @@ pub struct SettingsView {
 
 impl SettingsView {
     pub(super) fn new(options: VmOptions) -> SettingsView {
-        let VmOptions { image, program, network, disks, policy, limits, cloud_init } = options;
+        let VmOptions { image, program, network, disks, policy, limits, cloud_init, roles } = options;
         let size = |size: u64| bytes(size as usize);
         let mount = |it: &VolumeMount| format!("{}:{}{}", it.name, it.path, if it.read_only { ":ro" } else { "" });
         SettingsView {
@@ -73,6 +75,7 @@ impl SettingsView {
             spread: policy.spread,
             publish: network.publish.iter().map(ToString::to_string).collect(),
             egress: network.egress.map(|rules| if rules.is_empty() { vec!["none".to_owned()] } else { rules }),
+            role: super::roles::texts(roles.as_deref()),
             volume: disks.volumes.iter().map(mount).collect(),
             keep_root: disks.keep_root.then_some(true),
             root_size: disks.root_bytes.map(size),

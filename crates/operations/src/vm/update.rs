@@ -86,6 +86,7 @@ pub(super) async fn replace_spec(
     if spec == vm.spec {
         return Ok(Output { changed: false, vm: super::current_view(call, metadata, vm).await });
     }
+    super::roles::require_all(call, &spec)?;
     let stay_on = stay_on(metadata, vm, &spec)?;
     let update = Command::UpdateVm { vm: vm.id, revision: vm.revision(), spec, stay_on };
     let updated = super::change(call, &vm.name, update).await?;
@@ -136,6 +137,7 @@ pub(super) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
         ("spread", None) => options.policy.spread = None,
         ("publish", None) => options.network.publish.clear(),
         ("egress", None) => options.network.egress = None,
+        ("role", None) => options.roles = None,
         ("volume", None) => options.disks.volumes.clear(),
         ("keep-root", None) => options.disks.keep_root = false,
         ("root-size", None) => options.disks.root_bytes = None,

@@ -38,10 +38,12 @@ impl World {
             _ => {}
         }
         self.check_holders();
+        self.guests_see_command(index);
     }
 
     /// An entry of a partition was committed.
     pub fn failover_sees_entry(&mut self, group: GroupId, entry: &Entry) {
+        self.guests_see_entry(group, entry);
         let Some(last) = self.failover.consoles.get_mut(&group).filter(|_| entry.kind == EntryKind::Batch) else {
             return;
         };

@@ -2,6 +2,7 @@
 //! The shims are part of [`crate::vmhost::VmHost`]: a guest executes until its deadline, whether its node's process lives or not.
 
 mod checks;
+mod guests;
 mod outages;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ pub struct Failover {
     lines: u32,
     /// The epoch of the last line of each console.
     consoles: BTreeMap<GroupId, VmEpoch>,
+    guests: guests::Guests,
 }
 
 fn spec(memory_mib: u64, failover: bool) -> VmSpec {
@@ -52,6 +54,7 @@ impl World {
         let Some(state) = self.checks.commands.last().cloned() else { return };
         self.check_promise(&state);
         self.write_consoles(&state);
+        self.guests_step(&state);
         self.next_outage(&state);
         if let Some(command) = self.next_wish(&state)
             && let Some(node) = self.some_running()

@@ -9,6 +9,7 @@ mod inputs;
 mod kernels;
 mod network;
 mod programs;
+mod roles;
 mod rounds;
 mod services;
 mod systemd;

@@ -57,6 +57,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     let name = &spec.name;
     let identity =
         vec![format!("MUSTER_VM={name}"), format!("MUSTER_NODE={node}"), format!("MUSTER_EPOCH={}", spec.epoch.0)];
+    let cluster = if options.roles.is_some() { compute::addresses::cluster_environment() } else { Vec::new() };
     let signal = program.stop_signal.as_deref().unwrap_or(&image.stop_signal);
     let stop_signal = signal_number(if signal.is_empty() { "TERM" } else { signal })
         .ok_or_else(|| LaunchError::UnknownSignal(signal.to_owned()))?;
@@ -73,7 +74,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
         volumes: mounts.iter().map(|mount| Volume { path: mount.path.clone(), read_only: mount.read_only }).collect(),
         program: Process {
             arguments,
-            env: [vec![format!("HOSTNAME={name}")], image.env, program.env, identity].concat(),
+            env: [vec![format!("HOSTNAME={name}")], image.env, cluster, program.env, identity].concat(),
             user: program.user.unwrap_or(image.user),
             workdir: program.workdir.unwrap_or(image.workdir),
         },

@@ -20,8 +20,8 @@ use tokio_websockets::{CloseCode, Limits, Message, ServerBuilder};
 
 use crate::limits::{API_WEBSOCKET_MESSAGE_BYTES_MAX, API_WEBSOCKET_SILENCE_MAX, API_WEBSOCKET_WINDOW};
 use crate::rest::idle::Activity;
-use crate::rest::listener::Duplex;
 use crate::rest::waits::Waits;
+use tls::Duplex;
 
 const SILENCE_MAX: Duration = Duration::from_millis(API_WEBSOCKET_SILENCE_MAX.0);
 

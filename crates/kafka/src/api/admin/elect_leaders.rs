@@ -85,7 +85,7 @@ async fn elect_preferred(
     }
     let (began, wait) = (Instant::now(), deadline.min(PREFERRED_ELECTION_WAIT));
     let change = call.caller.audit(vec![partition.topic.clone()]);
-    let asked = call.broker.request(Target::Leader(group), wait, Request::TransferLeader { group, to }).await;
+    let asked = call.request(Target::Leader(group), wait, Request::TransferLeader { group, to }).await;
     let left = time_left(began, wait).unwrap_or(Millis(0));
     let elected = call.wait_until(left, |_| leads()).await;
     change.end((!elected).then_some(ResponseError::RequestTimedOut));

@@ -27,7 +27,7 @@ pub(crate) async fn describe(call: Arc<Call>, request: DescribeLogDirsRequest) -
     let path = &call.config.data_dir;
     let directory = DescribeLogDirsResult::default().with_log_dir(path.display().to_string().into());
     let answer = |directory| DescribeLogDirsResponse::default().with_results(vec![directory]);
-    let sizes = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReplicaSizes).await;
+    let sizes = call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReplicaSizes).await;
     let Ok(Reply::ReplicaSizes(sizes)) = sizes else {
         // Not a storage error, for which balancers would empty the node.
         return answer(directory.with_error_code(ResponseError::RequestTimedOut.code()));

@@ -27,7 +27,7 @@ use crate::topics::broker_id;
 
 /// Waits until this node knows all that the cluster has decided so far, as Kafka's controller does.
 pub(super) async fn catch_up(call: &Call, deadline: Millis) -> Result<(), Failure> {
-    let reply = call.broker.request(Target::Here, deadline, Request::Barrier).await;
+    let reply = call.request(Target::Here, deadline, Request::Barrier).await;
     reply.map(drop).map_err(|error| (errors::admin(error.code), error.message))
 }
 

@@ -62,7 +62,7 @@ async fn ask(call: &Call, request: &DescribeQuorumRequest) -> Result<Quorum, Fai
     if let Some(reason) = call.broker.metadata().too_early(ClusterVersion::V3) {
         return Err((ResponseError::UnsupportedVersion, reason));
     }
-    match call.broker.request(Target::Leader(GroupId::META), REQUEST_DEADLINE_DEFAULT, Request::Quorum).await {
+    match call.request(Target::Leader(GroupId::META), REQUEST_DEADLINE_DEFAULT, Request::Quorum).await {
         Ok(Reply::Quorum(quorum)) => Ok(quorum),
         Ok(other) => Err((ResponseError::UnknownServerError, format!("unexpected reply: {other:?}"))),
         Err(error) => Err((errors::admin(error.code), error.message)),

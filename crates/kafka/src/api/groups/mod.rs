@@ -88,7 +88,7 @@ fn ask_at(
     deadline: Millis,
     request: GroupsRequest,
 ) -> BoxFuture<'static, Answer> {
-    let reply = call.broker.request(Target::Here, deadline, Request::Groups { group: coordinator, request });
+    let reply = call.request(Target::Here, deadline, Request::Groups { group: coordinator, request });
     async move {
         match reply.await {
             Ok(Reply::Groups(GroupsReply::Refused(refusal))) => Err(Failure::Refused(refusal)),

@@ -33,7 +33,7 @@ pub(crate) async fn ask(call: &Call, id: &str, anywhere: bool, request: Transact
 }
 
 async fn ask_at(call: &Call, group: GroupId, target: Target, request: TransactionsRequest) -> Answer {
-    match call.broker.request(target, REQUEST_DEADLINE_DEFAULT, Request::Transactions { group, request }).await {
+    match call.request(target, REQUEST_DEADLINE_DEFAULT, Request::Transactions { group, request }).await {
         Ok(Reply::Transactions(TransactionsReply::Refused(refused))) => Err(errors::transaction(refused)),
         Ok(Reply::Transactions(reply)) => Ok(reply),
         Ok(_) => Err(errors::coordinator(ErrorCode::Internal)),

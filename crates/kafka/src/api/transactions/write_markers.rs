@@ -63,7 +63,7 @@ async fn abort(call: &Call, asked: &WritableTxnMarker, topic: &TopicName, index:
     }
     let marker = Marker { producer_id: producer.id, epoch: producer.epoch, number: None, commit: false };
     let change = call.caller.audit(vec![topic.to_string()]);
-    let ended = call.broker.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::EndTransaction { group, marker });
+    let ended = call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::EndTransaction { group, marker });
     let result = ended.await.map(drop).map_err(|error| errors::produce(error.code));
     change.end(result.err());
     result

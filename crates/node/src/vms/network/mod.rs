@@ -3,6 +3,7 @@
 
 mod guard;
 mod switch;
+mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

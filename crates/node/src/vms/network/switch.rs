@@ -8,16 +8,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{NodeId, VmEpoch, VmId};
+use base::{NodeId, StartId, VmEpoch, VmId};
 use compute::Assignment;
-use guestnet::limits::BATCH_BYTES;
-use guestnet::protocol::{self, Guard, Payload, ToDaemon, ToShim};
+use guestnet::limits::{BATCH_BYTES, CLUSTER_CONNECTIONS_MAX};
+use guestnet::protocol::{self, Connect, Guard, Payload, ToDaemon, ToShim, Tunnel};
 use guestnet::queue::{self, Budget};
 use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
+use super::tunnels::{Tunnels, splice};
 use crate::handle::NodeHandle;
 use crate::vms::host::VmHost;
 use workers::{Services, Stream};
@@ -45,9 +46,35 @@ impl Routed {
     }
 }
 
+/// The connection with one shim.
+struct Shim {
+    vm: VmId,
+    epoch: VmEpoch,
+    directory: PathBuf,
+    answers: queue::Sender,
+    answer_budget: Budget,
+    cluster_places: Arc<Semaphore>,
+}
+
+impl Shim {
+    fn answer(&self, message: &ToShim) {
+        self.answer_budget.send_or_drop(&self.answers, protocol::encode(message));
+    }
+
+    /// Carries a connection that the guest opens, to its end.
+    async fn carry(self: Arc<Self>, tunnels: Arc<Tunnels>, request: Connect) -> io::Result<()> {
+        let guest = StartId { vm: self.vm, epoch: self.epoch, incarnation: request.incarnation };
+        let opened = tunnels.open_to_cluster(guest, request, &self.cluster_places).await;
+        let mut upstream = opened.inspect_err(|_| self.answer(&ToShim::Refused(request.id)))?;
+        let mut tunnel = protocol::open_tunnel(&self.directory, Tunnel::Accept(request.id)).await?;
+        splice(&mut tunnel, &mut upstream.stream).await
+    }
+}
+
 pub(super) struct Switch {
     handle: NodeHandle,
     services: Services,
+    tunnels: Arc<Tunnels>,
     /// By the epoch that the shim itself has named.
     shims: Mutex<BTreeMap<(VmId, VmEpoch), (queue::Sender, Budget)>>,
     nodes: Mutex<BTreeMap<NodeId, queue::Sender>>,
@@ -56,7 +83,13 @@ pub(super) struct Switch {
 impl Switch {
     pub fn serve(host: &VmHost<'_>) -> Arc<Switch> {
         let (handle, services) = (host.handle.clone(), host.services.clone());
-        let switch = Arc::new(Switch { handle, services, shims: Mutex::default(), nodes: Mutex::default() });
+        let switch = Arc::new(Switch {
+            handle,
+            tunnels: Arc::new(Tunnels::new(services.clone())),
+            services,
+            shims: Mutex::default(),
+            nodes: Mutex::default(),
+        });
         // The services must not keep themselves alive.
         let weak = Arc::downgrade(&switch);
         host.services.serve(SERVICE, move |from, stream| {
@@ -89,6 +122,14 @@ impl Switch {
         let (queue, mut queued) = queue::channel();
         self.shims.lock().retain(|_, (queue, _)| !queue.is_closed());
         self.shims.lock().insert((vm, epoch), (queue.clone(), Budget::default()));
+        let shim = Arc::new(Shim {
+            vm,
+            epoch,
+            directory: directory.to_owned(),
+            answers: queue,
+            answer_budget: Budget::default(),
+            cluster_places: Arc::new(Semaphore::new(CLUSTER_CONNECTIONS_MAX)),
+        });
         guard.mark_changed();
         let write = async {
             loop {
@@ -101,18 +142,14 @@ impl Switch {
         };
         tokio::select! {
             ended = write => ended,
-            ended = self.read_shim((vm, epoch), reader, &queue) => ended,
+            ended = self.read_shim(shim, reader) => ended,
         }
     }
 
-    async fn read_shim(
-        &self,
-        from: (VmId, VmEpoch),
-        mut reader: impl AsyncRead + Unpin,
-        answers: &queue::Sender,
-    ) -> io::Result<()> {
+    async fn read_shim(&self, shim: Arc<Shim>, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
+        let from = (shim.vm, shim.epoch);
         // By node, so that packets for one that has died leave room for the others.
-        let (mut budgets, answer_budget) = (BTreeMap::<NodeId, Budget>::new(), Budget::default());
+        let mut budgets = BTreeMap::<NodeId, Budget>::new();
         loop {
             // One read brings many messages, and a guest that floods must not keep the thread.
             tokio::task::coop::consume_budget().await;
@@ -120,8 +157,10 @@ impl Switch {
                 ToDaemon::Hello(_) => return Err(io::ErrorKind::InvalidData.into()),
                 ToDaemon::Lookup(name) => {
                     let vm = self.handle.metadata().vm(&name).map(|vm| vm.id);
-                    answer_budget.send_or_drop(answers, protocol::encode(&ToShim::Found(name, vm)));
+                    shim.answer(&ToShim::Found(name, vm));
                 }
+                // The task ends with the tunnel, and so delivers what a guest sent just before it powered off.
+                ToDaemon::Connect(request) => drop(tokio::spawn(shim.clone().carry(self.tunnels.clone(), request))),
                 ToDaemon::Packet(to, payload) => {
                     let Some(Assignment { node, epoch }) = self.assignment(to) else { continue };
                     let packet = Routed { from, to: (to, epoch), payload };

@@ -96,6 +96,11 @@ fn vm_networks() -> anyhow::Result<()> {
 }
 
 #[test]
+fn vm_roles() -> anyhow::Result<()> {
+    try_page("vm_roles", "docs/guides/vm-roles.md")
+}
+
+#[test]
 fn vm_failover() -> anyhow::Result<()> {
     try_page("vm_failover", "docs/guides/vm-failover.md")
 }
