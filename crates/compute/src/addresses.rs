@@ -15,6 +15,7 @@ pub const KAFKA_PORT: u16 = 9092;
 pub const OWN_NODE: NodeId = NodeId(0);
 
 const VMS: Range<u32> = 240 << 24..248 << 24;
+const APPS: Range<u32> = 248 << 24..252 << 24;
 const NODES: Range<u32> = 252 << 24..255 << 24;
 
 fn address_in(block: Range<u32>, id: u64) -> Option<Ipv4Addr> {
@@ -44,6 +45,17 @@ pub fn vm_at(address: Ipv4Addr) -> Option<VmId> {
 #[must_use]
 pub fn node_at(address: Ipv4Addr) -> Option<NodeId> {
     id_in(NODES, address).map(NodeId)
+}
+
+/// The address that leads to the ready replicas of the app with this id.
+#[must_use]
+pub fn app_address(id: u64) -> Option<Ipv4Addr> {
+    address_in(APPS, id)
+}
+
+#[must_use]
+pub fn app_at(address: Ipv4Addr) -> Option<u64> {
+    id_in(APPS, address)
 }
 
 /// The name under which a broker is advertised to guests.

@@ -18,7 +18,10 @@ impl VmRecord {
     /// The guest's name in ACLs, quotas and the audit trail.
     #[must_use]
     pub fn principal_name(&self) -> String {
-        format!("vm:{}", self.name)
+        match self.spec.app() {
+            Some(app) => format!("app:{app}"),
+            None => format!("vm:{}", self.name),
+        }
     }
 
     /// The roles of the current guest. While an update stops it, the guest has already lost the roles that the update removes,

@@ -5,6 +5,7 @@
 //! believes reports under the current epoch and incarnation.
 
 pub mod addresses;
+pub mod app;
 mod console;
 mod identity;
 mod lease;

@@ -207,6 +207,9 @@ impl Host {
             return Some(format!("at most {VM_CPUS_EMULATED_MAX} CPUs without KVM, {} needed", spec.cpus));
         }
         if let Some(options) = &spec.options {
+            if options.policy.spread_required == Some(true) && self.siblings(spec) > 0 {
+                return Some("has a replica of this app already".into());
+            }
             let mut labels = options.policy.labels.iter();
             if let Some((key, value)) = labels.find(|(key, value)| self.labels.get(*key) != Some(value)) {
                 return Some(format!("lacks the label {key}={value}"));

@@ -105,7 +105,8 @@ impl VmSpec {
         self.options.as_ref()?.policy.owner.map(base::LeaseId)
     }
 
-    fn restart(&self) -> Restart {
+    #[must_use]
+    pub fn restart(&self) -> Restart {
         self.options.as_ref().map(|options| options.policy.restart).unwrap_or_default()
     }
 

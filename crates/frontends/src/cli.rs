@@ -259,8 +259,8 @@ pub fn wanted<'r, C: Send + Sync + 'static>(
     let then = match spec.follow_up.filter(|then| at.get_flag(then.flag)) {
         None => None,
         Some(then) => registry.get(then.operation).map(|next| {
-            let shared =
-                spec.positional.iter().filter_map(|name| Some(((*name).to_owned(), input.get(*name)?.clone())));
+            let known = spec.positional.iter().filter(|name| next.spec().fields().any(|(field, _)| field == **name));
+            let shared = known.filter_map(|name| Some(((*name).to_owned(), input.get(*name)?.clone())));
             (next.spec(), Value::Object(shared.collect::<Map<_, _>>()))
         }),
     };

@@ -38,4 +38,4 @@ mod uplink;
 
 pub use ethernet::GUEST_MAC;
 pub use network::{Config, Network};
-pub use publish::Ports;
+pub use publish::{Ports, bind_problem};

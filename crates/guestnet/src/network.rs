@@ -35,6 +35,8 @@ pub struct Config {
     pub incarnation: u64,
     /// Whether the VM has a role.
     pub uses_cluster: bool,
+    /// Whether `NAME` stands for `NAME.muster`.
+    pub plain_names: bool,
     /// Each the text of a [`compute::PublishedPort`].
     pub publish: Vec<String>,
     /// As in [`compute::Network`].
@@ -61,6 +63,7 @@ impl Network {
         let rules = config.egress.as_ref().map(|rules| rules.iter().map(|rule| rule.parse()).collect());
         let mut policy = Policy::new(rules.transpose().map_err(io::Error::other::<compute::NetworkError>)?);
         policy.uses_cluster = config.uses_cluster;
+        policy.plain_names = config.plain_names;
         let ports = compute::Network::parse_publish(&config.publish).map_err(io::Error::other)?;
         let published = ports.iter().map(Listener::bind).collect::<io::Result<_>>()?;
         let failed = |error| {
@@ -96,7 +99,11 @@ impl Network {
         publish::serve(self.published, &arrivals, &mut tasks)?;
         let daemon = tokio::net::UnixListener::from_std(self.daemon)?;
         tasks.spawn(uplink::serve(shared.clone(), daemon, VmEpoch(self.config.epoch), for_daemon));
-        tasks.spawn(tunnels::serve(shared.clone(), tokio::net::UnixListener::from_std(self.tunnels)?));
+        tasks.spawn(tunnels::serve(
+            shared.clone(),
+            tokio::net::UnixListener::from_std(self.tunnels)?,
+            arrivals.clone(),
+        ));
         tasks.spawn(write_frames(for_guest, writer));
         match Router::new(shared).run(reader, arrived).await {
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => Ok(()),

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use compute::addresses::{is_internal, node_at, resolve_cluster_host};
+use compute::addresses::{app_at, is_internal, node_at, resolve_cluster_host};
 pub(crate) use compute::is_closed_to_guests as is_forbidden;
 use compute::{EgressHosts, EgressRule, Protocol};
 
@@ -28,6 +28,8 @@ pub(crate) struct Policy {
     egress: Option<Vec<EgressRule>>,
     /// Whether the VM has a role, and so may connect to the nodes whatever its egress rules say.
     pub uses_cluster: bool,
+    /// Whether `NAME` stands for `NAME.muster`.
+    pub plain_names: bool,
     guard: Option<Guard>,
     /// Whether a daemon keeps `guard` up to date.
     guard_is_current: bool,
@@ -40,7 +42,15 @@ pub(crate) struct Policy {
 impl Policy {
     pub fn new(egress: Option<Vec<EgressRule>>) -> Policy {
         let (learned, answerable) = (Expiring::new(LEARNED_ADDRESSES_MAX), Expiring::new(ANSWERED_FLOWS_MAX));
-        Policy { egress, uses_cluster: false, guard: None, guard_is_current: false, learned, answerable }
+        Policy {
+            egress,
+            uses_cluster: false,
+            plain_names: false,
+            guard: None,
+            guard_is_current: false,
+            learned,
+            answerable,
+        }
     }
 
     /// Whether the guest may begin `flow`. `is_local` says whether this host has an address.
@@ -53,7 +63,7 @@ impl Policy {
             return Verdict::Refuse;
         }
         match &self.guard {
-            _ if vm_at(address).is_some() => Verdict::Allow,
+            _ if vm_at(address).is_some() || app_at(address).is_some() => Verdict::Allow,
             _ if is_internal(address) || self.is_guarded(flow, is_local) => Verdict::Refuse,
             None => Verdict::Defer,
             // It may be a node that has joined since.

@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use base::{VmEpoch, VmId, VmIncarnation};
+use compute::Protocol;
 use minicbor::{Decode, Encode};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 use crate::limits::{BATCH_BYTES, MESSAGE_BYTES_MAX};
@@ -23,10 +24,10 @@ pub enum ToDaemon {
     /// The first message: the epoch under which the guest was started.
     #[n(0)]
     Hello(#[n(0)] VmEpoch),
-    /// Which VM has this name?
+    /// Which VM or app has this name?
     #[n(1)]
     Lookup(#[n(0)] String),
-    /// The guest opens a TCP connection that the daemon has to carry.
+    /// The guest begins a flow that the daemon has to carry.
     #[n(3)]
     Connect(#[n(0)] Connect),
     /// For that VM.
@@ -46,14 +47,27 @@ pub struct Connect {
     pub to: SocketAddrV4,
     #[n(3)]
     pub guest_port: u16,
+    #[n(4)]
+    pub protocol: Protocol,
 }
 
-/// The daemon's first message in a tunnel. The bytes of one TCP connection follow.
+/// The daemon's first message in a tunnel. The shim answers with one byte once the guest is connected. Then follow the
+/// bytes of a TCP connection, or datagrams ([`read_datagram`]).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Tunnel {
     /// The answer to the [`Connect`] with this id.
     #[n(0)]
     Accept(#[n(0)] u64),
+    /// Connects a client to a port of the guest.
+    #[n(1)]
+    Open {
+        #[n(0)]
+        client: SocketAddr,
+        #[n(1)]
+        port: u16,
+        #[n(2)]
+        protocol: Protocol,
+    },
 }
 
 /// From the daemon.
@@ -61,8 +75,9 @@ pub enum Tunnel {
 pub enum ToShim {
     #[n(0)]
     Guard(#[n(0)] Guard),
+    /// The VM of that name. For an app: its id, and one of its replicas for the shims of release 0.2.0.
     #[n(1)]
-    Found(#[n(0)] String, #[n(1)] Option<VmId>),
+    Found(#[n(0)] String, #[n(1)] Option<VmId>, #[n(2)] Option<u64>),
     /// The [`Connect`] with this id leads nowhere.
     #[n(3)]
     Refused(#[n(0)] u64),
@@ -118,11 +133,12 @@ pub async fn connect(directory: &Path) -> io::Result<UnixStream> {
 /// Opens a tunnel to the network of the VM in `directory`.
 ///
 /// # Errors
-/// If it does not run.
+/// If it does not run, or the guest refuses the connection.
 pub async fn open_tunnel(directory: &Path, tunnel: Tunnel) -> io::Result<UnixStream> {
     let directory = File::open(directory)?;
     let mut stream = UnixStream::connect(socket_in(&directory, TUNNEL_SOCKET)).await?;
     stream.write_all(&encode(&tunnel)).await?;
+    stream.read_u8().await?;
     Ok(stream)
 }
 
@@ -159,4 +175,20 @@ pub async fn next_batch(queue: &mut Receiver) -> Option<Vec<u8>> {
         batch.extend_from_slice(&next.bytes);
     }
     Some(batch)
+}
+
+/// Reads a datagram from a stream: a big-endian `u16` and so many bytes, as in DNS over TCP. Not cancel safe.
+///
+/// # Errors
+/// At the end of the stream.
+pub async fn read_datagram(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let mut datagram = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut datagram).await?;
+    Ok(datagram)
+}
+
+/// # Errors
+/// If the stream is closed.
+pub async fn write_datagram(stream: &mut (impl AsyncWrite + Unpin), datagram: &[u8]) -> io::Result<()> {
+    stream.write_all(&[&(datagram.len() as u16).to_be_bytes(), datagram].concat()).await
 }

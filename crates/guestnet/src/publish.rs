@@ -28,6 +28,8 @@ pub(crate) struct Client {
 pub(crate) enum Arrival {
     Connection(Client, TcpStream, OwnedSemaphorePermit),
     Datagram(Client, Arc<UdpPort>, Vec<u8>),
+    /// A client of an app, through the daemon.
+    Tunnel(Client, Protocol, tokio::net::UnixStream, OwnedSemaphorePermit),
 }
 
 pub(crate) enum Listener {
@@ -45,17 +47,18 @@ impl Listener {
             }
             Protocol::Udp => UdpPort::bind(port.host).map(|socket| Listener::Udp(port.clone(), socket.into())),
         };
-        bind().map_err(|error| {
-            let reason = match error.kind() {
-                io::ErrorKind::AddrInUse => "the port is in use on this host; free it or choose another one".into(),
-                io::ErrorKind::AddrNotAvailable => "this host has no such address; use 0.0.0.0 for all it has".into(),
-                io::ErrorKind::PermissionDenied => {
-                    "ports below 1024 need CAP_NET_BIND_SERVICE; choose a higher one".into()
-                }
-                _ => error.to_string(),
-            };
-            io::Error::new(error.kind(), format!("cannot publish {port}: {reason}"))
-        })
+        bind().map_err(|error| io::Error::new(error.kind(), format!("cannot publish {port}: {}", bind_problem(&error))))
+    }
+}
+
+/// Why a port cannot be bound, and what to do about it.
+#[must_use]
+pub fn bind_problem(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => "the port is in use on this host; free it or choose another one".into(),
+        io::ErrorKind::AddrNotAvailable => "this host has no such address; use 0.0.0.0 for all it has".into(),
+        io::ErrorKind::PermissionDenied => "ports below 1024 need CAP_NET_BIND_SERVICE; choose a higher one".into(),
+        _ => error.to_string(),
     }
 }
 

@@ -5,14 +5,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use simple_dns::RCODE;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
+use tokio::io::DuplexStream;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use crate::dns::{self, Query};
 use crate::limits::{CONNECT_WITHIN, DNS_MESSAGE_BYTES_MAX};
-use crate::packet::{Transport, address_of};
+use crate::packet::Transport;
 use crate::policy::VM_DOMAIN;
+use crate::protocol::{read_datagram, write_datagram};
 use crate::shared::{Shared, random};
 
 /// For all name servers together: less than the 5 s that C libraries wait.
@@ -24,12 +25,15 @@ pub(crate) async fn answer(shared: &Shared, message: &[u8], transport: Transport
     if let Some(address) = shared.policy.lock().resolve_cluster_host(&query.name) {
         return query.answer(RCODE::NoError, Some(address));
     }
+    if let Some(address) = resolve_plain_name(shared, &query).await {
+        return query.answer(RCODE::NoError, Some(address));
+    }
     if !query.is_ordinary() || !shared.policy.lock().may_resolve(&query.name) {
         return query.answer(RCODE::Refused, None);
     }
     let answer = match query.name.strip_suffix(VM_DOMAIN) {
         Some(name) => match timeout(ANSWER_WITHIN, shared.uplink.look_up(name)).await {
-            Ok(Some(vm)) => query.answer(RCODE::NoError, address_of(vm)),
+            Ok(Some(address)) => query.answer(RCODE::NoError, Some(address)),
             Ok(None) => query.answer(RCODE::NameError, None),
             Err(_) => None,
         },
@@ -42,11 +46,23 @@ pub(crate) async fn answer(shared: &Shared, message: &[u8], transport: Transport
     Some(answer)
 }
 
+/// A name without a dot is that of a VM or app if there is one, and otherwise a matter for the host's name servers.
+async fn resolve_plain_name(shared: &Shared, query: &Query) -> Option<Ipv4Addr> {
+    let full_name = format!("{}{VM_DOMAIN}", query.name);
+    let is_plain = query.is_ordinary() && !query.name.contains('.') && query.name != "localhost";
+    if !is_plain || !shared.policy.lock().plain_names || !shared.policy.lock().may_resolve(&full_name) {
+        return None;
+    }
+    let address = timeout(ANSWER_WITHIN, shared.uplink.look_up(&query.name)).await.ok()??;
+    shared.policy.lock().on_resolved(shared.now(), &full_name, address, Duration::ZERO);
+    Some(address)
+}
+
 /// Answers the queries of a TCP connection until it ends or falls silent.
 pub(crate) async fn serve(shared: &Shared, mut stream: DuplexStream) -> Option<()> {
     loop {
-        let query = timeout(CONNECT_WITHIN, read_message(&mut stream)).await.ok()?.ok()?;
-        write_message(&mut stream, &answer(shared, &query, Transport::Tcp).await?).await.ok()?;
+        let query = timeout(CONNECT_WITHIN, read_datagram(&mut stream)).await.ok()?.ok()?;
+        write_datagram(&mut stream, &answer(shared, &query, Transport::Tcp).await?).await.ok()?;
     }
 }
 
@@ -69,8 +85,8 @@ async fn forward(shared: &Shared, query: &Query, transport: Transport) -> Option
 async fn ask(server: SocketAddr, message: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
     if transport == Transport::Tcp {
         let mut stream = TcpStream::connect(server).await?;
-        write_message(&mut stream, message).await?;
-        return read_message(&mut stream).await;
+        write_datagram(&mut stream, message).await?;
+        return read_datagram(&mut stream).await;
     }
     let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
@@ -80,14 +96,4 @@ async fn ask(server: SocketAddr, message: &[u8], transport: Transport) -> io::Re
     let length = socket.recv(&mut answer).await?;
     answer.truncate(length);
     Ok(answer)
-}
-
-pub(crate) async fn read_message(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let mut message = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut message).await?;
-    Ok(message)
-}
-
-pub(crate) async fn write_message(stream: &mut (impl AsyncWrite + Unpin), message: &[u8]) -> io::Result<()> {
-    stream.write_all(&[&(message.len() as u16).to_be_bytes(), message].concat()).await
 }

@@ -6,11 +6,12 @@ use std::net::{IpAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
-use compute::addresses::is_internal;
+use compute::Protocol;
+use compute::addresses::{app_at, is_internal};
 use smoltcp::wire::UDP_HEADER_LEN;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::OwnedReadHalf;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::ethernet::{Ethernet, Received, next_frame};
@@ -26,7 +27,7 @@ use crate::publish::{Arrival, Client};
 use crate::queue::{self, Budget};
 use crate::shared::{Shared, is_local};
 use crate::udp_port::UdpPort;
-use crate::{resolver, tcp, udp};
+use crate::{resolver, tcp, tunnels, udp};
 
 /// Clients of published ports appear to come from this port or a higher one.
 const CLIENT_PORT_MIN: u16 = 1_024;
@@ -141,7 +142,9 @@ impl Router {
                 self.remember(flow, client, socket);
             }
             Transport::Ping if !packet.is_opening() => {}
-            Transport::Ping if packet.remote == GATEWAY => return Packet::echo_reply(flow, packet.bytes),
+            Transport::Ping if packet.remote == GATEWAY || app_at(packet.remote).is_some() => {
+                return Packet::echo_reply(flow, packet.bytes);
+            }
             Transport::Ping => return self.on_datagram(flow, packet),
         }
         None
@@ -210,12 +213,16 @@ impl Router {
 
     async fn on_arrival(&mut self, arrival: Arrival) {
         match arrival {
-            Arrival::Connection(client, stream, place) => {
-                let flow = self.unused_flow(Transport::Tcp, client);
-                let ((segments, queued), shared) = (queue::channel(), self.shared.clone());
-                self.connections.insert(flow, Connection { segments, outbound: false });
+            Arrival::Connection(client, stream, place) => self.connect_to_guest(client, stream, place),
+            Arrival::Tunnel(client, Protocol::Tcp, stream, place) => self.connect_to_guest(client, stream, place),
+            Arrival::Tunnel(client, Protocol::Udp, stream, place) => {
+                let flow = self.unused_flow(Transport::Udp, client);
+                let (packets, queued) = queue::channel();
+                let shared = self.shared.clone();
+                self.datagrams.insert(flow, DatagramFlow { packets, used: shared.now() });
                 self.tasks.spawn(async move {
-                    tcp::join_socket(&shared, flow, None, queued, stream).await;
+                    // The client's next datagram opens another tunnel.
+                    let _ = tunnels::relay_datagrams(&shared, flow, queued, stream).await;
                     drop(place);
                     flow
                 });
@@ -227,6 +234,23 @@ impl Router {
                 self.shared.send(Packet::udp(flow, &data)).await;
             }
         }
+    }
+
+    fn connect_to_guest(
+        &mut self,
+        client: Client,
+        stream: impl tcp::HostStream + Send + 'static,
+        place: OwnedSemaphorePermit,
+    ) {
+        let flow = self.unused_flow(Transport::Tcp, client);
+        let (segments, queued) = queue::channel();
+        let shared = self.shared.clone();
+        self.connections.insert(flow, Connection { segments, outbound: false });
+        self.tasks.spawn(async move {
+            tcp::join_socket(&shared, flow, None, queued, stream).await;
+            drop(place);
+            flow
+        });
     }
 
     /// The guest sees a client's own address if it can answer to that, and otherwise the gateway's. Ports are taken in

@@ -28,13 +28,21 @@ pub(crate) trait HostStream: AsyncRead + AsyncWrite + Unpin {
     /// Sets the options of a socket.
     fn prepare(&self) {}
 
+    /// Called when the handshake with the guest is complete, before any data.
+    fn confirm(&self) {}
+
     /// Whether the other end gets a reset when the stream is dropped, or the process ends.
     fn reset_on_close(&self, _reset: bool) {}
 }
 
 impl HostStream for DuplexStream {}
 
-impl HostStream for UnixStream {}
+impl HostStream for UnixStream {
+    fn confirm(&self) {
+        // The socket's buffer is empty. If the socket is broken, the first read reports that.
+        let _ = rustix::io::write(self, &[0]);
+    }
+}
 
 impl HostStream for TcpStream {
     fn prepare(&self) {
@@ -125,7 +133,7 @@ pub(crate) async fn relay(
     mut segments: Receiver,
     stream: impl HostStream,
 ) -> End {
-    let mut host = HostSide { stream, read_all: false, written_all: false, broken: false };
+    let mut host = HostSide { stream, read_all: false, confirmed: false, written_all: false, broken: false };
     let handshake_until = shared.now() + CONNECT_WITHIN;
     loop {
         let socket = endpoint.socket();
@@ -177,6 +185,7 @@ fn has_finished(socket: &mut Socket<'_>) -> bool {
 
 struct HostSide<S> {
     stream: S,
+    confirmed: bool,
     read_all: bool,
     written_all: bool,
     broken: bool,
@@ -185,6 +194,10 @@ struct HostSide<S> {
 impl<S: HostStream> HostSide<S> {
     /// From the guest to the stream. Returns whether anything happened.
     fn write(&mut self, context: &mut Context<'_>, socket: &mut Socket<'_>) -> bool {
+        if !self.confirmed && (socket.may_send() || socket.can_recv()) {
+            self.confirmed = true;
+            self.stream.confirm();
+        }
         if !self.written_all && has_finished(socket) {
             self.stream.reset_on_close(false);
             self.written_all = Pin::new(&mut self.stream).poll_shutdown(context).is_ready();

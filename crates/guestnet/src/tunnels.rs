@@ -1,4 +1,4 @@
-//! Tunnels: TCP connections of the guest that the daemon carries, each over a Unix socket of its own.
+//! Tunnels: TCP connections and UDP flows of the guest that the daemon carries, each over a Unix socket of its own.
 //!
 //! The shim has dropped its privileges and cannot connect to the daemon. It asks over the uplink, and the daemon calls back.
 
@@ -8,15 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::VmIncarnation;
+use compute::Protocol;
 use parking_lot::Mutex;
+use smoltcp::wire::UDP_HEADER_LEN;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::limits::CONNECT_WITHIN;
-use crate::packet::Flow;
+use crate::limits::{CONNECT_WITHIN, DATAGRAM_IDLE, INBOUND_CONNECTIONS_MAX};
+use crate::packet::{Flow, GATEWAY, Packet, Transport};
 use crate::protocol::{self, Connect, ToDaemon, Tunnel};
+use crate::publish::{Arrival, Client};
+use crate::queue::Receiver;
 use crate::shared::{Shared, random};
+use crate::tcp::HostStream;
 
 /// After an error such as too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -50,13 +55,16 @@ pub(crate) async fn connect(shared: &Shared, flow: Flow) -> io::Result<UnixStrea
     let (sender, answer) = oneshot::channel();
     tunnels.waiting.lock().retain(|_, sender| !sender.is_closed());
     tunnels.waiting.lock().insert(id, sender);
-    let request = Connect { id, incarnation: tunnels.incarnation, to: flow.remote, guest_port: flow.guest_port };
+    let protocol = if flow.transport == Transport::Udp { Protocol::Udp } else { Protocol::Tcp };
+    let request =
+        Connect { id, protocol, incarnation: tunnels.incarnation, to: flow.remote, guest_port: flow.guest_port };
     shared.uplink.send(&ToDaemon::Connect(request));
     timeout(CONNECT_WITHIN, answer).await?.map_err(|_| io::ErrorKind::ConnectionRefused.into())
 }
 
 /// Takes the daemon's calls. Only the daemon can reach the socket, and it sends its first message at once.
-pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
+pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener, arrivals: mpsc::Sender<Arrival>) {
+    let places = Arc::new(Semaphore::new(INBOUND_CONNECTIONS_MAX));
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
             tokio::time::sleep(RETRY_AFTER).await;
@@ -64,6 +72,13 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
         };
         let Ok(tunnel) = protocol::read(&mut stream).await else { continue };
         match tunnel {
+            Tunnel::Open { client, port, protocol } => {
+                let Ok(place) = places.clone().try_acquire_owned() else { continue };
+                let client = Client { address: client, host: (GATEWAY, port).into(), guest_port: port };
+                if arrivals.send(Arrival::Tunnel(client, protocol, stream, place)).await.is_err() {
+                    return;
+                }
+            }
             Tunnel::Accept(id) => {
                 if let Some(waiting) = shared.tunnels.waiting.lock().remove(&id) {
                     // The guest may have given up.
@@ -71,5 +86,36 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener) {
                 }
             }
         }
+    }
+}
+
+/// Runs a UDP flow until the daemon ends it, or both sides have fallen silent.
+pub(crate) async fn relay_datagrams(
+    shared: &Shared,
+    flow: Flow,
+    mut packets: Receiver,
+    mut stream: UnixStream,
+) -> io::Result<()> {
+    stream.confirm();
+    let (mut reader, mut writer) = stream.split();
+    let used = Mutex::new(shared.now());
+    let to_guest = async {
+        while let Ok(data) = protocol::read_datagram(&mut reader).await {
+            *used.lock() = shared.now();
+            shared.send(Packet::udp(flow, &data)).await;
+        }
+    };
+    let from_guest = async {
+        loop {
+            match timeout(DATAGRAM_IDLE, packets.recv()).await {
+                Ok(Some(packet)) => protocol::write_datagram(&mut writer, &packet.bytes[UDP_HEADER_LEN..]).await?,
+                Err(_) if shared.now() < *used.lock() + DATAGRAM_IDLE => {}
+                Ok(None) | Err(_) => return Ok(()),
+            }
+        }
+    };
+    tokio::select! {
+        () = to_guest => Ok(()),
+        ended = from_guest => ended,
     }
 }

@@ -10,6 +10,7 @@ use crate::limits::DATAGRAM_IDLE;
 use crate::packet::{Flow, PAYLOAD_BYTES_MAX, Packet, Transport};
 use crate::queue::Receiver;
 use crate::shared::{Shared, check_source};
+use crate::tunnels;
 
 /// Runs a flow until it falls silent or fails. `first` is the head of its first packet, which an error quotes.
 pub(crate) async fn outbound(shared: &Shared, flow: Flow, first: Packet, packets: Receiver) {
@@ -21,6 +22,10 @@ pub(crate) async fn outbound(shared: &Shared, flow: Flow, first: Packet, packets
 }
 
 async fn relay(shared: &Shared, flow: Flow, mut packets: Receiver) -> io::Result<()> {
+    if compute::addresses::is_internal(*flow.remote.ip()) {
+        let stream = tunnels::connect(shared, flow).await?;
+        return tunnels::relay_datagrams(shared, flow, packets, stream).await;
+    }
     let ping = flow.transport == Transport::Ping;
     // A ping socket (icmp(7)) needs no privilege, but a group within net.ipv4.ping_group_range.
     let (protocol, header) = if ping { (ipproto::ICMP, 0) } else { (ipproto::UDP, UDP_HEADER_LEN) };

@@ -1,10 +1,12 @@
 //! The connection with the daemon, which comes and goes.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{VmEpoch, VmId};
+use base::VmEpoch;
+use compute::addresses::app_address;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::unix::ReadHalf;
 use tokio::net::{UnixListener, UnixStream};
@@ -22,7 +24,7 @@ pub(crate) struct Uplink {
     queue: queue::Sender,
     budget: Budget,
     attached: watch::Sender<bool>,
-    found: broadcast::Sender<(String, Option<VmId>)>,
+    found: broadcast::Sender<(String, Option<Ipv4Addr>)>,
 }
 
 impl Uplink {
@@ -46,13 +48,13 @@ impl Uplink {
     }
 
     /// Asks until a daemon answers.
-    pub async fn look_up(&self, name: &str) -> Option<VmId> {
+    pub async fn look_up(&self, name: &str) -> Option<Ipv4Addr> {
         let (mut answers, mut ask) = (self.found.subscribe(), tokio::time::interval(RETRY_AFTER));
         loop {
             tokio::select! {
                 _ = ask.tick() => self.send(&ToDaemon::Lookup(name.to_owned())),
-                Ok((found, vm)) = answers.recv() => if found == name {
-                    return vm;
+                Ok((found, address)) = answers.recv() => if found == name {
+                    return address;
                 },
             }
         }
@@ -108,7 +110,10 @@ async fn read(shared: &Shared, reader: ReadHalf<'_>) -> io::Result<()> {
                 shared.guard_changed.notify_one();
             }
             ToShim::Refused(id) => shared.tunnels.on_refused(id),
-            ToShim::Found(name, vm) => drop(shared.uplink.found.send((name, vm))),
+            ToShim::Found(name, vm, app) => {
+                let address = app.and_then(app_address).or(vm.and_then(address_of));
+                drop(shared.uplink.found.send((name, address)));
+            }
             ToShim::Packet(from, payload) => {
                 let Some(remote) = address_of(from) else { continue };
                 let packet = Packet { remote, protocol: payload.protocol.into(), bytes: payload.bytes };

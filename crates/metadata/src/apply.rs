@@ -1,7 +1,7 @@
 //! Applying a command: exactly once per session and sequence, then one module per subject.
 
 use base::{ErrorCode, NodeId, TopicId, Wall, hash64};
-use compute::lifecycle::{delete, stop};
+use compute::lifecycle::delete;
 use compute::service::forget_previous;
 
 use crate::{Command, CommandEnvelope, CommandResult, Metadata};
@@ -136,7 +136,8 @@ impl Metadata {
             Command::ForgetNode { node } => self.forget_node(context, *node),
             Command::EvictVm { vm, epoch } => self.evict_vm(context, *vm, *epoch),
             Command::CreateVm { name, spec } => self.create_vm(context, name, spec),
-            Command::StopVm { name } => self.change_vm(context, name, |vm| stop(vm, context.now)),
+            Command::StopVm { name } => self.stop_vm(context, name),
+            Command::ChangeApp { name, change } => self.change_app(context, name, change),
             Command::StartVm { name } => self.start_vm(context, name),
             Command::DeleteVm { name } => self.change_vm(context, name, |vm| delete(vm, context.now)),
             Command::AssignVm { vm, node, epoch, placement } => self.assign_vm(context, *vm, *node, *epoch, placement),

@@ -225,6 +225,14 @@ pub enum Command {
         #[n(0)]
         vm: VmId,
     },
+    /// Deploys, scales or deletes an app, or is a step of its roll-out.
+    #[n(152)]
+    ChangeApp {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        change: crate::AppChange,
+    },
     /// Planner: why a VM stays pending.
     #[n(14)]
     ExplainVm {

@@ -4,6 +4,11 @@
 pub const EVENTS: &[(&str, &str)] = &[
     ("alert.cleared", "the cause of an [alert](../operate/monitoring.md#alerts) is gone"),
     ("alert.raised", "something needs an operator, or an alert has become critical"),
+    ("app.deleted", "an app is gone, with its replicas"),
+    ("app.deployed", "all replicas of a new revision are ready"),
+    ("app.deploying", "an app has a new revision, whose roll-out begins"),
+    ("app.failed", "a revision did not become ready, and is rolled back if an earlier one did"),
+    ("app.scaled", "the number of an app's replicas was set"),
     ("backup.created", "a backup is complete"),
     ("backup.failed", "a backup could not be completed"),
     ("backup.restored", "what `muster backup restore` brought back is available"),
@@ -66,6 +71,7 @@ pub const EVENTS: &[(&str, &str)] = &[
 /// Every field that an event can have.
 pub const FIELDS: &[(&str, &str)] = &[
     ("alert", "kind of the alert, such as `disk_filling`"),
+    ("app", "name of the app"),
     ("application", "name of the Erlang application"),
     ("at", "cluster version at which the cluster is held, or null"),
     ("backup", "name of the backup"),
@@ -98,6 +104,8 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("reason", "why, in words; may be empty"),
     ("recovery", "id of the recovery"),
     ("remedy", "what to do about the alert"),
+    ("replicas", "how many replicas the app should have"),
+    ("revision", "number of the app's revision"),
     ("sequence", "number of the event, without gaps except after a recovery"),
     ("severity", "`warning` or `critical`"),
     ("size_mib", "size of the volume in MiB"),

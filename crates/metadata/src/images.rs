@@ -152,13 +152,15 @@ impl Metadata {
         })
     }
 
-    /// The files that names, VMs or a restore refer to, by digest.
+    /// The files that names, VMs, apps or a restore refer to, by digest.
     #[must_use]
     pub fn needed_images(&self) -> BTreeMap<&str, &ImageRef> {
         let named = self.images.values().map(|record| &record.image);
         let booted = self.image_users().map(|(_, image)| image).filter(|_| !planted(Plant::ImagesOfVmsNotNeeded));
         let staged = self.restoring().into_iter().flat_map(|staged| &staged.images);
-        named.chain(booted).chain(staged).map(|image| (image.digest.as_str(), image)).collect()
+        let revisions = self.apps.values().flat_map(|app| app.revisions.values());
+        let deployed = revisions.filter_map(|revision| revision.spec.vm.imported_image());
+        named.chain(booted).chain(deployed).chain(staged).map(|image| (image.digest.as_str(), image)).collect()
     }
 
     /// The nodes that have a file, by id.

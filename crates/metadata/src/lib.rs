@@ -12,6 +12,7 @@
 mod access;
 mod alerts;
 mod apply;
+mod apps;
 mod assignment;
 mod audit;
 mod authorities;
@@ -56,6 +57,7 @@ mod webhooks;
 pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, topic_right};
 pub use alerts::{Alert, AlertChange, AlertKey, AlertRecord, AlertSeverity};
 pub use apply::Refusal;
+pub use apps::{AppChange, Endpoint};
 pub use assignment::{Assignment, AssignmentError, Reassignment};
 pub use audit::AUDIT_TOPIC;
 pub use authorities::{AuthorityChange, AuthorityRecord};

@@ -8,14 +8,15 @@ use base::limits::{
     ELASTIC_REPLICATION_FACTOR, NODES_MAX, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX, TOPIC_SETTING_BYTES_MAX,
 };
 use base::{ClusterVersion, NodeId};
+use compute::app::rollout::Step;
 use compute::{VOLUMES_MAX, VmReportEvent, VolumeChange};
 
 use self::FullDisk::{Accept, Refuse};
 use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
 use crate::schemas::Change as SchemaChange;
 use crate::{
-    AccessChange, AlertChange, AuthorityChange, BackupChange, BackupOutcome, BeamChange, Command, CommandResult,
-    ImageChange, RestorePart, SecretChange, SsoChange, UserChange, WebhookChange,
+    AccessChange, AlertChange, AppChange, AuthorityChange, BackupChange, BackupOutcome, BeamChange, Command,
+    CommandResult, ImageChange, RestorePart, SecretChange, SsoChange, UserChange, WebhookChange,
 };
 
 const V1: ClusterVersion = ClusterVersion::V1;
@@ -233,6 +234,26 @@ impl Command {
                     row(V3, BOUNDED, Accept, &[])
                 }
             },
+            Command::ChangeApp { change, .. } => match change {
+                AppChange::Deploy { .. } => row(V4, UNBOUNDED, Refuse, &[]),
+                AppChange::Advance { steps, .. } => {
+                    // Each step can cause events, and a new replica copies the app's settings.
+                    let events_bytes = steps.len() as u64 * 2 * BASE_BYTES;
+                    if steps.contains(&Step::Add) {
+                        row(
+                            V4,
+                            UNBOUNDED.plus(events_bytes + compute::limits::VM_SETTINGS_BYTES_MAX as u64),
+                            Refuse,
+                            &[CreatesPartitions],
+                        )
+                    } else {
+                        row(V4, BOUNDED.plus(events_bytes), Accept, &[])
+                    }
+                }
+                AppChange::Scale(_) | AppChange::Delete | AppChange::Checked { .. } | AppChange::Drained(_) => {
+                    row(V4, BOUNDED, Accept, &[])
+                }
+            },
             Command::ChangeVolume { change, .. } => match change {
                 VolumeChange::Create { .. }
                 | VolumeChange::Clone { .. }
@@ -334,6 +355,7 @@ impl Command {
                         row(V3, UNBOUNDED, Refuse, &[])
                     }
                     RestorePart::Vm(_, spec, ..) => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
+                    RestorePart::App(..) => row(V4, UNBOUNDED, Refuse, &[]),
                     RestorePart::State(_) => row(V3, UNBOUNDED.with_copies(1), Refuse, &[]),
                 },
                 BackupChange::Publish { objects, .. } => {

@@ -77,6 +77,8 @@ struct Snapshot {
     partitions: BTreeMap<GroupId, PartitionRecord>,
     #[n(7)]
     vms: BTreeMap<VmId, VmRecord>,
+    #[n(67)]
+    apps: Option<BTreeMap<String, compute::app::AppRecord>>,
     #[n(8)]
     tokens: BTreeMap<u64, TokenRecord>,
     #[n(50)]
@@ -175,6 +177,7 @@ impl Metadata {
             cluster_keys,
             secrets,
             webhooks,
+            apps,
             vms,
             vm_names: _, // Derived from `vms`.
             access: Access { mode: access_mode, decoy_seed, users, tokens: access_tokens },
@@ -221,6 +224,7 @@ impl Metadata {
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
             vms: table(vms),
+            apps: optional_table(apps),
             access_mode: decoy_seed.map(|seed| (*access_mode, seed)),
             users: optional_table(users),
             access_tokens: optional_table(access_tokens),
@@ -314,6 +318,7 @@ impl From<Snapshot> for Metadata {
             backups,
             revision_base,
             schemas,
+            apps,
         } = snapshot;
         let mut once_table = OnceTable::default();
         for (key, record) in once.into_iter().flatten() {
@@ -340,6 +345,7 @@ impl From<Snapshot> for Metadata {
             secrets: secrets.into_iter().flatten().collect(),
             webhooks: webhooks.into_iter().flatten().collect(),
             vms: vms.into_iter().collect(),
+            apps: apps.into_iter().flatten().collect(),
             access: Access {
                 mode: access_mode.map(|(mode, _)| mode).unwrap_or_default(),
                 decoy_seed: access_mode.map(|(_, seed)| seed),

@@ -28,6 +28,7 @@ impl Metadata {
             );
             return refuse(ErrorCode::FailedPrecondition, message);
         }
+        self.check_claims_of_apps(name, spec)?;
         self.check_secrets(spec.secrets())?;
         self.check_volumes(name, spec)
     }

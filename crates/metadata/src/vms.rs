@@ -41,7 +41,7 @@ pub fn valid_vm_name(name: &str) -> Result<(), InvalidVm> {
     Ok(())
 }
 
-fn valid_spec(spec: &VmSpec) -> Result<(), InvalidVm> {
+pub(crate) fn valid_spec(spec: &VmSpec) -> Result<(), InvalidVm> {
     if spec.cpus == 0 || spec.cpus > VM_CPUS_MAX {
         return Err(InvalidVm::Cpus(spec.cpus));
     }
@@ -66,6 +66,12 @@ impl Metadata {
         valid_vm_name(name).and_then(|()| valid_spec(spec)).map_err(invalid)?;
         if self.vm_names.contains_key(name) {
             return refuse(ErrorCode::AlreadyExists, format!("VM {name} exists already"));
+        }
+        if self.apps.contains_key(name) {
+            return refuse(
+                ErrorCode::AlreadyExists,
+                format!("an app is called {name}, and apps share their names with VMs"),
+            );
         }
         if self.vms.len() >= VMS_MAX {
             return refuse(ErrorCode::FailedPrecondition, format!("the cluster has {VMS_MAX} VMs, its maximum"));
@@ -105,7 +111,13 @@ impl Metadata {
         Ok(CommandResult::VmCreated { vm: id })
     }
 
+    pub(crate) fn stop_vm(&mut self, context: Context, name: &str) -> Applied {
+        self.check_no_replica(name)?;
+        self.change_vm(context, name, |vm| lifecycle::stop(vm, context.now))
+    }
+
     pub(crate) fn start_vm(&mut self, context: Context, name: &str) -> Applied {
+        self.check_no_replica(name)?;
         self.check_volumes_at_start(name)?;
         self.change_vm(context, name, |vm| lifecycle::start(vm, context.now))
     }
@@ -167,6 +179,7 @@ impl Metadata {
     ) -> Applied {
         valid_spec(spec).map_err(invalid)?;
         if let Some(vm) = self.vms.get(&id) {
+            self.check_no_replica(&vm.name)?;
             self.check_references(&vm.name, spec)?;
         }
         let keeps_previous = self.cluster_version >= ClusterVersion::V4;
@@ -283,6 +296,7 @@ impl Metadata {
                 }
             }
         }
+        self.replica_changed(context, &before);
         Ok(CommandResult::Done)
     }
 

@@ -79,7 +79,8 @@ impl Metadata {
                 let [here, there] = [node, volume.node].map(|node| self.member_name(node));
                 return not_now(format!("volume {name} is on {there}, but the VM has to run on {here}"));
             }
-            let mut others = self.volume_users(volume.id).filter(|(other, _)| other.name != vm);
+            let mut others =
+                self.volume_users(volume.id).filter(|(other, _)| other.name != vm && other.spec.app() != Some(vm));
             if let Some((other, _)) = others.find(|(_, theirs)| !(theirs.read_only && mount.read_only)) {
                 return not_now(format!(
                     "volume {name} is attached to VM {}; VMs can share a volume only if all of them use `:ro`",
@@ -189,6 +190,9 @@ impl Metadata {
         let mut users = self.volume_users(volume.id).map(|(vm, _)| vm);
         if *change != VolumeChange::Delete {
             self.check_usable(volume)?;
+        } else if let Some((app, _)) = self.app_specs().find(|(_, spec)| mounts(&spec.vm).any(|it| it.id == volume.id))
+        {
+            return not_now(format!("volume {name} is attached to app {app}: delete or change that app first"));
         } else if let Some(vm) = users.next() {
             return not_now(format!("volume {name} is attached to VM {}: delete or update that VM first", vm.name));
         } else if self.volume_is_lost(volume) {

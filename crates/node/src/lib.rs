@@ -14,6 +14,7 @@
 mod access;
 mod activity;
 mod addresses;
+mod apps;
 mod audit;
 mod background;
 mod config;
@@ -53,6 +54,7 @@ mod sso;
 mod start;
 mod tasks;
 mod tls;
+mod tunnels;
 mod vault;
 mod vms;
 

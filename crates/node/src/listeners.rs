@@ -12,8 +12,9 @@ use kafka::{Listener, ListenerConfig, check_overcommit};
 use operations::Ports;
 use rpc::Pipeline;
 use runtime::{CancellationToken, Registry, Supervisor, TaskFailure, TaskResult};
-use tokio::net::{TcpListener, TcpSocket, UnixListener};
+use tokio::net::{TcpListener, UnixListener};
 
+use crate::addresses::bind_tcp;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
@@ -23,8 +24,6 @@ use crate::tls::Renewer;
 use crate::vault::Vault;
 use crate::{schema_registry, tasks};
 
-/// Connections that wait to be accepted. Beyond it, a burst of them delays everybody by seconds.
-const BACKLOG: u32 = 4_096;
 /// How long a probe may take to ask the core.
 const PROBE_WITHIN: Millis = Millis(1_000);
 /// How long a stopping node waits at most for what ended calls leave behind to reach the leader.
@@ -178,13 +177,6 @@ impl Listeners {
         })?;
         Ok(gone)
     }
-}
-
-fn bind_tcp(address: SocketAddr) -> std::io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 fn bind_sockets(config: &Config, api: SocketAddr) -> Result<Vec<UnixListener>, NodeError> {

@@ -10,6 +10,7 @@ mod access;
 mod acl;
 mod alert;
 mod api_token;
+mod app;
 mod audit;
 mod backup;
 mod beam;
@@ -60,6 +61,7 @@ mod webhook;
 
 pub use access::report::{AccessReport, GetAccessReport, open_listeners_warning};
 pub use alert::{AlertWatch, GetHealth, HealthReport};
+pub use app::GetPortProblems;
 pub use backup::calls::{
     BackupAction, BackupOptions, BackupRequest, BackupStep, BackupView, RestoreOptions, Restored, RunBackup,
     StoreAccess,
@@ -108,6 +110,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend([access::operations(), api_token::operations(), user::operations()].into_iter().flatten());
     all.extend(sso::operations());
     all.extend(acl::operations());
+    all.extend(app::operations());
     all.extend(guest::operations());
     all.extend(secret::operations());
     all.extend(webhook::operations());

@@ -246,3 +246,19 @@ fn nobody_gives_a_vm_more_than_they_have() {
     assert!(is_denied(&team("vm.update", json!({ "name": "shop-b", "command": ["sh"] }))));
     team("vm.update", json!({ "name": "shop-b", "unset": ["role"] })).unwrap();
 }
+
+#[test]
+fn an_app_needs_the_right_to_its_ports() {
+    let world = shared_cluster();
+    let deploy = |roles, name, port| ask(&world, roles, "app.deploy", json!({ "name": name, "publish": [port] }));
+    assert!(is_denied(&deploy("operator:shop-", "shop-web", "8080:80")));
+    assert!(is_denied(&deploy("operator:shop- operator:port/80/", "shop-web", "8080:80")));
+    deploy("operator:shop- operator:port/8080/", "shop-web", "8080:80").unwrap();
+    deploy("operator:shop-", "shop-web", "8080:81").unwrap();
+    assert!(is_denied(&deploy("operator:shop-", "shop-web", "0.0.0.0:8080:81")));
+    assert_eq!(
+        deploy("admin", "bank-web", "0.0.0.0:8080:80").unwrap_err().message,
+        "port 8080 is published by app shop-web"
+    );
+    assert_eq!(ask(&world, "viewer:bank-", "app.list", json!({})).unwrap()["apps"], json!([]));
+}

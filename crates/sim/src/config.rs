@@ -229,6 +229,8 @@ pub struct SimConfig {
     pub reassignments: bool,
     /// There are VMs with leases, and outages that outlast them.
     pub failover: bool,
+    /// With `background`: its only users deploy an app and connect to it.
+    pub apps: bool,
     /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
     pub background: bool,
     pub plant: Option<Mistake>,
@@ -257,6 +259,7 @@ impl SimConfig {
             transactions: false,
             reassignments: false,
             failover: false,
+            apps: false,
             background: false,
             plant: None,
             trace: false,

@@ -142,6 +142,9 @@ struct WorldArgs {
     /// There are VMs with leases, and outages that outlast them.
     #[arg(long)]
     failover: bool,
+    /// With --background: its only users deploy an app and connect to it.
+    #[arg(long, requires = "background")]
+    apps: bool,
     /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
     #[arg(long)]
     background: bool,
@@ -165,6 +168,7 @@ impl WorldArgs {
             transactions,
             reassignments,
             failover,
+            apps,
             background,
             plant,
         } = self;
@@ -182,6 +186,7 @@ impl WorldArgs {
             transactions,
             reassignments,
             failover,
+            apps,
             background,
             plant,
             trace,

@@ -154,6 +154,10 @@ const OF_FAILOVER: &[Plant] = &[
     Plant::GuestsJudgedByOldTables,
 ];
 
+/// Mistakes that only runs with apps can show.
+const OF_APPS: &[Plant] =
+    &[Plant::OldReplicaRetiredEarly, Plant::ReplicaNotDrained, Plant::FailedRevisionKept, Plant::ReplicaEvicted];
+
 /// Mistakes that only runs with background work can show.
 const OF_BACKGROUND: &[Plant] = &[
     Plant::BackupTakesOffsetsLast,
@@ -212,6 +216,18 @@ impl SimConfig {
             // Such runs bring their own outages.
             let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));
             return SimConfig { seconds: 24, faults, clients: Some(0), failover: true, plant, ..SimConfig::new(seed) };
+        }
+        if matches!(mistake, Mistake::Code(plant) if OF_APPS.contains(&plant)) {
+            let faults = FaultSet([Fault::Transfer].into());
+            return SimConfig {
+                seconds: 30,
+                faults,
+                clients: Some(0),
+                background: true,
+                apps: true,
+                plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
         }
         if let Mistake::Code(plant) = mistake
             && OF_BACKGROUND.contains(&plant)

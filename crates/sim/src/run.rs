@@ -128,6 +128,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         transactions,
         reassignments,
         failover,
+        apps,
         background,
         plant,
         trace: _,
@@ -150,6 +151,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *transactions {
         command += " --transactions";
+    }
+    if *apps {
+        command += " --apps";
     }
     if *failover {
         command += " --failover";

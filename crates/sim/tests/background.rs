@@ -1,7 +1,7 @@
 //! All workers, with every fault.
 
 use base::simulation::Plant;
-use sim::check::background::{alerts, backups, cluster_keys, holders, images, own_topics, webhooks};
+use sim::check::background::{alerts, apps, backups, cluster_keys, holders, images, own_topics, webhooks};
 use sim::{COMMANDS, FaultSet, Mistake, SimConfig, Stats, commit, plants, replay_command, run, sweep};
 
 fn config(seed: u64) -> SimConfig {
@@ -42,6 +42,18 @@ fn assert_checkers_were_used(stats: &Stats) {
     }
 }
 
+fn with_apps(seed: u64) -> SimConfig {
+    SimConfig { seconds: 30, apps: true, clients: Some(0), ..config(seed) }
+}
+
+#[test]
+fn apps_are_updated_and_drained_under_faults() {
+    let stats = check(&with_apps(54_000), 6);
+    for what in ["apps settled", "connections to replicas", "nodes drained under an app"] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
 #[test]
 fn background_work_survives_faults() {
     assert_checkers_were_used(&check(&config(50_000), 4));
@@ -52,6 +64,7 @@ fn background_work_survives_faults() {
 fn background_work_survives_every_fault_and_every_command_is_used() {
     let busy = SimConfig { seconds: 15, clients: None, transactions: true, compaction: true, ..config(51_000) };
     let mut stats = check(&busy, 30);
+    stats.add(&check(&with_apps(55_000), 60));
     for nodes in [1, 5] {
         stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
     }
@@ -91,6 +104,9 @@ fn each_mistake_is_caught_by_its_own_checker() {
     for (invariant, mistakes) in [
         (backups::EQUAL, &backup_mistakes[..]),
         (webhooks::IN_ORDER, &[WebhookResumesAtEnd, WebhookTimeoutCounts]),
+        (apps::AVAILABLE, &[OldReplicaRetiredEarly, ReplicaEvicted]),
+        (apps::DRAINED, &[ReplicaNotDrained]),
+        (apps::CONVERGES, &[FailedRevisionKept]),
         (alerts::ONCE, &[AlertRaisedAgain, SilentNodeClearsAlert]),
         (images::KEPT, &[ImagesCollectedByOldState, ImageCollectedDuringImport, ImagesOfVmsNotNeeded]),
         (holders::ONE_HOLDER, &[HolderNotFenced, FormerHolderStaysConnected]),

@@ -32,6 +32,7 @@ mod trickle;
 mod usage;
 mod vm_processes;
 mod wait;
+pub mod web_load;
 
 pub use apache_kafka::{Java, Kafka};
 pub use binary::{copy_muster_binary, muster_binary};

@@ -204,6 +204,7 @@ impl Launch<'_> {
                 name_servers: None,
                 incarnation: self.spec.incarnation.0,
                 uses_cluster: options.roles.is_some(),
+                plain_names: options.conventions.is_some(),
             },
             user: guest.user,
         };

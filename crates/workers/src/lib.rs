@@ -17,6 +17,7 @@
 //! futures are ready, their order is fixed. `cargo xtask tidy` checks both.
 
 mod alerts;
+mod apps;
 mod attachments;
 mod audit;
 mod backups;
@@ -45,6 +46,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
+pub use self::apps::ReplicaGates;
 pub use self::attachments::{Attachments, LatestSample};
 pub use self::audit::AuditBacklog;
 pub use self::consoles::ConsoleLines;
@@ -75,6 +77,7 @@ impl Workers {
         let (consoles, console_queue) = mpsc::channel(limits::CONSOLES_WAITING_MAX);
         let tasks = vec![
             ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
+            ("apps", apps::run(context.clone(), ports.clone()).boxed()),
             ("audit", audit::run(context.clone(), ports.audit.clone()).boxed()),
             ("backups", backups.run().boxed()),
             ("beam", attachments.clone().run().boxed()),

@@ -22,6 +22,8 @@ pub struct Ports {
     pub audit: Arc<AuditBacklog>,
     pub erlang: Arc<dyn Erlang>,
     pub files: Arc<dyn Files>,
+    pub gates: Arc<crate::ReplicaGates>,
+    pub guests: Arc<dyn Guests>,
     pub receivers: Arc<dyn Receivers>,
     pub secrets: Arc<dyn Secrets>,
     pub stores: Arc<dyn Stores>,
@@ -160,4 +162,11 @@ pub trait ErlangCluster: Send + Sync {
     fn trace(&self, options: TraceOptions, timeout: Duration) -> BoxStream<'_, BeamOutcome>;
     /// Closes the connections for good, which ends all requests and traces.
     fn close(&self);
+}
+
+/// The guests that run on this node.
+#[async_trait]
+pub trait Guests: Send + Sync {
+    /// Connects to a TCP port. With a path, also sends an HTTP GET, which must be answered with a status below 400.
+    async fn probe(&self, vm: base::VmId, port: u16, path: Option<&str>) -> Result<()>;
 }

@@ -27,14 +27,14 @@ pub(crate) async fn while_leading<F: Future<Output = ()>>(context: &Context, mut
 /// Runs `work` once for each assignment in a table, and drops it when the assignment ends. Never returns.
 ///
 /// `assignment` gives a row's assignment an id that no later assignment of that row has, or returns `None` if the row needs
-/// nothing from this node. `work` gets the row's name, that id, and the row.
-pub(crate) async fn for_each_assigned<T: Clone, F: Future<Output = ()>>(
+/// nothing from this node. `work` gets the row's key, that id, and the row.
+pub(crate) async fn for_each_assigned<K: Ord + Clone, T: Clone, F: Future<Output = ()>>(
     context: &Context,
-    table: fn(&Metadata) -> &OrdMap<String, T>,
+    table: fn(&Metadata) -> &OrdMap<K, T>,
     assignment: impl Fn(&T) -> Option<u64>,
-    work: impl Fn(String, u64, T) -> F,
+    work: impl Fn(K, u64, T) -> F,
 ) {
-    let mut started = BTreeMap::<(String, u64), AbortHandle>::new();
+    let mut started = BTreeMap::<(K, u64), AbortHandle>::new();
     let mut running = FuturesUnordered::new();
     let mut rows = OrdMap::new();
     loop {

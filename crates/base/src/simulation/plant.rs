@@ -193,6 +193,14 @@ super::table! {
             "A leader takes the records and offsets of a guest although its VM was replaced.",
         GuestsJudgedByOldTables "guests-judged-by-old-tables"
             "A leader checks a guest's epoch without a read barrier.",
+        OldReplicaRetiredEarly "old-replica-retired-early"
+            "A roll-out retires an old replica before its replacement is ready.",
+        ReplicaNotDrained "replica-not-drained"
+            "A node reports a replica as drained while it has connections.",
+        FailedRevisionKept "failed-revision-kept"
+            "A revision that does not become ready is not rolled back.",
+        ReplicaEvicted "replica-evicted"
+            "Draining a node stops its replicas like other VMs.",
 
         // ---- engine ----
         LeadBeforeNoop "lead-before-noop"

@@ -37,6 +37,9 @@ pub struct VmOptions {
     /// The roles with which the guest uses its cluster. `None` keeps it out. Since cluster version 4.
     #[n(7)]
     pub roles: Option<Vec<auth::Grant>>,
+    /// Set for VMs created since cluster version 4. Older ones keep the behaviour with which they were created.
+    #[n(8)]
+    pub conventions: Option<Conventions>,
 }
 
 impl crate::VmSpec {
@@ -45,10 +48,19 @@ impl crate::VmSpec {
     pub fn since(&self) -> ClusterVersion {
         match &self.options {
             None => ClusterVersion::V1,
-            Some(options) if options.roles.is_some() => ClusterVersion::V4,
+            Some(options) if options.roles.is_some() || options.conventions.is_some() => ClusterVersion::V4,
             Some(_) => ClusterVersion::V3,
         }
     }
+}
+
+/// What a guest can take for granted beyond the behaviour of release 0.2.0.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Conventions {
+    /// Plain names lead to VMs and apps.
+    #[n(0)]
+    Docker,
 }
 
 /// Where a VM runs, and what happens when it ends.
@@ -68,6 +80,12 @@ pub struct Policy {
     /// The lease of the client that runs it. The VM and its console are deleted when that lease ends.
     #[n(4)]
     pub owner: Option<u64>,
+    /// The app of which it is a replica. Since cluster version 4.
+    #[n(5)]
+    pub app: Option<String>,
+    /// It waits rather than share a node with a VM of its spread group. Only replicas have this.
+    #[n(6)]
+    pub spread_required: Option<bool>,
 }
 
 /// When a VM whose program ended is started again.

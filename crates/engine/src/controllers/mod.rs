@@ -4,6 +4,7 @@
 //! - of any group: [`membership`], [`balance`] (leaderships go home), [`handover`]
 //! - of partitions: [`throttle`], [`lag`]
 
+mod app_planner;
 pub(crate) mod balance;
 pub(crate) mod handover;
 pub(crate) mod key_erasure;

@@ -33,6 +33,7 @@ pub(crate) struct Planner {
     since: Option<Mono>,
     /// How many pending VMs the last run skipped.
     vm_turn: usize,
+    apps: super::app_planner::AppPlanner,
 }
 
 impl Planner {
@@ -70,6 +71,7 @@ impl Planner {
         }
         commands.extend(plan_evictions(view.metadata));
         commands.extend(plan_vms(view, DECISIONS_MAX, &mut self.vm_turn));
+        commands.extend(self.apps.plan(view));
         commands.into_iter().take(DECISIONS_MAX).map(Action::Propose).collect()
     }
 

@@ -15,6 +15,9 @@ pub(super) fn plan_evictions(metadata: &Metadata) -> Vec<Command> {
         if orphan && vm.desired != VmDesired::Deleted {
             commands.push(Command::DeleteOrphanVm { vm: vm.id });
         }
+        if metadata.is_displaced(vm) && !planted(Plant::ReplicaEvicted) {
+            continue;
+        }
         let Some(assignment) = vm.assignment else { continue };
         let Some(node) = metadata.nodes.get(&assignment.node) else { continue };
         let dead = node.lifecycle == NodeLifecycle::Removing;

@@ -51,6 +51,7 @@ impl Guest {
             epoch: 3,
             incarnation: 1,
             uses_cluster: false,
+            plain_names: false,
             publish: Vec::new(),
             egress,
             name_servers,

@@ -15,8 +15,8 @@ use crate::dns::{self, Query};
 use crate::limits::{BATCH_BYTES, LARGE_CONNECTIONS_MAX, QUERIES_MAX};
 use crate::packet::{GATEWAY, NAME_SERVER, PAYLOAD_BYTES_MAX, udp_datagram};
 use crate::protocol::{self, Payload, ToDaemon, ToShim};
+use crate::protocol::{read_datagram, write_datagram};
 use crate::publish::Listener;
-use crate::resolver::{read_message, write_message};
 use crate::tcp::End;
 
 fn run(test: impl Future<Output = ()>) {
@@ -171,12 +171,12 @@ fn a_query_over_tcp_is_passed_on_over_tcp() {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut guest = Guest::start(&["a.test"], &[server.local_addr().unwrap()]);
         let (mut stream, _) = guest.connect(4000, NAME_SERVER).await;
-        write_message(&mut stream, &query("A.test")).await.unwrap();
+        write_datagram(&mut stream, &query("A.test")).await.unwrap();
         let answer = |query: &[u8]| Query::parse(query).unwrap().answer(RCODE::NameError, None).unwrap();
         let (mut upstream, _) = server.accept().await.unwrap();
-        let heard = read_message(&mut upstream).await.unwrap();
-        write_message(&mut upstream, &answer(&heard)).await.unwrap();
-        assert_eq!(read_message(&mut stream).await.unwrap(), answer(&query("A.test")));
+        let heard = read_datagram(&mut upstream).await.unwrap();
+        write_datagram(&mut upstream, &answer(&heard)).await.unwrap();
+        assert_eq!(read_datagram(&mut stream).await.unwrap(), answer(&query("A.test")));
     });
 }
 

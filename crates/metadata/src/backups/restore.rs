@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use base::{ErrorCode, GroupId, NodeId, TopicId};
 use bytes::Bytes;
+use compute::app::AppSpec;
 use compute::{ImageRef, VmSpec, VolumeChange, VolumeRecord, VolumeTask, lifecycle};
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
 use crate::apply::{Applied, Context, refuse};
-use crate::{CommandResult, ImageRecord, Metadata, PartitionRecord, TopicRecord, free_topic_name};
+use crate::{AppChange, CommandResult, ImageRecord, Metadata, PartitionRecord, TopicRecord, free_topic_name};
 
 /// In front of the topic's name in a staged partition. No topic has a space in its name.
 const STAGED: &str = "restoring ";
@@ -32,6 +33,9 @@ pub struct Restoring {
     /// The parts of an encoded [`Metadata`]; none unless a whole cluster is restored.
     #[cbor(n(5), with = "wire::blob::list")]
     pub state: Vec<Bytes>,
+    /// Since cluster version 4.
+    #[n(6)]
+    pub apps: Option<Vec<(String, Box<AppSpec>)>>,
 }
 
 /// One thing to be staged.
@@ -68,6 +72,8 @@ pub enum RestorePart {
     Vm(#[n(0)] String, #[n(1)] VmSpec),
     #[n(5)]
     State(#[cbor(n(0), with = "wire::blob")] Bytes),
+    #[n(6)]
+    App(#[n(0)] String, #[n(1)] Box<AppSpec>),
 }
 
 fn taken(what: &str, name: &str) -> Applied {
@@ -121,6 +127,7 @@ impl Metadata {
             RestorePart::ImageName(name, record) => self.staged().image_names.push((name, *record)),
             RestorePart::Vm(name, _) if self.vm_names.contains_key(&name) => return taken("VM", &name),
             RestorePart::Vm(name, spec) => self.staged().vms.push((name, spec)),
+            RestorePart::App(name, spec) => self.staged().apps.get_or_insert_default().push((name, spec)),
             RestorePart::State(bytes) => self.staged().state.push(bytes),
         }
         Ok(CommandResult::BackupStep { id: context.index })
@@ -139,7 +146,9 @@ impl Metadata {
         let staged = self.staged().clone();
         let saved = (!staged.state.is_empty()).then(|| Metadata::decode(&staged.state.concat())).transpose();
         let saved = saved.or_else(|_| refuse(ErrorCode::Corrupt, "the saved state of the cluster cannot be read"))?;
-        if staged.vms.len() + saved.as_ref().map_or(0, |saved| saved.attachments.len()) > objects as usize {
+        let apps = staged.apps.unwrap_or_default();
+        if staged.vms.len() + apps.len() + saved.as_ref().map_or(0, |saved| saved.attachments.len()) > objects as usize
+        {
             return refuse(ErrorCode::InvalidArgument, "more is staged than the command says");
         }
         if let Some(saved) = saved {
@@ -162,6 +171,9 @@ impl Metadata {
             self.create_vm(context, &name, &spec)?;
             // The original may still run.
             self.change_vm(context, &name, |vm| lifecycle::stop(vm, context.now))?;
+        }
+        for (name, spec) in apps {
+            self.change_app(context, &name, &AppChange::Deploy { after: 0, spec, count: 0 })?;
         }
         self.make_topic_ids_unique(context);
         Arc::make_mut(&mut self.backups).job = None;

@@ -13,8 +13,8 @@ const SECTIONS: &[(&str, &[&str])] = &[
     (
         "Use the cluster",
         &[
-            "status", "run", "vm", "image", "volume", "secret", "topic", "group", "schema", "kv", "lock", "lease",
-            "beam",
+            "status", "run", "app", "vm", "image", "volume", "secret", "topic", "group", "schema", "kv", "lock",
+            "lease", "beam",
         ],
     ),
     ("Keep settings in files", &["apply", "diff", "export"]),
@@ -29,6 +29,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
 
 /// What the commands of a group are for.
 const GROUPS: &[(&str, &str)] = &[
+    ("app", "Deploy, scale and update services with several replicas"),
     ("vm", "Create, watch and delete virtual machines"),
     ("image", "Pull, import and delete the images that VMs boot"),
     ("volume", "Create, snapshot and delete disks that outlive virtual machines"),

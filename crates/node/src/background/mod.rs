@@ -40,6 +40,8 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, Node
         audit: host.handle.shared.audit.clone(),
         erlang: Arc::new(erlang::Distribution),
         files: Arc::new(files::HostFiles { images: store.clone(), vmm: host.vmm.clone() }),
+        gates: host.balancer.local.gates.clone(),
+        guests: host.balancer.local.clone(),
         receivers: Arc::new(receivers::Http),
         secrets: Arc::new(vault.clone()),
         stores: Arc::new(stores::Stores { data_dir }),

@@ -311,8 +311,16 @@ impl Parts {
         let handle = &resources.handle;
         let data_dir = Arc::<Path>::from(resources.data.path());
         let services = background::connect(handle, &transport);
-        let host =
-            vms::host::VmHost { handle, vmm: &vmm, services: &services, tree: &tree, config, ports: listeners.ports() };
+        let balancer = crate::apps::Balancer::serve(handle, &services, &config.data_dir);
+        let host = vms::host::VmHost {
+            handle,
+            balancer: &balancer,
+            vmm: &vmm,
+            services: &services,
+            tree: &tree,
+            config,
+            ports: listeners.ports(),
+        };
         vms::serve(&host)?;
         let background::Background { attachments, consoles, imports } = background::start(&host, &vault)?;
         let health = Health {
@@ -351,6 +359,7 @@ impl Parts {
         let mut core_ended = start_cores(engines, handle, &stop_core)?;
         wait_recovered(recovered_rx, &mut core_ended, &mut departed, &stop_core).await?;
         tasks::start(&tree, "record/log-ends", log_ends.clone().run())?;
+        tasks::start(&tree, "apps/ports", crate::apps::publish(balancer.clone(), services.clone()))?;
         let kafka = listeners.kafka_address;
         let api = listeners.api_address;
         let scraper = Scraper {

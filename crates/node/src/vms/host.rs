@@ -11,6 +11,7 @@ use crate::handle::NodeHandle;
 pub(crate) struct VmHost<'a> {
     pub handle: &'a NodeHandle,
     pub vmm: &'a Arc<Vmm>,
+    pub balancer: &'a Arc<crate::apps::Balancer>,
     pub services: &'a Services,
     pub tree: &'a runtime::Supervisor,
     pub config: &'a Config,

@@ -28,6 +28,7 @@ pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     incomplete_backup,
     overdue_backup,
     workloads::vms_down,
+    workloads::apps_down,
     workloads::lost_volumes,
     workloads::beam_problems,
     workloads::damaged_records,

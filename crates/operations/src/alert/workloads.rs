@@ -51,6 +51,26 @@ pub(super) fn vms_down(facts: &Facts<'_>) -> Vec<Alert> {
     facts.metadata.vms.values().filter(|vm| !has_client(vm)).filter_map(one).collect()
 }
 
+/// An app that is still starting for the first time is left out.
+pub(super) fn apps_down(facts: &Facts<'_>) -> Vec<Alert> {
+    let mut alerts = Vec::new();
+    for app in
+        facts.metadata.apps.values().filter(|app| app.count > 0 && (app.stable.is_some() || app.failed.is_some()))
+    {
+        let answers = |vm: &VmRecord| vm.reporting_node().is_some_and(|node| facts.reports.contains_key(&node));
+        if !facts
+            .metadata
+            .app_replicas(app)
+            .any(|(replica, vm)| vm.has_completed() || (replica.is_ready(vm) && answers(vm)))
+        {
+            let name = &app.name;
+            let remedy = format!("see `muster app inspect {name}` and `muster app logs {name}`");
+            alerts.push(alert("app_down", name, Critical, &format!("app {name} has no ready replica"), &remedy));
+        }
+    }
+    alerts
+}
+
 pub(super) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |volume: &compute::VolumeRecord| {
         let name = &volume.name;

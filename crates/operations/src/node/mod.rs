@@ -89,6 +89,12 @@ fn unmovable(metadata: &Metadata, node: NodeId) -> Vec<String> {
                 Placement::On { node, .. } => {
                     hosts.iter_mut().filter(|host| host.node == node).for_each(|host| host.add(&vm.name, &vm.spec));
                 }
+                Placement::Nowhere { .. } if metadata.is_displaced(vm) => {
+                    lines.push(format!(
+                        "replica {} fits on no other node: it stops unless its app has no other ready replica",
+                        vm.name
+                    ));
+                }
                 Placement::Nowhere { .. } => {
                     lines.push(format!(
                         "VM {0} stops and waits: no other node can take it (`muster vm explain {0}`)",

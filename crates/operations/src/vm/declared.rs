@@ -35,7 +35,9 @@ fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
         entry["state"] = json!((vm.desired == VmDesired::Stopped).then_some("stopped"));
         concise(entry)
     };
-    vms.filter(|vm| vm.desired != VmDesired::Deleted && vm.spec.owner().is_none()).map(entry).collect()
+    vms.filter(|vm| vm.desired != VmDesired::Deleted && vm.spec.owner().is_none() && vm.spec.app().is_none())
+        .map(entry)
+        .collect()
 }
 
 fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Result<(), OpError> {

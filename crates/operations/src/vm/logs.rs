@@ -60,7 +60,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<ConsoleLine>, OpEr
 }
 
 /// Replaces control characters: the guest is not trusted with the terminal.
-fn text(item: ConsoleLine) -> String {
+pub(crate) fn text(item: ConsoleLine) -> String {
     let shown: String = item.line.chars().map(|c| if c.is_control() && c != '\t' { '\u{fffd}' } else { c }).collect();
     // An empty text would not be printed, but an empty line should be.
     if shown.is_empty() { " ".into() } else { shown }

@@ -25,13 +25,13 @@ pub(crate) mod list;
 pub(crate) mod logs;
 pub(crate) mod metrics;
 pub(crate) mod phase;
-mod program;
+pub(crate) mod program;
 mod references;
 pub(crate) mod roles;
-mod rollback;
+pub(crate) mod rollback;
 #[cfg(test)]
 mod service_tests;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod settings_view;
 mod silence;
 pub(crate) mod start;

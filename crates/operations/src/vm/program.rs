@@ -203,7 +203,7 @@ fn is_signal(text: &str) -> bool {
     guest_protocol::signal_number(text).is_some_and(|number| number > 0)
 }
 
-fn duration(field: &str, text: Option<&str>, least_ms: u64) -> Result<Option<u64>, OpError> {
+pub(crate) fn duration(field: &str, text: Option<&str>, least_ms: u64) -> Result<Option<u64>, OpError> {
     let Some(text) = text else { return Ok(None) };
     let ms = if text == "0" { Some(0) } else { rpc::parse_time(text) };
     match ms.filter(|ms| (least_ms..=DURATION_MS_MAX).contains(ms)) {

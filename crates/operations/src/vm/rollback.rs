@@ -43,7 +43,7 @@ async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Output, OpErr
 }
 
 /// Requires the roles that an update would need for each volume, secret and image that the VM regains.
-fn authorize(call: &Call<Ports>, current: &VmSpec, previous: &VmSpec) -> Result<(), OpError> {
+pub(crate) fn authorize(call: &Call<Ports>, current: &VmSpec, previous: &VmSpec) -> Result<(), OpError> {
     let mounts = |spec: &VmSpec| spec.options.as_ref().map(|options| options.disks.volumes.clone()).unwrap_or_default();
     for mount in mounts(previous).iter().filter(|mount| !mounts(current).contains(mount)) {
         require(&call.principal, Role::Operator, &mount.name)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::limits::VM_CPUS_EMULATED_MAX;
+use compute::limits::VM_SETTINGS_BYTES_MAX;
 use compute::{ImageKind, Network, Restart, VmOptions, VmSpec};
 use metadata::Metadata;
 use rpc::{FollowUp, Local, OpError, Operation, Role};
@@ -14,8 +15,6 @@ use super::references;
 use crate::Ports;
 use crate::common::find_node;
 
-/// All settings of one VM together. Every node keeps them in memory.
-const SETTINGS_BYTES_MAX: usize = 256 << 10;
 const MINIMAL_MEMORY_MIB: u64 = 128;
 const ROOT_BYTES_MIN: u64 = 16 << 20;
 const IO_RATE_MIN: u64 = 1 << 20;
@@ -36,7 +35,7 @@ const SHORT: &[(&str, char)] = &[
 const LOCAL: &[(&str, Local)] = &[("env", Local::Environment), ("files", Local::Files), ("cloud_init", Local::Text)];
 
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct Settings {
+pub(crate) struct Settings {
     /// The image to boot; by default `minimal`. The command line also takes a path or a reference such as `nginx:1.27`.
     #[schemars(length(min = 1, max = 255))]
     image: Option<String>,
@@ -50,16 +49,17 @@ pub(super) struct Settings {
     node: Option<String>,
     #[serde(flatten)]
     program: ProgramSettings,
-    /// When to start it again after it has ended; by default on failure.
+    /// When to start it again after it has ended; by default on failure, and always for an app.
     restart: Option<RestartPolicy>,
     /// Whether it is started elsewhere when its node is lost, and paused while that node is cut off; by default yes.
     failover: Option<Failover>,
     /// Run it only on nodes with these labels.
     node_label: Option<BTreeMap<String, String>>,
-    /// Keep VMs with this same name apart, in different zones and on different nodes, as far as possible.
+    /// Keep VMs with this same name apart, in different zones and on different nodes, as far as possible. For an app:
+    /// `preferred` (the default) or `required`.
     #[schemars(length(min = 1, max = 63))]
     spread: Option<String>,
-    /// Ports of its node that lead to the guest, each `[ADDRESS:]PORT:GUEST_PORT[/udp]`; by default on 127.0.0.1.
+    /// Ports of its node (for an app, of every node) that lead to the guest, each `[ADDRESS:]PORT:GUEST_PORT[/udp]`; by default on 127.0.0.1.
     publish: Option<Vec<String>>,
     /// What it may connect to: `all` (the default), `none`, or a list of destinations.
     egress: Option<Vec<String>>,
@@ -100,22 +100,22 @@ enum Failover {
 }
 
 /// How the command line takes these settings.
-pub(super) fn with_flags(operation: Operation<Ports>) -> Operation<Ports> {
+pub(crate) fn with_flags(operation: Operation<Ports>) -> Operation<Ports> {
     let wait = FollowUp { flag: "wait", operation: "vm.wait", help: "Wait until it runs, showing its progress" };
     operation.trailing("command").short(SHORT).local(LOCAL).follow_up(wait)
 }
 
 /// The options of a VM for which none were given.
-pub(super) fn default_options() -> Box<VmOptions> {
+pub(crate) fn default_options() -> Box<VmOptions> {
     let policy = compute::Policy { failover: true, ..Default::default() };
     Box::new(VmOptions { policy, ..VmOptions::default() })
 }
 
-pub(super) fn default_spec(options: Box<VmOptions>) -> VmSpec {
+pub(crate) fn default_spec(options: Box<VmOptions>) -> VmSpec {
     VmSpec { cpus: 1, memory_mib: MINIMAL_MEMORY_MIB, image: "minimal".into(), node: None, options: Some(options) }
 }
 
-pub(super) fn default_memory_mib(spec: &VmSpec) -> u64 {
+pub(crate) fn default_memory_mib(spec: &VmSpec) -> u64 {
     match spec.options.as_deref().and_then(image_kind) {
         None => MINIMAL_MEMORY_MIB,
         Some(ImageKind::Container) => 256,
@@ -143,7 +143,9 @@ impl Settings {
     }
 
     /// The specification of a new VM.
-    pub fn create(self, metadata: &Metadata, options: Box<VmOptions>) -> Result<VmSpec, OpError> {
+    pub fn create(self, metadata: &Metadata, mut options: Box<VmOptions>) -> Result<VmSpec, OpError> {
+        options.conventions =
+            (metadata.cluster_version >= base::ClusterVersion::V4).then_some(compute::Conventions::Docker);
         let memory_mib = self.memory_mib;
         let spec = self.apply(metadata, default_spec(options))?;
         Ok(VmSpec { memory_mib: memory_mib.unwrap_or(default_memory_mib(&spec)), ..spec })
@@ -232,14 +234,14 @@ impl Settings {
     }
 }
 
-pub(super) fn set<T>(setting: &mut T, given: Option<T>) {
+pub(crate) fn set<T>(setting: &mut T, given: Option<T>) {
     if let Some(given) = given {
         *setting = given;
     }
 }
 
 /// An error that quotes the beginning of what was given.
-pub(super) fn must_be(field: &str, what: &str, given: &str) -> OpError {
+pub(crate) fn must_be(field: &str, what: &str, given: &str) -> OpError {
     OpError::field(field, format!("must be {what}, is \"{}\"", rpc::human::shorten(given, 80)))
 }
 
@@ -264,11 +266,11 @@ fn check_whole(options: &VmOptions) -> Result<(), OpError> {
         return Err(OpError::field(field, "needs another image: `minimal` has no root disk"));
     }
     let bytes = wire::encode(options).len();
-    if bytes > SETTINGS_BYTES_MAX {
+    if bytes > VM_SETTINGS_BYTES_MAX {
         let message = format!(
             "the VM's files and settings have {} KiB; the limit is {} KiB",
             bytes.div_ceil(1 << 10),
-            SETTINGS_BYTES_MAX >> 10
+            VM_SETTINGS_BYTES_MAX >> 10
         );
         return Err(
             OpError::new(base::ErrorCode::TooLarge, message).hint("put large files into the image or on a volume")

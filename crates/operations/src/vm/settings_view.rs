@@ -48,8 +48,8 @@ pub struct SettingsView {
 }
 
 impl SettingsView {
-    pub(super) fn new(options: VmOptions) -> SettingsView {
-        let VmOptions { image, program, network, disks, policy, limits, cloud_init, roles } = options;
+    pub(crate) fn new(options: VmOptions) -> SettingsView {
+        let VmOptions { image, program, network, disks, policy, limits, cloud_init, roles, conventions: _ } = options;
         let size = |size: u64| bytes(size as usize);
         let mount = |it: &VolumeMount| format!("{}:{}{}", it.name, it.path, if it.read_only { ":ro" } else { "" });
         SettingsView {

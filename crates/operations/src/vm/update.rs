@@ -114,7 +114,7 @@ pub(super) fn stay_on(metadata: &Metadata, vm: &VmRecord, spec: &VmSpec) -> Resu
     }
 }
 
-pub(super) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
+pub(crate) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
     let options = spec.options.get_or_insert_with(default_options);
     let program = &mut options.program;
     let (name, key) = setting.split_once(':').map_or((setting, None), |(name, key)| (name, Some(key)));

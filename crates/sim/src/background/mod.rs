@@ -62,7 +62,7 @@ impl Background {
         let outside = Shared::new(hash64(&[cfg.seed, 95]), !cfg.faults.0.is_empty());
         let mut clients = Tasks::default();
         if cfg.background {
-            clients::start(&outside, &mut clients);
+            clients::start(cfg, &outside, &mut clients);
         }
         Background {
             outside,

@@ -12,7 +12,9 @@ use stream::Update;
 use super::process::ProcessHandle;
 use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
-use crate::check::background::{Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, images, own_topics};
+use crate::check::background::{
+    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, own_topics,
+};
 use crate::time::{Nanos, ms};
 
 pub struct Outside {
@@ -35,6 +37,7 @@ pub struct Outside {
     pub last_backup: Option<LastBackup>,
 
     pub alerts: Alerts,
+    pub apps: apps::Apps,
     pub backups: Backups,
     pub holders: Holders,
     pub images: Images,
@@ -77,6 +80,7 @@ impl Shared {
             erlang: ErlangNodes::default(),
             last_backup: None,
             alerts: Alerts::default(),
+            apps: apps::Apps::default(),
             backups: Backups::default(),
             holders: Holders::default(),
             images: Images::default(),
@@ -169,6 +173,9 @@ impl Outside {
             let verdict = self.alerts.announced(&event, after);
             self.check(alerts::ONCE, verdict);
         }
+        self.check(apps::AVAILABLE, apps::check_available(command, before, after));
+        let verdict = self.apps.check_drained(self.now, before, after);
+        self.check(apps::DRAINED, verdict);
         self.webhooks.committed(after);
         self.holders.committed(after);
         self.images.committed(after);

@@ -37,6 +37,7 @@ pub struct WorkerProcess {
 /// The parts of a process that clients and other processes use.
 #[derive(Clone)]
 pub struct ProcessHandle {
+    pub gates: Arc<workers::ReplicaGates>,
     pub port: Arc<Port>,
     pub services: Services,
     pub audit: Arc<AuditBacklog>,
@@ -78,6 +79,7 @@ impl WorkerProcess {
             handle: ProcessHandle {
                 port,
                 services,
+                gates: ports.gates.clone(),
                 audit: ports.audit,
                 consoles: workers.consoles,
                 images: workers.images,

@@ -1,5 +1,6 @@
 //! The longer tests of virtual machines: `make test-vms`.
 
+mod apps;
 mod disks;
 mod endings;
 mod failover;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::{ErrorCode, NodeId};
+use compute::app::{AppRecord, AppSpec};
 use compute::{ImageRef, VmDesired, VmRecord, VmSpec, VolumeRecord};
 use metadata::{ImageRecord, Metadata};
 use operations::{RestoreOptions, Restored};
@@ -28,6 +29,7 @@ pub(super) struct Plan<'a> {
     pub images: BTreeMap<&'a str, (&'a ImageRef, &'a SavedFile)>,
     pub image_names: Vec<(&'a String, &'a ImageRecord)>,
     pub vms: Vec<(String, VmSpec)>,
+    pub apps: Vec<(String, AppSpec)>,
     pub notes: Vec<String>,
 }
 
@@ -122,36 +124,64 @@ impl<'a> Planner<'a> {
         }
         // The VMs of `muster run` end with their client.
         for vm in self.saved.vms.values().filter(|vm| vm.spec.owner().is_none() && vm.desired != VmDesired::Deleted) {
-            if let Err(failure) = self.vm(plan, vm, vm.name.clone()) {
+            if vm.spec.app().is_none()
+                && let Err(failure) = self.vm(plan, vm, vm.name.clone())
+            {
                 plan.notes.push(failure.message);
+            }
+        }
+        for app in self.saved.apps.values().filter(|app| !app.deleting) {
+            let AppRecord { name, count, .. } = app;
+            match self.settings(plan, "app", &app.stable_spec().vm, name, name) {
+                Ok(vm) => {
+                    plan.apps.push((name.clone(), AppSpec { vm, ..app.stable_spec().clone() }));
+                    plan.notes.push(format!(
+                        "app {name} is stopped; run `muster app scale {name} {count}` once its original no longer runs"
+                    ));
+                }
+                Err(failure) => plan.notes.push(failure.message),
             }
         }
         Ok(())
     }
 
     fn vm(&self, plan: &mut Plan<'a>, vm: &'a VmRecord, name: String) -> Result<()> {
-        let lacks = |what: String| refused(format!("VM {} cannot be restored: {what} is not in the backup", vm.name));
-        let mut spec = vm.spec.clone();
-        for mount in vm.spec.options.iter().flat_map(|options| &options.disks.volumes) {
+        let spec = self.settings(plan, "VM", &vm.spec, &vm.name, &name)?;
+        plan.vms.push((name, spec));
+        Ok(())
+    }
+
+    /// Adds the volumes and the image of a VM or app to the plan, and returns its settings for this cluster.
+    fn settings(
+        &self,
+        plan: &mut Plan<'a>,
+        noun: &str,
+        saved: &'a VmSpec,
+        saved_name: &str,
+        name: &str,
+    ) -> Result<VmSpec> {
+        let lacks =
+            |what: String| refused(format!("{noun} {saved_name} cannot be restored: {what} is not in the backup"));
+        let mut spec = saved.clone();
+        for mount in saved.options.iter().flat_map(|options| &options.disks.volumes) {
             let (record, file) = self.volume(&mount.name).ok_or_else(|| lacks(format!("its volume {}", mount.name)))?;
-            let name = if name == vm.name { mount.name.clone() } else { format!("{name}-{}", mount.name) };
+            let name = if name == saved_name { mount.name.clone() } else { format!("{name}-{}", mount.name) };
             plan.volumes.insert(record.id, PlannedVolume { name, node: self.node_for(record), file });
         }
-        if let Some(image) = vm.spec.options.as_ref().and_then(|options| options.image.as_ref())
-            && !self.image(plan, image)
-        {
-            return Err(lacks(format!("its image {}", vm.spec.image)));
+        if saved.imported_image().is_some_and(|image| !self.image(plan, image)) {
+            return Err(lacks(format!("its image {}", saved.image)));
         }
         if let Some(options) = &mut spec.options {
             options.policy.owner = None;
+            options.policy.app = None;
+            options.policy.spread_required = None;
         }
-        spec.node = vm.spec.node.and_then(|node| self.namesake(node));
-        if let (Some(old), None) = (vm.spec.node, spec.node) {
+        spec.node = saved.node.and_then(|node| self.namesake(node));
+        if let (Some(old), None) = (saved.node, spec.node) {
             let old = self.saved.member_name(old);
-            plan.notes.push(format!("VM {name} is no longer pinned to {old}, which is not available here"));
+            plan.notes.push(format!("{noun} {name} is no longer pinned to {old}, which is not available here"));
         }
-        plan.vms.push((name, spec));
-        Ok(())
+        Ok(spec)
     }
 
     fn volume(&self, name: &str) -> Option<(&'a VolumeRecord, &'a SavedFile)> {

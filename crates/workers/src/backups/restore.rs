@@ -73,7 +73,7 @@ impl Restore<'_> {
     async fn run(self) -> Result<BackupStep> {
         let backup = self.summary.name.clone();
         self.progress.unless_cancelled(self.copy_data()).await?;
-        let objects = (self.plan.vms.len() + self.saved.attachments.len()) as u32;
+        let objects = (self.plan.vms.len() + self.plan.apps.len() + self.saved.attachments.len()) as u32;
         self.backups.change(BackupChange::Publish { job: self.job, backup: backup.clone(), objects }).await?;
         self.note_what_remains();
         let done = self.progress.done(format!("{} is restored from backup {backup}", self.subject()));
@@ -140,12 +140,19 @@ impl Restore<'_> {
         for (name, record) in &self.plan.image_names {
             self.stage(RestorePart::ImageName((*name).clone(), Box::new((*record).clone()))).await?;
         }
-        for (name, mut spec) in self.plan.vms.clone() {
+        let remount = |spec: &mut compute::VmSpec| {
             for mount in spec.options.iter_mut().flat_map(|options| &mut options.disks.volumes) {
                 mount.name = self.plan.volumes[&mount.id].name.clone();
                 mount.id = volume_ids[&mount.id];
             }
+        };
+        for (name, mut spec) in self.plan.vms.clone() {
+            remount(&mut spec);
             self.stage(RestorePart::Vm(name, spec)).await?;
+        }
+        for (name, mut spec) in self.plan.apps.clone() {
+            remount(&mut spec.vm);
+            self.stage(RestorePart::App(name, Box::new(spec))).await?;
         }
         Ok(volume_ids)
     }

@@ -3,7 +3,6 @@
 
 mod guard;
 mod switch;
-mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

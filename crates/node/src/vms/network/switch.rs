@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base::{NodeId, StartId, VmEpoch, VmId};
 use compute::Assignment;
+use compute::addresses::app_at;
 use guestnet::limits::{BATCH_BYTES, CLUSTER_CONNECTIONS_MAX};
 use guestnet::protocol::{self, Connect, Guard, Payload, ToDaemon, ToShim, Tunnel};
 use guestnet::queue::{self, Budget};
@@ -18,8 +19,9 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Semaphore, watch};
 
-use super::tunnels::{Tunnels, splice};
+use crate::apps::Balancer;
 use crate::handle::NodeHandle;
+use crate::tunnels::splice;
 use crate::vms::host::VmHost;
 use workers::{Services, Stream};
 
@@ -62,9 +64,12 @@ impl Shim {
     }
 
     /// Carries a connection that the guest opens, to its end.
-    async fn carry(self: Arc<Self>, tunnels: Arc<Tunnels>, request: Connect) -> io::Result<()> {
+    async fn carry(self: Arc<Self>, balancer: Arc<Balancer>, request: Connect) -> io::Result<()> {
         let guest = StartId { vm: self.vm, epoch: self.epoch, incarnation: request.incarnation };
-        let opened = tunnels.open_to_cluster(guest, request, &self.cluster_places).await;
+        let opened = match app_at(*request.to.ip()) {
+            Some(app) => balancer.connect_guest(guest, app, request).await,
+            None => balancer.tunnels.open_to_cluster(guest, request, &self.cluster_places).await,
+        };
         let mut upstream = opened.inspect_err(|_| self.answer(&ToShim::Refused(request.id)))?;
         let mut tunnel = protocol::open_tunnel(&self.directory, Tunnel::Accept(request.id)).await?;
         splice(&mut tunnel, &mut upstream.stream).await
@@ -74,7 +79,7 @@ impl Shim {
 pub(super) struct Switch {
     handle: NodeHandle,
     services: Services,
-    tunnels: Arc<Tunnels>,
+    balancer: Arc<Balancer>,
     /// By the epoch that the shim itself has named.
     shims: Mutex<BTreeMap<(VmId, VmEpoch), (queue::Sender, Budget)>>,
     nodes: Mutex<BTreeMap<NodeId, queue::Sender>>,
@@ -85,7 +90,7 @@ impl Switch {
         let (handle, services) = (host.handle.clone(), host.services.clone());
         let switch = Arc::new(Switch {
             handle,
-            tunnels: Arc::new(Tunnels::new(services.clone())),
+            balancer: host.balancer.clone(),
             services,
             shims: Mutex::default(),
             nodes: Mutex::default(),
@@ -155,12 +160,9 @@ impl Switch {
             tokio::task::coop::consume_budget().await;
             match protocol::read(&mut reader).await? {
                 ToDaemon::Hello(_) => return Err(io::ErrorKind::InvalidData.into()),
-                ToDaemon::Lookup(name) => {
-                    let vm = self.handle.metadata().vm(&name).map(|vm| vm.id);
-                    shim.answer(&ToShim::Found(name, vm));
-                }
+                ToDaemon::Lookup(name) => shim.answer(&self.look_up(name)),
                 // The task ends with the tunnel, and so delivers what a guest sent just before it powered off.
-                ToDaemon::Connect(request) => drop(tokio::spawn(shim.clone().carry(self.tunnels.clone(), request))),
+                ToDaemon::Connect(request) => drop(tokio::spawn(shim.clone().carry(self.balancer.clone(), request))),
                 ToDaemon::Packet(to, payload) => {
                     let Some(Assignment { node, epoch }) = self.assignment(to) else { continue };
                     let packet = Routed { from, to: (to, epoch), payload };
@@ -183,6 +185,16 @@ impl Switch {
                 budget.send_or_drop(queue, protocol::encode(&ToShim::Packet(packet.from.0, packet.payload)));
             }
         }
+    }
+
+    fn look_up(&self, name: String) -> ToShim {
+        let metadata = self.handle.metadata();
+        let app = metadata.apps.get(&name);
+        let vm = match app {
+            Some(app) => metadata.app_replicas(app).find(|(replica, vm)| replica.is_ready(vm)).map(|(_, vm)| vm),
+            None => metadata.vm(&name),
+        };
+        ToShim::Found(name, vm.map(|vm| vm.id), app.map(|app| app.id))
     }
 
     fn assignment(&self, vm: VmId) -> Option<Assignment> {

@@ -3,6 +3,7 @@
 
 mod administrator;
 mod alerts;
+mod apps;
 mod attachments;
 mod backups;
 mod cluster_keys;
@@ -25,8 +26,13 @@ use super::outside::{Outside, Shared};
 use super::process::ProcessHandle;
 use super::tasks::Tasks;
 
-pub fn start(outside: &Shared, tasks: &mut Tasks) {
+pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     let client = || Client(outside.clone());
+    if cfg.apps {
+        tasks.spawn(apps::deploy(client()).boxed());
+        tasks.spawn(apps::connect(client()).boxed());
+        return;
+    }
     let clients = [
         administrator::run(client()).boxed(),
         alerts::run(client()).boxed(),

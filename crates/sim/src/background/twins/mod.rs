@@ -2,6 +2,7 @@
 
 mod erlang;
 mod files;
+mod guests;
 mod receivers;
 mod secrets;
 mod store;
@@ -25,6 +26,8 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
         audit: Arc::default(),
         erlang: Arc::new(erlang::Distribution { node: process.me(), outside: outside.clone() }),
         files: host.clone(),
+        gates: Arc::default(),
+        guests: Arc::new(guests::Guests(outside.clone())),
         receivers: Arc::new(receivers::Receivers(outside.clone())),
         secrets: Arc::new(secrets::Secrets(process.clone())),
         stores: Arc::new(store::Bucket(outside.clone())),

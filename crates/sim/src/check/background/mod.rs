@@ -2,6 +2,7 @@
 //! receivers, hosts and Erlang nodes.
 
 pub mod alerts;
+pub mod apps;
 pub mod backups;
 pub mod cluster_keys;
 pub mod holders;

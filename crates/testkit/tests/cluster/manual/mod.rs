@@ -101,6 +101,11 @@ fn vm_roles() -> anyhow::Result<()> {
 }
 
 #[test]
+fn apps() -> anyhow::Result<()> {
+    try_page("apps", "docs/guides/apps.md")
+}
+
+#[test]
 fn vm_failover() -> anyhow::Result<()> {
     try_page("vm_failover", "docs/guides/vm-failover.md")
 }

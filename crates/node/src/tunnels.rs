@@ -74,7 +74,7 @@ impl Tunnels {
     }
 }
 
-pub(crate) fn take_place(places: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
+fn take_place(places: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
     places.clone().try_acquire_owned().map_err(|_| io::Error::new(io::ErrorKind::QuotaExceeded, "too many connections"))
 }
 

@@ -1,0 +1,40 @@
+//! The planner's decisions about apps.
+
+use std::collections::BTreeMap;
+
+use compute::app::rollout::{ObservedReplica, Timers, plan};
+use metadata::{AppChange, Command};
+
+use crate::view::View;
+
+#[derive(Debug, Default)]
+pub(super) struct AppPlanner {
+    /// By the ids of the apps.
+    timers: BTreeMap<u64, Timers>,
+}
+
+impl AppPlanner {
+    pub fn plan(&mut self, view: &View<'_>) -> Vec<Command> {
+        let metadata = view.metadata;
+        let is_reachable = |node| node == view.me() || view.peers.reachable(node, view.now.mono);
+        let mut earlier = std::mem::take(&mut self.timers);
+        let mut commands = Vec::new();
+        for app in metadata.apps.values() {
+            let observed = metadata.app_replicas(app).map(|(replica, vm)| ObservedReplica {
+                replica,
+                vm,
+                reachable: vm.reporting_node().is_some_and(is_reachable),
+                displaced: metadata.is_displaced(vm),
+            });
+            let replicas: Vec<_> = observed.collect();
+            let mut timers = earlier.remove(&app.id).unwrap_or_default();
+            let steps = plan(app, &replicas, || metadata.replica_obstacle(app), &mut timers, view.now.mono);
+            self.timers.insert(app.id, timers);
+            if !steps.is_empty() {
+                let change = AppChange::Advance { version: app.version, steps };
+                commands.push(Command::ChangeApp { name: app.name.clone(), change });
+            }
+        }
+        commands
+    }
+}

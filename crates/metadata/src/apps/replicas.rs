@@ -1,0 +1,108 @@
+//! The VMs of apps, and which of them get traffic.
+
+use base::limits::VMS_MAX;
+use base::{NodeId, StartId, VmId};
+use compute::app::{AppRecord, AppSpec, Replica};
+use compute::limits::APP_CONSOLES_KEPT;
+use compute::{VmDesired, VmPhase, VmRecord};
+
+use crate::apply::{Applied, Context, Refusal, not_found};
+use crate::{Metadata, NodeLifecycle, console_topic};
+
+/// A port of a ready replica.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Endpoint {
+    pub node: NodeId,
+    pub guest: StartId,
+    pub port: u16,
+}
+
+impl Metadata {
+    pub fn app_replicas<'a>(&'a self, app: &'a AppRecord) -> impl Iterator<Item = (&'a Replica, &'a VmRecord)> {
+        app.replicas.iter().filter_map(|(id, replica)| Some((replica, self.vms.get(id)?)))
+    }
+
+    /// The app to which a VM belongs, and its place there.
+    #[must_use]
+    pub fn app_of(&self, vm: VmId) -> Option<(&AppRecord, &Replica)> {
+        let app = self.apps.get(self.vms.get(&vm)?.spec.app()?)?;
+        Some((app, app.replicas.get(&vm)?))
+    }
+
+    /// The ready replicas for whose revision `port` finds a port.
+    pub fn endpoints(&self, app: &AppRecord, port: impl Fn(&AppSpec) -> Option<u16>) -> Vec<Endpoint> {
+        let ready = self.app_replicas(app).filter(|(replica, vm)| replica.is_ready(vm));
+        ready
+            .filter_map(|(replica, vm)| {
+                Some(Endpoint { node: vm.assignment?.node, guest: vm.start_id(), port: port(app.spec_of(replica))? })
+            })
+            .collect()
+    }
+
+    /// Whether the VM is a replica that its app replaces, because its node hands over its work.
+    #[must_use]
+    pub fn is_displaced(&self, vm: &VmRecord) -> bool {
+        let host = vm.assignment.and_then(|assignment| self.nodes.get(&assignment.node));
+        let runs = vm.desired == VmDesired::Running && vm.phase != VmPhase::Failed;
+        let can_move = vm.spec.app().is_some() && vm.spec.tie().is_none() && vm.spec.node.is_none();
+        runs && can_move
+            && host.is_some_and(|host| matches!(host.lifecycle, NodeLifecycle::Draining | NodeLifecycle::Leaving))
+    }
+
+    /// Why the app cannot get another replica now.
+    #[must_use]
+    pub fn replica_obstacle(&self, app: &AppRecord) -> Option<String> {
+        if self.vms.len() >= VMS_MAX {
+            return Some(format!("the cluster has {VMS_MAX} VMs, its maximum"));
+        }
+        self.check_references(&app.name, &app.spec().vm).err().map(|refusal| refusal.message)
+    }
+
+    pub(super) fn app_replica_mut(&mut self, app: &str, vm: VmId) -> Result<&mut Replica, Refusal> {
+        self.app_mut(app)?.replicas.get_mut(&vm).ok_or_else(|| not_found(format!("VM {vm} is no replica of app {app}")))
+    }
+
+    pub(super) fn add_app_replica(&mut self, context: Context, app: &str) -> Applied {
+        let spec = self.app_mut(app)?.replica_spec();
+        let mut names = (self.next.vm + 1..).map(|number| format!("{app}-{number}"));
+        let is_free = |name: &String| {
+            !self.vm_names.contains_key(name)
+                && !self.apps.contains_key(name)
+                && !self.topics.contains_key(&console_topic(name))
+        };
+        let name = names.find(is_free).expect("there are more numbers than names");
+        let created = self.create_vm(context, &name, &spec)?;
+        let vm = self.vm_names[&name];
+        let app = self.app_mut(app)?;
+        app.replicas.insert(vm, Replica { revision: app.target, ..Replica::default() });
+        Ok(created)
+    }
+
+    /// Tells the app of a VM, if it has one, that the VM has changed or is gone.
+    pub(crate) fn replica_changed(&mut self, context: Context, vm: &VmRecord) {
+        let Some(name) = vm.spec.app() else { return };
+        if !self.vms.contains_key(&vm.id)
+            && let Some(app) = self.apps.get_mut(name)
+        {
+            app.replicas.remove(&vm.id);
+            app.former.push(vm.name.clone());
+        }
+        self.app_changed(context, name);
+    }
+
+    /// Deletes the consoles of former replicas, except for the latest and the one that explains a failure.
+    pub(super) fn trim_consoles(&mut self, context: Context, name: &str) {
+        let Some(app) = self.apps.get_mut(name) else { return };
+        let expired: Vec<String> = if app.deleting {
+            std::mem::take(&mut app.former)
+        } else {
+            let failed = app.failure().and_then(|failure| failure.replica.clone());
+            let older = ..app.former.len().saturating_sub(APP_CONSOLES_KEPT);
+            app.former.extract_if(older, |vm| Some(&*vm) != failed.as_ref()).collect()
+        };
+        for vm in expired {
+            // Refused only if a user has deleted the topic, or has given the name to a VM.
+            let _ = self.delete_topic(context, &console_topic(&vm));
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Connects to the replicas that run on this node.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use base::{ErrorCode, StartId, VmId};
+use compute::Protocol;
+use guestnet::protocol::{self, Tunnel};
+use minicbor::{Decode, Encode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use workers::{Failure, ReplicaGates, Stream};
+
+use crate::handle::NodeHandle;
+use crate::tunnels::{Upstream, splice};
+
+pub(super) const SERVICE: &str = "network.replicas";
+/// A client that the guest sees as its gateway.
+pub(super) const THE_NODE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// So much of the answer to a readiness check is read, so that the server sees no broken connection.
+const ANSWER_BYTES_MAX: u64 = 64 << 10;
+
+/// The first message of a stream to [`SERVICE`]. The answer is an `Option<NotConnected>`.
+#[derive(Clone, Copy, Encode, Decode)]
+pub(super) struct Dial {
+    #[n(0)]
+    pub guest: StartId,
+    #[n(1)]
+    pub tunnel: Tunnel,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub(super) enum NotConnected {
+    /// The replica is retired or full, or its node does not answer. Another one may be ready soon.
+    #[n(0)]
+    Unavailable,
+    /// Nothing listens on the port.
+    #[n(1)]
+    Refused,
+}
+
+pub(crate) struct LocalReplicas {
+    pub handle: NodeHandle,
+    pub gates: Arc<ReplicaGates>,
+    /// Contains the directories of the VMs.
+    pub directory: PathBuf,
+}
+
+impl LocalReplicas {
+    pub(super) async fn dial(&self, Dial { guest, tunnel }: Dial) -> Result<Upstream, NotConnected> {
+        let place = self.gates.enter(&self.handle, guest).ok_or(NotConnected::Unavailable)?;
+        let stream = protocol::open_tunnel(&self.directory.join(guest.vm.to_string()), tunnel).await;
+        // A UDP flow has no end that a drain could wait for.
+        let is_udp = matches!(tunnel, Tunnel::Open { protocol: Protocol::Udp, .. });
+        let places = if is_udp { Vec::new() } else { vec![place] };
+        Ok(Upstream { stream: Box::new(stream.map_err(|_| NotConnected::Refused)?), places })
+    }
+
+    pub(super) async fn serve_node(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
+        let dialled = self.dial(protocol::read(&mut stream).await?).await;
+        let answer = protocol::encode(&dialled.as_ref().err());
+        stream.write_all(&answer).await?;
+        match dialled {
+            Ok(mut upstream) => splice(&mut stream, &mut upstream.stream).await,
+            Err(_) => stream.shutdown().await,
+        }
+    }
+}
+
+#[async_trait]
+impl workers::ports::Guests for LocalReplicas {
+    async fn probe(&self, vm: VmId, port: u16, path: Option<&str>) -> workers::Result<()> {
+        let failed = |message: String| Failure::new(ErrorCode::Unreachable, message);
+        let tunnel = Tunnel::Open { client: THE_NODE, port, protocol: Protocol::Tcp };
+        let stream = protocol::open_tunnel(&self.directory.join(vm.to_string()), tunnel).await;
+        let mut stream = stream.map_err(|_| failed(format!("nothing listens on 0.0.0.0:{port}")))?;
+        let Some(path) = path else { return Ok(()) };
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nUser-Agent: muster-ready\r\nConnection: close\r\n\r\n");
+        let mut answer = Vec::new();
+        if stream.write_all(request.as_bytes()).await.is_ok() {
+            // Only the first line matters.
+            let _ = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
+        }
+        let answer = String::from_utf8_lossy(&answer);
+        match answer.strip_prefix("HTTP/").and_then(|rest| rest.split_whitespace().nth(1)?.parse::<u16>().ok()) {
+            Some(..400) => Ok(()),
+            Some(status) => Err(failed(format!("GET {path} is answered with status {status}"))),
+            None => Err(failed(format!("port {port} does not answer in HTTP"))),
+        }
+    }
+}

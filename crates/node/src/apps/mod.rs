@@ -1,0 +1,15 @@
+//! The traffic of apps.
+//!
+//! ```text
+//! published port ─┐               ┌─ this node ──────────┐
+//!                 ├─ Balancer ────┤                      ├─ LocalReplicas ── tunnel ── shim ── guest
+//! another guest ──┘               └─ stream to its node ─┘
+//! ```
+
+mod balancer;
+mod local;
+mod ports;
+mod udp;
+
+pub(crate) use self::balancer::Balancer;
+pub(crate) use self::ports::publish;

@@ -1,0 +1,41 @@
+//! The rights for what an app takes for itself in the whole cluster.
+
+use compute::app::{AppRecord, AppSpec};
+use metadata::Metadata;
+use rpc::{Call, OpError, Role, require};
+
+use crate::Ports;
+
+/// Checks the roles of `spec`, and the ports that the app does not have yet.
+pub(super) fn authorize(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    app: Option<&AppRecord>,
+    spec: &AppSpec,
+) -> Result<(), OpError> {
+    crate::vm::roles::require_all(call, &spec.vm)?;
+    let held = || app.into_iter().flat_map(AppRecord::specs_in_use);
+    for port in spec.vm.published_ports() {
+        if held().flat_map(|spec| spec.vm.published_ports()).any(|old| old.host == port.host) {
+            continue;
+        }
+        let number = port.host.port();
+        claim(call, &format!("port/{number}/"))?;
+        if is_port_of_a_node(metadata, number) {
+            return Err(OpError::field("publish", format!("is refused: a node itself listens on port {number}")));
+        }
+    }
+    Ok(())
+}
+
+fn claim(call: &Call<Ports>, name: &str) -> Result<(), OpError> {
+    require(&call.principal, Role::Operator, name)
+        .map_err(|error| error.hint(format!("ask an administrator for the role operator:{name}")))
+}
+
+fn is_port_of_a_node(metadata: &Metadata, port: u16) -> bool {
+    let addresses = metadata.nodes.values().map(|node| &node.member.address);
+    addresses
+        .flat_map(|it| it.direct.iter().chain([&it.kafka, &it.api]))
+        .any(|address| address.ends_with(&format!(":{port}")))
+}

@@ -1,0 +1,99 @@
+//! `app.deploy`: creates an app, or rolls out new settings.
+
+use base::{ClusterVersion, ErrorCode};
+use compute::app::AppRecord;
+use metadata::{AppChange, Metadata};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::settings::{AppSettings, unset};
+use super::{AppView, WAIT, claims};
+use crate::Ports;
+use crate::common::{count, latest};
+use crate::vm::settings::with_flags;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Input {
+    /// Lower-case letters, digits and `-`, as in a host name.
+    #[schemars(length(min = 1, max = 50))]
+    name: String,
+    #[serde(flatten)]
+    settings: AppSettings,
+    /// Settings to remove, such as `publish`, `ready-path`, `env:NAME` or `file:PATH`.
+    #[serde(default)]
+    #[schemars(length(max = 1_024))]
+    unset: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct Output {
+    /// Whether there is a new revision.
+    changed: bool,
+    #[serde(flatten)]
+    app: AppView,
+}
+
+pub(super) fn operation() -> Operation<Ports> {
+    let route = (Method::Post, "/v1/apps");
+    let operation = Operation::new("app.deploy", "Create an app, or roll out new settings", route, run)
+        .docs(
+            "Settings that are not given stay as they are. Environment variables, files and secrets are added; \
+             any other list is replaced. New replicas must be ready before old ones are drained and stopped. If \
+             they do not become ready, the last working revision is restored.",
+        )
+        .examples(&[
+            Example {
+                command: "muster app deploy web --image nginx:1.27 --replicas 3 -p 8080:80 --wait",
+                says: "three replicas behind port 8080 of every node",
+            },
+            Example {
+                command: "muster app deploy web --image nginx:1.28 --wait",
+                says: "update them without losing a request",
+            },
+        ])
+        .changes_state(Permission::Operate, Idempotency::Idempotent)
+        .positional_names(&["name"])
+        .text(text);
+    with_flags(operation).follow_up(WAIT)
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let metadata = latest(&call).await?;
+    let name = input.name.clone();
+    let change = plan(&call, &metadata, input)?;
+    let changed = matches!(change, Some(AppChange::Deploy { .. }));
+    let app = match change {
+        Some(change) => super::change(&call, &name, change).await?,
+        None => AppView::current(&call, &metadata, super::find(&metadata, &name)?).await,
+    };
+    Ok(Output { changed, app })
+}
+
+/// The change that gives the app these settings, unless it has them.
+pub(super) fn plan(call: &Call<Ports>, metadata: &Metadata, input: Input) -> Result<Option<AppChange>, OpError> {
+    if let Some(reason) = metadata.too_early(ClusterVersion::V4) {
+        return Err(OpError::new(ErrorCode::UnsupportedVersion, reason));
+    }
+    let app = metadata.apps.get(&input.name);
+    let count = input.settings.replicas.or(app.map(|app| app.count)).unwrap_or(1);
+    input.settings.vm.authorize(call, metadata)?;
+    let mut current = app.map(|app| app.spec().clone());
+    if let Some(spec) = &mut current {
+        input.unset.iter().try_for_each(|setting| unset(spec, setting))?;
+    }
+    let spec = input.settings.apply(metadata, current)?;
+    // Deploying a revision that has failed tries it again.
+    if let Some(app) = app.filter(|app| *app.spec() == spec && app.failed != Some(app.target) && !app.deleting) {
+        return Ok((count != app.count || app.failed.is_some()).then_some(AppChange::Scale(count)));
+    }
+    claims::authorize(call, metadata, app, &spec)?;
+    Ok(Some(AppChange::Deploy { after: app.map_or(0, AppRecord::last_revision), spec: Box::new(spec), count }))
+}
+
+fn text(Output { changed, app }: Output) -> String {
+    if changed {
+        return app.rollout_text();
+    }
+    format!("app {} keeps revision {}, with {}", app.name, app.revision, count(app.replicas as usize, "replica"))
+}

@@ -1,0 +1,179 @@
+//! `app.inspect`: one app with its replicas, revisions and settings.
+
+use std::collections::BTreeMap;
+
+use compute::app::AppRecord;
+use futures::future::join_all;
+use metadata::Metadata;
+use minicbor::{Decode, Encode};
+use rpc::{Call, Column, Example, Method, OpError, Operation, human};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::AppView;
+use crate::common::{age_ms, fan_out_deadline, notes_text, read};
+use crate::vm::settings_view::SettingsView;
+use crate::{HostCall, Ports, is_loopback};
+
+/// Asks a node which ports of an app it cannot open, and why.
+#[derive(Encode, Decode)]
+pub struct GetPortProblems(#[n(0)] pub String);
+
+impl HostCall for GetPortProblems {
+    const SERVICE: &'static str = "apps/ports";
+    type Answer = BTreeMap<u16, String>;
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The app's name.
+    #[schemars(length(min = 1, max = 50))]
+    name: String,
+    /// Answer from this node's copy of the state, without asking the leader.
+    #[serde(default)]
+    stale: bool,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct Output {
+    #[serde(flatten)]
+    app: AppView,
+    cpus: u32,
+    memory_mib: u64,
+    settings: SettingsView,
+    ready_port: Option<u16>,
+    ready_path: Option<String>,
+    ready_timeout_ms: u64,
+    drain_timeout_ms: u64,
+    stop_first: bool,
+    revisions: Vec<RevisionView>,
+    /// What keeps clients from reaching it, such as a port that a node cannot open.
+    problems: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct RevisionView {
+    revision: u64,
+    image: String,
+    age_ms: u64,
+    /// `succeeded`, `unfinished`, or why it failed.
+    outcome: String,
+}
+
+const FIELDS: &[Column] = &[
+    Column::plain("app", "/name"),
+    Column::plain("state", "/state"),
+    Column::plain("reason", "/reason"),
+    Column::plain("revision", "/revision"),
+    Column::plain("replicas", "/replicas"),
+    Column::plain("ready", "/ready"),
+    Column::plain("image", "/image"),
+    Column::plain("command", "/settings/command_line"),
+    Column::plain("CPUs", "/cpus"),
+    Column::plain("memory (MiB)", "/memory_mib"),
+    Column::plain("publish", "/publish"),
+    Column::plain("env", "/settings/env"),
+    Column::plain("files", "/settings/files"),
+    Column::plain("secret", "/settings/secret"),
+    Column::plain("volume", "/settings/volume"),
+    Column::plain("role", "/settings/role"),
+    Column::plain("egress", "/settings/egress"),
+    Column::plain("spread", "/settings/spread"),
+    Column::plain("restart", "/settings/restart"),
+    Column::plain("health check", "/settings/health_check"),
+    Column::plain("ready port", "/ready_port"),
+    Column::plain("ready path", "/ready_path"),
+    Column::duration("ready timeout", "/ready_timeout_ms"),
+    Column::duration("drain timeout", "/drain_timeout_ms"),
+];
+const REPLICAS: &[Column] = &[
+    Column::plain("REPLICA", "/name"),
+    Column::plain("REVISION", "/revision"),
+    Column::plain("STATE", "/state"),
+    Column::plain("NODE", "/node"),
+    Column::plain("RESTARTS", "/restarts"),
+    Column::plain("REASON", "/reason"),
+];
+const REVISIONS: &[Column] = &[
+    Column::plain("REVISION", "/revision"),
+    Column::plain("IMAGE", "/image"),
+    Column::duration("AGE", "/age_ms"),
+    Column::plain("OUTCOME", "/outcome"),
+];
+
+pub(super) fn operation() -> Operation<Ports> {
+    let route = (Method::Get, "/v1/apps/{name}");
+    Operation::new("app.inspect", "Show an app with its replicas and revisions", route, run)
+        .docs("Each replica is a VM: `vm inspect`, `vm exec` and `vm logs` take its name.")
+        .examples(&[Example { command: "muster app inspect web", says: "find out why a replica is not ready" }])
+        .reads_state()
+        .positional_names(&["name"])
+        .text(text)
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+    let metadata = read(&call, input.stale).await?;
+    let app = super::find(&metadata, &input.name)?;
+    let (view, problems) =
+        futures::future::join(AppView::current(&call, &metadata, app), port_problems(&call, &metadata, app)).await;
+    let revisions = app.revisions.iter().map(|(number, revision)| RevisionView {
+        revision: *number,
+        image: revision.spec.vm.image.clone(),
+        age_ms: age_ms(&call, revision.created),
+        outcome: match &revision.failure {
+            Some(failure) => failure.reason.clone(),
+            None if revision.succeeded => "succeeded".into(),
+            None => "unfinished".into(),
+        },
+    });
+    let spec = app.spec();
+    Ok(Output {
+        app: view,
+        cpus: spec.vm.cpus,
+        memory_mib: spec.vm.memory_mib,
+        settings: SettingsView::new(*spec.vm.options.clone().unwrap_or_default()),
+        ready_port: spec.checked_port(),
+        ready_path: spec.ready_path.clone(),
+        ready_timeout_ms: spec.ready_timeout_ms,
+        drain_timeout_ms: spec.drain_timeout_ms,
+        stop_first: spec.stop_first,
+        revisions: revisions.collect(),
+        problems: problems.into_iter().map(|problem| problem.text).collect(),
+    })
+}
+
+pub(super) struct PortProblem {
+    pub text: String,
+    pub on_every_node: bool,
+}
+
+pub(super) async fn port_problems(call: &Call<Ports>, metadata: &Metadata, app: &AppRecord) -> Vec<PortProblem> {
+    let deadline = fan_out_deadline(call);
+    let ask = |node| call.context.hosts.call(node, deadline, GetPortProblems(app.name.clone()));
+    let answers = join_all(metadata.nodes.keys().copied().map(ask)).await;
+    let mut problems = Vec::new();
+    for (node, answer) in metadata.nodes.values().zip(&answers) {
+        // Nodes that talk over loopback share a machine, where only one can have the port.
+        let shares_machine = node.member.address.direct.iter().all(|address| is_loopback(address));
+        for (port, reason) in answer.iter().flatten() {
+            let on_every_node = answers.iter().flatten().all(|problems| problems.contains_key(port));
+            if on_every_node || !shares_machine {
+                problems.push(PortProblem {
+                    text: format!("{} cannot open port {port}: {reason}", node.member.name),
+                    on_every_node,
+                });
+            }
+        }
+    }
+    problems
+}
+
+fn text(output: Output) -> String {
+    let parts = [
+        human::record_of(FIELDS, &output),
+        human::table_of(REPLICAS, &output.app.vms),
+        human::table_of(REVISIONS, &output.revisions),
+    ];
+    parts.join("\n\n") + &notes_text(&output.problems)
+}

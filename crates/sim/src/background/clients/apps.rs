@@ -1,0 +1,126 @@
+//! Updates and scales an app and drains nodes, while clients connect to its replicas.
+
+use base::ClusterVersion;
+use compute::app::{AppRecord, AppSpec};
+use compute::{Policy, Restart, VmOptions, VmSpec};
+use futures::FutureExt;
+use metadata::{AppChange, Command, Metadata, NodeLifecycle};
+use operations::Core;
+use workers::ports::Node;
+
+use super::Client;
+use crate::check::background::apps::{BROKEN_PATH, CONVERGES, ready};
+
+const NAME: &str = "shop";
+
+fn command(change: AppChange) -> Command {
+    Command::ChangeApp { name: NAME.into(), change }
+}
+
+fn revision(state: &Metadata, path: &str, stop_first: bool) -> Command {
+    let policy = Policy { failover: true, restart: Restart::Always, ..Policy::default() };
+    let options = Some(Box::new(VmOptions { policy, ..VmOptions::default() }));
+    let vm = VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options };
+    let spec = AppSpec {
+        ready_port: Some(80),
+        ready_path: Some(path.into()),
+        ready_timeout_ms: 4_000,
+        drain_timeout_ms: 3_000,
+        stop_first,
+        ..AppSpec::new(vm)
+    };
+    let app = state.apps.get(NAME);
+    command(AppChange::Deploy {
+        after: app.map_or(0, AppRecord::last_revision),
+        spec: Box::new(spec),
+        count: app.map_or(2, |app| app.count),
+    })
+}
+
+pub async fn deploy(client: Client) {
+    while client.state().cluster_version < ClusterVersion::V4 {
+        if client.is_closing() {
+            return;
+        }
+        client.pause(50, 100).await;
+    }
+    client.reach(|state| state.apps.is_empty().then(|| revision(state, "/", false))).await;
+    while !client.with(|outside| outside.calm) {
+        client.pause(500, 6_000).await;
+        let state = client.state();
+        let app = &state.apps[NAME];
+        if app.failed.is_some() && app.stable.is_some() {
+            client.count("revisions rolled back");
+        }
+        let next = match client.below(6) {
+            0 => command(AppChange::Scale(1 + client.below(5) as u32)),
+            1 => {
+                drain_a_node(&client).await;
+                continue;
+            }
+            2 | 3 if app.stable.is_some() => revision(&state, BROKEN_PATH, client.chance(30)),
+            _ => revision(&state, "/", client.chance(30)),
+        };
+        client.command(next).await;
+    }
+    while !client.is_closing() {
+        client.pause(100, 200).await;
+    }
+    client.eventually(CONVERGES, |outside| unsettled(&outside.state)).await;
+    client.count("apps settled");
+    client.reach(|state| state.apps.get(NAME).filter(|app| !app.deleting).map(|_| command(AppChange::Delete))).await;
+    client
+        .eventually(CONVERGES, |outside| {
+            let state = &outside.state;
+            let left = state
+                .apps
+                .keys()
+                .chain(state.vm_names.keys())
+                .chain(state.topics.keys())
+                .find(|name| name.contains(NAME))?;
+            Some(format!("{left} outlasts the deletion"))
+        })
+        .await;
+}
+
+fn unsettled(state: &Metadata) -> Option<String> {
+    let app = &state.apps[NAME];
+    let is_uniform =
+        app.replicas.len() == app.count as usize && app.replicas.values().all(|it| it.revision == app.target);
+    let is_settled = app.stable == Some(app.target) && is_uniform && ready(state, app) == app.count;
+    (!is_settled).then(|| format!("{} of revision {} are wanted: {:?}", app.count, app.target, app.replicas))
+}
+
+async fn drain_a_node(client: &Client) {
+    let Some(node) = client.some_member() else { return };
+    client.command(Command::DrainNode { node, drain: true }).await;
+    client.count("nodes drained under an app");
+    client.pause(1_000, 4_000).await;
+    let is_draining =
+        |state: &Metadata| state.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Draining);
+    client.reach(|state| is_draining(state).then_some(Command::DrainNode { node, drain: false })).await;
+}
+
+/// Each connection goes where the tables of some node send it, and lives in the process of the replica's node.
+pub async fn connect(client: Client) {
+    while !client.is_closing() {
+        client.pause(20, 200).await;
+        let process_of = |node| client.with(|outside| outside.processes.get(&node).cloned());
+        let Some(entrance) = client.some_member().and_then(process_of) else { continue };
+        let tables = entrance.port.metadata();
+        for endpoint in tables.apps.values().flat_map(|app| tables.endpoints(app, |_| Some(80))) {
+            let Some(host) = process_of(endpoint.node) else { continue };
+            let Some(place) = host.gates.enter(&*host.port, endpoint.guest) else { continue };
+            client.count("connections to replicas");
+            let connection = client.with(|outside| outside.apps.connections.entry(endpoint.guest).or_default().clone());
+            let outside = client.0.clone();
+            host.port.spawn(
+                async move {
+                    outside.pause(1, 600).await;
+                    drop((connection, place));
+                }
+                .boxed(),
+            );
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Apps under load: updates, rollbacks, drains and dead nodes.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use testkit::web_load::{during, get};
+use testkit::{Cluster, Folder, Shell, free_port, guest_image};
+
+use crate::witness::PATIENCE;
+
+/// `/` answers with the version and the node, and `/cgi-bin/slow` with the version after a second.
+const SERVER: &str = r##"-- sh -c 'cd /tmp; [ $V != broken ] || { echo no database; exit 3; }; mkdir cgi-bin; touch ok
+    printf "#!/bin/sh\nsleep 1; echo Content-Type: text/plain; echo; echo $V" >cgi-bin/slow; chmod +x cgi-bin/slow
+    echo $V $MUSTER_NODE >index.html; echo serving $V; exec httpd -f'"##;
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn updates_and_drains_lose_no_request() {
+    Folder::scenario("app-updates", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+        shell.run(&format!("muster app deploy web --replicas 2 --spread required -p {address}:80 --ready-path /ok -e V=one --wait {SERVER}"))?;
+        let pages = "for i in $(seq 10); do wget -qO- web; wget -qO- web.muster; done | sort | uniq | grep -c one";
+        shell.says(&format!("muster run -n minimal -- sh -c '{pages}'"), "2\n")?;
+
+        let tally = during(
+            || get(address, "web", "/cgi-bin/slow"),
+            || {
+                shell.run("muster app deploy web -e V=two --wait")?;
+                let failed = shell.run("! muster app deploy web -e V=broken --wait")?;
+                ensure!(failed.contains("| no database") && failed.contains("rolled back to revision 2"), "{failed}");
+                let node = get(address, "web", "/")?.replace("two ", "");
+                shell.run(&format!("muster node drain {node} --wait; muster node resume {node}")).map(drop)
+            },
+        )?;
+        ensure!(tally.failures.is_empty() && tally.answers.keys().eq(["one", "two"]), "{tally:?}");
+
+        // A replica that is not ready gets no traffic, and is not restarted.
+        let replica = shell.run("muster app inspect web | awk '$3 == \"ready\" { printf $1; exit }'")?;
+        shell.run(&format!("muster vm exec {replica} -- rm /tmp/ok /tmp/index.html"))?;
+        shell.soon_says("muster app inspect web", "status 404")?;
+        (0..20).try_for_each(|_| get(address, "web", "/").map(drop))?;
+        shell.fails(&format!("muster vm stop {replica}"), "is a replica of app web")?;
+
+        shell.run("muster app rollback web")?;
+        let leader = cluster.meta_leader(PATIENCE)?;
+        cluster.nodes[leader].kill_machine()?;
+        let shell = Shell::new(folder, &cluster.nodes[(leader + 1) % 3]);
+        shell.run("muster app wait web")?;
+        ensure!(get(address, "web", "/")?.starts_with("one"));
+        shell.says("muster app logs web", "| serving one")?;
+        shell.run("muster app delete web --wait; ! muster topic list | grep web").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn requests_avoid_a_dead_node_within_two_seconds() {
+    Folder::scenario("app-failover", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+        shell.run(&format!("muster app deploy web --replicas 3 -p {address}:80 -e V=one --wait {SERVER}"))?;
+        let killed = Instant::now();
+        let tally = during(
+            || get(address, "web", "/"),
+            || {
+                cluster.nodes[2].kill_machine()?;
+                shell.soon_says("muster app list", "degraded")?;
+                shell.run("muster app wait web").map(drop)
+            },
+        )?;
+        let in_time = tally.failures.iter().all(|(at, _)| *at < killed + Duration::from_secs(2));
+        ensure!(in_time && tally.answers.len() >= 2, "{tally:?}");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn an_app_with_a_volume_is_updated_and_restored() {
+    Folder::scenario("app-volume", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+        let root = guest_image::busybox(folder);
+        shell.run(&format!(
+            "cp -L --parents /usr/bin/socat $(ldd /usr/bin/socat | grep -o '/[^ ]*') {0}; muster image import box {0}",
+            root.display()
+        ))?;
+        let program = "echo $V >>/srv/index.html; socat UDP-RECVFROM:7,fork PIPE & sleep 1; exec httpd -f -h /srv";
+        shell.run("muster volume create data --size 32M")?;
+        shell.run(&format!("muster app deploy db --image box -v data:/srv -p {address}:80 -p {address}:7/udp -e V=a --wait -- sh -c '{program}'"))?;
+        shell.fails("muster app scale db 2", "only one replica")?;
+        shell.run("muster app deploy db -e V=b --wait")?;
+
+        let socket = UdpSocket::bind("127.0.0.1:0")?;
+        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.send_to(b"ping", address)?;
+        let mut echo = [0; 4];
+        socket.recv(&mut echo)?;
+        ensure!(&echo == b"ping");
+        shell.says("muster run -n box -- sh -c 'echo pong | socat -t3 - UDP:db:7'", "pong")?;
+
+        shell.run("muster app scale db 0 --wait; muster image delete box")?;
+        shell.fails("muster volume delete data", "attached to app db")?;
+        shell.run("mkdir store; muster backup create --store $PWD/store")?;
+        cluster.nodes[0].stop()?;
+        let fresh = cluster.add()?;
+        fresh.start(&testkit::Start::Up)?;
+        fresh.wait_ready(PATIENCE)?;
+        Shell::new(folder, fresh)
+            .run("muster backup restore latest --store $PWD/store; muster app scale db 1 --wait")?;
+        let page = get(address, "db", "/")?;
+        ensure!(page == "a\nb\nb", "{page:?}");
+        Ok(())
+    });
+}
