@@ -137,6 +137,7 @@ impl Metadata {
             Command::EvictVm { vm, epoch } => self.evict_vm(context, *vm, *epoch),
             Command::CreateVm { name, spec } => self.create_vm(context, name, spec),
             Command::StopVm { name } => self.stop_vm(context, name),
+            Command::ChangeAcme { change } => self.change_acme(context, change),
             Command::ChangeApp { name, change } => self.change_app(context, name, change),
             Command::StartVm { name } => self.start_vm(context, name),
             Command::DeleteVm { name } => self.change_vm(context, name, |vm| delete(vm, context.now)),

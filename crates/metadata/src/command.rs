@@ -233,6 +233,12 @@ pub enum Command {
         #[n(1)]
         change: crate::AppChange,
     },
+    /// A step in getting a certificate for the host of an app.
+    #[n(153)]
+    ChangeAcme {
+        #[n(0)]
+        change: crate::acme::AcmeChange,
+    },
     /// Planner: why a VM stays pending.
     #[n(14)]
     ExplainVm {

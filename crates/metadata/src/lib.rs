@@ -10,6 +10,7 @@
 //! them with those of the release. The same holds for the texts of `compute::lifecycle`.
 
 mod access;
+pub mod acme;
 mod alerts;
 mod apply;
 mod apps;

@@ -234,6 +234,7 @@ impl Command {
                     row(V3, BOUNDED, Accept, &[])
                 }
             },
+            Command::ChangeAcme { .. } => row(V4, UNBOUNDED.with_copies(1), Accept, &[]),
             Command::ChangeApp { change, .. } => match change {
                 AppChange::Deploy { .. } => row(V4, UNBOUNDED, Refuse, &[]),
                 AppChange::Advance { steps, .. } => {

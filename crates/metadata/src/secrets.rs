@@ -104,8 +104,9 @@ impl Metadata {
     pub fn secret_users<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
         let vms = self.vms.values().filter(move |vm| vm.spec.secrets().any(|used| used == name));
         let hooks = self.webhooks.iter().filter(move |(_, hook)| hook.target.secrets().any(|used| used == name));
-        let apps =
-            self.apps.values().filter(move |app| app.specs_in_use().any(|it| it.vm.secrets().any(|used| used == name)));
+        let apps = self.apps.values().filter(move |app| {
+            app.specs_in_use().any(|it| it.vm.secrets().chain(it.tls_secret()).any(|used| used == name))
+        });
         apps.map(|app| ("app", app.name.as_str()))
             .chain(vms.map(|vm| ("vm", vm.name.as_str())))
             .chain(hooks.map(|(name, _)| ("webhook", name.as_str())))

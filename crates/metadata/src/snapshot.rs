@@ -77,6 +77,8 @@ struct Snapshot {
     partitions: BTreeMap<GroupId, PartitionRecord>,
     #[n(7)]
     vms: BTreeMap<VmId, VmRecord>,
+    #[n(68)]
+    acme: Option<crate::acme::Acme>,
     #[n(67)]
     apps: Option<BTreeMap<String, compute::app::AppRecord>>,
     #[n(8)]
@@ -178,6 +180,7 @@ impl Metadata {
             secrets,
             webhooks,
             apps,
+            acme,
             vms,
             vm_names: _, // Derived from `vms`.
             access: Access { mode: access_mode, decoy_seed, users, tokens: access_tokens },
@@ -224,6 +227,7 @@ impl Metadata {
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
             vms: table(vms),
+            acme: Some(crate::acme::Acme::clone(acme)).filter(|it| *it != Default::default()),
             apps: optional_table(apps),
             access_mode: decoy_seed.map(|seed| (*access_mode, seed)),
             users: optional_table(users),
@@ -319,6 +323,7 @@ impl From<Snapshot> for Metadata {
             revision_base,
             schemas,
             apps,
+            acme,
         } = snapshot;
         let mut once_table = OnceTable::default();
         for (key, record) in once.into_iter().flatten() {
@@ -345,6 +350,7 @@ impl From<Snapshot> for Metadata {
             secrets: secrets.into_iter().flatten().collect(),
             webhooks: webhooks.into_iter().flatten().collect(),
             vms: vms.into_iter().collect(),
+            acme: acme.unwrap_or_default().into(),
             apps: apps.into_iter().flatten().collect(),
             access: Access {
                 mode: access_mode.map(|(mode, _)| mode).unwrap_or_default(),

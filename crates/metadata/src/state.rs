@@ -39,6 +39,7 @@ pub struct Metadata {
     pub attachments: OrdMap<String, crate::Attachment>,
     pub vms: OrdMap<VmId, VmRecord>,
     pub vm_names: OrdMap<String, VmId>,
+    pub acme: std::sync::Arc<crate::acme::Acme>,
     pub apps: OrdMap<String, compute::app::AppRecord>,
     pub cluster_keys: OrdMap<u32, crate::ClusterKey>,
     pub secrets: OrdMap<String, crate::SecretRecord>,

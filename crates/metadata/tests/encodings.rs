@@ -136,6 +136,9 @@ fn service_commands() -> Vec<Command> {
         Command::ExpireVm { start: compute::StartId { vm, epoch: VmEpoch(6), incarnation: VmIncarnation(7) } },
         Command::DeleteOrphanVm { vm },
         Command::ForgetPreviousVmSpec { vm },
+        Command::ChangeAcme {
+            change: metadata::acme::AcmeChange::Challenge { host: "a.test".into(), answer: "t.k".into() },
+        },
         Command::ChangeApp { name: "web".into(), change: metadata::AppChange::Scale(3) },
         Command::DeleteOrphanVm { vm }.sent_by(Some(compute::StartId {
             vm,

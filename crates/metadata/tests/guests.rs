@@ -11,7 +11,7 @@ fn apply(state: &mut Metadata, command: Command) -> CommandResult {
 }
 
 fn spec(roles: &[&str]) -> VmSpec {
-    let roles = Some(roles.iter().map(|role| role.parse().unwrap()).collect());
+    let roles = Some(roles.iter().map(|role| role.parse().expect("a role")).collect());
     let options = Some(Box::new(VmOptions { roles, ..VmOptions::default() }));
     VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options }
 }

@@ -262,3 +262,22 @@ fn an_app_needs_the_right_to_its_ports() {
     );
     assert_eq!(ask(&world, "viewer:bank-", "app.list", json!({})).unwrap()["apps"], json!([]));
 }
+
+#[test]
+fn an_app_needs_the_right_to_its_hosts() {
+    let world = shared_cluster();
+    let deploy = |input| ask(&world, "operator:shop- operator:host/com.example.", "app.deploy", input);
+    for host in ["example.org", "example2.com", "example.com.evil.org"] {
+        assert!(is_denied(&deploy(json!({ "name": "shop-web", "host": [host] }))), "{host}");
+    }
+    deploy(json!({ "name": "shop-web", "host": ["example.com", "www.example.com/a"] })).unwrap();
+    assert!(is_denied(&deploy(json!({ "name": "shop-web", "tls": "secret:bank-a" }))));
+    assert_eq!(
+        deploy(json!({ "name": "shop-web", "tls": "secret:shop-a" })).unwrap_err().code,
+        ErrorCode::InvalidArgument
+    );
+    assert_eq!(
+        deploy(json!({ "name": "shop-b", "host": ["Example.com/"] })).unwrap_err().message,
+        "example.com leads to app shop-web"
+    );
+}

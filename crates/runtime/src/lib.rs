@@ -16,6 +16,7 @@
 mod clock;
 mod error_chain;
 mod exposition;
+pub mod idle;
 mod io_threads;
 mod log_limiter;
 mod metrics;

@@ -15,7 +15,7 @@ macro_rules! commands {
 }
 
 commands! {
-    AddReplica AdmitNode AssignVm ChangeAccess ChangeAlert ChangeApp ChangeAuthority ChangeBackups ChangeBeam ChangeImages
+    AddReplica AdmitNode AssignVm ChangeAccess ChangeAcme ChangeAlert ChangeApp ChangeAuthority ChangeBackups ChangeBeam ChangeImages
     ChangeSchemas ChangeSecrets ChangeSso ChangeVolume ChangeWebhook ConfigureBroker ConfigureCluster ConfigureTopic
     CreateAcls CreateAssignedTopic CreateCoordinators CreateOffsetsTopic CreateToken CreateTopic CreateVm DeleteAcls
     DeleteKeys DeleteOrphanVm DeleteTopic DeleteVm DrainNode EndLease EraseDeletedValues EvictVm ExpireVm ExplainVm

@@ -155,8 +155,13 @@ const OF_FAILOVER: &[Plant] = &[
 ];
 
 /// Mistakes that only runs with apps can show.
-const OF_APPS: &[Plant] =
-    &[Plant::OldReplicaRetiredEarly, Plant::ReplicaNotDrained, Plant::FailedRevisionKept, Plant::ReplicaEvicted];
+const OF_APPS: &[Plant] = &[
+    Plant::OldReplicaRetiredEarly,
+    Plant::ReplicaNotDrained,
+    Plant::FailedRevisionKept,
+    Plant::ReplicaEvicted,
+    Plant::ChallengeNotReplicated,
+];
 
 /// Mistakes that only runs with background work can show.
 const OF_BACKGROUND: &[Plant] = &[

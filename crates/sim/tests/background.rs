@@ -107,6 +107,7 @@ fn each_mistake_is_caught_by_its_own_checker() {
         (apps::AVAILABLE, &[OldReplicaRetiredEarly, ReplicaEvicted]),
         (apps::DRAINED, &[ReplicaNotDrained]),
         (apps::CONVERGES, &[FailedRevisionKept]),
+        (apps::CERTIFIED, &[ChallengeNotReplicated]),
         (alerts::ONCE, &[AlertRaisedAgain, SilentNodeClearsAlert]),
         (images::KEPT, &[ImagesCollectedByOldState, ImageCollectedDuringImport, ImagesOfVmsNotNeeded]),
         (holders::ONE_HOLDER, &[HolderNotFenced, FormerHolderStaysConnected]),

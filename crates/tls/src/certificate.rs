@@ -89,6 +89,11 @@ impl Identity {
         }
     }
 
+    #[must_use]
+    pub fn certified_key(&self) -> Arc<CertifiedKey> {
+        self.certified.clone()
+    }
+
     /// Whether a client that connects to this name or address accepts the certificate for it.
     #[must_use]
     pub fn covers(&self, host: &str) -> bool {

@@ -21,6 +21,7 @@ mod apps;
 mod attachments;
 mod audit;
 mod backups;
+mod certificates;
 mod cluster_keys;
 mod consoles;
 mod context;
@@ -78,6 +79,7 @@ impl Workers {
         let tasks = vec![
             ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
             ("apps", apps::run(context.clone(), ports.clone()).boxed()),
+            ("apps/certificates", certificates::run(context.clone(), ports.clone()).boxed()),
             ("audit", audit::run(context.clone(), ports.audit.clone()).boxed()),
             ("backups", backups.run().boxed()),
             ("beam", attachments.clone().run().boxed()),

@@ -20,6 +20,7 @@ use crate::{AuditBacklog, Result, Stream};
 #[derive(Clone)]
 pub struct Ports {
     pub audit: Arc<AuditBacklog>,
+    pub authority: Arc<dyn Authority>,
     pub erlang: Arc<dyn Erlang>,
     pub files: Arc<dyn Files>,
     pub gates: Arc<crate::ReplicaGates>,
@@ -169,4 +170,42 @@ pub trait ErlangCluster: Send + Sync {
 pub trait Guests: Send + Sync {
     /// Connects to a TCP port. With a path, also sends an HTTP GET, which must be answered with a status below 400.
     async fn probe(&self, vm: base::VmId, port: u16, path: Option<&str>) -> Result<()>;
+}
+
+/// A certificate authority that speaks ACME.
+#[async_trait]
+pub trait Authority: Send + Sync {
+    fn directory(&self) -> &str;
+    /// Creates an account, and returns its credentials.
+    async fn register(&self) -> std::result::Result<Vec<u8>, OrderError>;
+    async fn order(&self, credentials: &[u8], host: &str) -> std::result::Result<Box<dyn Order>, OrderError>;
+}
+
+/// An order of a certificate.
+#[async_trait]
+pub trait Order: Send {
+    /// The key authorization that the nodes must serve, unless the authority trusts an earlier one.
+    fn challenge(&self) -> Option<String>;
+    /// Has the challenge checked, and waits for the certificate.
+    async fn finish(&mut self) -> std::result::Result<IssuedCertificate, OrderError>;
+}
+
+/// Chain and key are in PEM.
+pub struct IssuedCertificate {
+    pub chain: String,
+    pub key: String,
+    pub valid_from: base::Wall,
+    pub expires: base::Wall,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum OrderError {
+    #[error("the authority no longer knows the cluster's account")]
+    UnknownAccount,
+    #[error("the authority limits requests: {reason}")]
+    Limited { reason: String, retry_after: Duration },
+    #[error("{0}")]
+    Other(String),
+    #[error(transparent)]
+    Cluster(#[from] crate::Failure),
 }

@@ -39,6 +39,7 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("schemas", 6),
     ("operations", 6),
     ("workers", 6),
+    ("entrance", 6),
     ("frontends", 6),
     ("beam-lab", 6),
     ("mcp", 6),

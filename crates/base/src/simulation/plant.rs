@@ -201,6 +201,8 @@ super::table! {
             "A revision that does not become ready is not rolled back.",
         ReplicaEvicted "replica-evicted"
             "Draining a node stops its replicas like other VMs.",
+        ChallengeNotReplicated "challenge-not-replicated"
+            "The authority is asked to check a challenge that the nodes do not have.",
 
         // ---- engine ----
         LeadBeforeNoop "lead-before-noop"

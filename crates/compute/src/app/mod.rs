@@ -7,12 +7,14 @@
 //! A replica never changes its settings. New settings are a new *revision*, and [`rollout`] replaces the replicas.
 
 pub mod rollout;
+mod route;
 
 use std::collections::BTreeMap;
 
 use base::{StartId, VmId, Wall};
 use minicbor::{Decode, Encode};
 
+pub use self::route::{Route, RouteError, Tls};
 use crate::{Protocol, PublishedPort, Restart, VmDesired, VmPhase, VmRecord, VmSpec, VolumeMount};
 
 /// The value of `--spread` with which replicas never share a node.
@@ -39,6 +41,13 @@ pub struct AppSpec {
     /// An old replica ends before its replacement starts.
     #[n(5)]
     pub stop_first: bool,
+    #[n(6)]
+    pub routes: Vec<Route>,
+    /// The guest's port for the routes, if the user has named one.
+    #[n(7)]
+    pub http_port: Option<u16>,
+    #[n(8)]
+    pub tls: Option<Tls>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -156,14 +165,36 @@ impl AppSpec {
             ready_timeout_ms: 180_000,
             drain_timeout_ms: 30_000,
             stop_first: false,
+            routes: Vec::new(),
+            http_port: None,
+            tls: None,
         }
     }
 
     /// The guest's port that the readiness check connects to.
     #[must_use]
     pub fn checked_port(&self) -> Option<u16> {
-        let published = self.vm.published_ports().iter().find(|port| port.protocol == Protocol::Tcp);
-        self.ready_port.or(published.map(|port| port.guest))
+        let routed = (!self.routes.is_empty()).then(|| self.routed_port());
+        self.ready_port.or(routed).or(self.first_tcp_port())
+    }
+
+    /// The guest's port to which the routes lead.
+    #[must_use]
+    pub fn routed_port(&self) -> u16 {
+        self.http_port.or(self.first_tcp_port()).unwrap_or(80)
+    }
+
+    fn first_tcp_port(&self) -> Option<u16> {
+        self.vm.published_ports().iter().find(|port| port.protocol == Protocol::Tcp).map(|port| port.guest)
+    }
+
+    /// The secret with the user's own certificate.
+    #[must_use]
+    pub fn tls_secret(&self) -> Option<&str> {
+        match &self.tls {
+            Some(Tls::Secret(name)) => Some(name),
+            Some(Tls::Acme) | None => None,
+        }
     }
 }
 

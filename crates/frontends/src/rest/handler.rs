@@ -12,12 +12,12 @@ use axum::routing::{MethodFilter, any, get, on};
 use base::{ErrorCode, Millis};
 use futures::{Stream, StreamExt};
 use rpc::{Invocation, Method, OpError, Output, Permission};
+use runtime::idle::Busy;
 use serde_json::{Value, json};
 
 use super::body::{self, Bodies};
 use super::caller::credentials;
 use super::fixed::Fixed;
-use super::idle::Busy;
 use super::listener::Connection;
 use super::origin;
 use super::problem::{NO_CONNECTION_LEFT, NO_SUCH_METHOD, Problem};

@@ -5,13 +5,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures::FutureExt;
+use runtime::idle::{Activity, Source};
 use tls::{AcceptError, Acceptor, Duplex, GuestConnection};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-use super::idle::{Activity, Source};
 use super::websocket::AfterUpgrade;
 
 /// A bound socket.

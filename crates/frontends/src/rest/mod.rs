@@ -16,7 +16,6 @@ mod browser;
 mod caller;
 mod fixed;
 mod handler;
-mod idle;
 mod listener;
 mod origin;
 mod problem;

@@ -12,12 +12,12 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use runtime::LogLimiter;
+use runtime::idle::{Activity, IdleConnections};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::RestFrontend;
 use super::handler::{ProbesOnly, router};
-use super::idle::{Activity, IdleConnections};
 use super::listener::{Accepted, Listener};
 use super::service::Mounted;
 use super::waits::Waits;

@@ -63,6 +63,12 @@ impl Metadata {
                 format!("port {} is published by VM {}", port.host.port(), vm.name),
             );
         }
+        for (other, theirs) in self.app_specs().filter(|(other, _)| *other != name) {
+            if let Some(route) = spec.routes.iter().find(|route| theirs.routes.contains(route)) {
+                return refuse(ErrorCode::AlreadyExists, format!("{route} leads to app {other}"));
+            }
+        }
+        self.check_secrets(spec.tls_secret().into_iter())?;
         self.check_references(name, &spec.vm)
     }
 

@@ -117,6 +117,9 @@ impl Metadata {
         app.failed = None;
         app.revisions
             .insert(app.target, Revision { spec: spec.clone(), created: context.now, succeeded: false, failure: None });
+        for route in &spec.routes {
+            self.retry_acme(&route.host);
+        }
         self.publish_app(context, name, "deploying", "");
         Ok(())
     }

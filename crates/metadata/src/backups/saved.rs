@@ -80,6 +80,8 @@ impl Metadata {
             outbox: Default::default(),
             once: Default::default(),
             backups: Default::default(),
+            // The restored cluster orders its own certificates.
+            acme: Default::default(),
         }
     }
 
@@ -127,6 +129,7 @@ impl Metadata {
             schemas: _,
             volumes: _,
             once: _,
+            acme: _,
             cluster_version: _,
             version_hold: _,
             next: _,
@@ -199,6 +202,7 @@ impl Metadata {
             outbox_first: _,
             departed: _,
             once: _,
+            acme: _,
             cluster_version: _,
             version_hold: _,
             next: _,
@@ -280,6 +284,7 @@ impl Metadata {
             sessions: _,
             outbox: _,
             once: _,
+            acme: _,
             backups: _,
         } = saved;
 

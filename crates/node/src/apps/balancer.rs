@@ -98,8 +98,11 @@ impl Balancer {
             if endpoint.node == self.handle.me() {
                 return self.local.dial(dial).await;
             }
-            let mut upstream =
-                self.tunnels.open(endpoint.node, SERVICE, dial).await.map_err(|_| NotConnected::Unavailable)?;
+            let mut upstream = self
+                .tunnels
+                .open(endpoint.node, endpoint.guest, SERVICE, dial)
+                .await
+                .map_err(|_| NotConnected::Unavailable)?;
             match protocol::read(&mut upstream.stream).await {
                 Ok(None) => Ok(upstream),
                 Ok(Some(reason)) => Err(reason),

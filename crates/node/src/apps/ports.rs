@@ -1,4 +1,4 @@
-//! Keeps the published ports of all apps open on this node.
+//! Keeps the published ports of all apps, and the HTTP entrance, open on this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, ready};
@@ -38,16 +38,20 @@ fn wanted(metadata: &Metadata) -> BTreeSet<AppPort> {
     ports
 }
 
-pub(crate) async fn publish(balancer: Arc<Balancer>, services: Services) -> TaskResult {
+pub(crate) async fn publish(
+    balancer: Arc<Balancer>,
+    mut http: super::http::HttpEntrance,
+    services: Services,
+) -> TaskResult {
     let (report, reported) = watch::channel(BTreeMap::new());
     services.answer(move |GetPortProblems(app)| ready(Ok(reported.borrow().get(&app).cloned().unwrap_or_default())));
     let mut states = balancer.handle.metadata.clone();
     let mut open = BTreeMap::new();
     loop {
-        let apps = balancer.handle.metadata().apps.clone();
-        let mut missing = wanted(&balancer.handle.metadata());
+        let seen = balancer.handle.metadata();
+        let mut missing = wanted(&seen);
         open.retain(|port, _| missing.remove(port));
-        let mut problems = BTreeMap::<String, BTreeMap<u16, String>>::new();
+        let mut problems = http.update(&seen);
         for port in missing {
             match listen(balancer.clone(), port.clone()).await {
                 Ok(task) => {
@@ -66,8 +70,12 @@ pub(crate) async fn publish(balancer: Arc<Balancer>, services: Services) -> Task
         }
         let retries = !problems.is_empty();
         report.send_replace(problems);
+        let Metadata { apps, secrets, acme, .. } = Arc::unwrap_or_clone(seen);
+        let is_same = |state: &Metadata| {
+            state.apps.ptr_eq(&apps) && state.secrets.ptr_eq(&secrets) && Arc::ptr_eq(&state.acme, &acme)
+        };
         let changed = async {
-            if states.wait_for(|state| !state.apps.ptr_eq(&apps)).await.is_err() {
+            if states.wait_for(|state| !is_same(state)).await.is_err() {
                 // The core has ended, and the node ends for that reason.
                 pending().await
             }

@@ -1,5 +1,6 @@
 //! Gives the crate `workers` its ports, and starts its tasks.
 
+mod acme;
 mod erlang;
 mod files;
 mod process;
@@ -38,6 +39,10 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, Node
     let store = ImageStore::open(&config.data_dir)?;
     let ports = Ports {
         audit: host.handle.shared.audit.clone(),
+        authority: Arc::new(acme::Directory {
+            url: config.acme_directory.clone(),
+            authorities: config.acme_ca.clone(),
+        }),
         erlang: Arc::new(erlang::Distribution),
         files: Arc::new(files::HostFiles { images: store.clone(), vmm: host.vmm.clone() }),
         gates: host.balancer.local.gates.clone(),

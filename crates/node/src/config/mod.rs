@@ -41,6 +41,12 @@ pub struct Config {
     pub api_listen: SocketAddr,
     /// TCP, for clients of the schema registry. The API serves it in any case, to its own host.
     pub schema_registry_listen: Option<SocketAddr>,
+    /// TCP, for the HTTP entrance of apps: see [`Config::entrance`].
+    pub http_listen: Option<SocketAddr>,
+    pub https_listen: Option<SocketAddr>,
+    pub acme_directory: String,
+    /// The authority of the ACME server's own certificate, if the system does not trust it.
+    pub acme_ca: Option<PathBuf>,
     /// UDP and TCP, for peers.
     pub peer_listen: SocketAddr,
     /// Whether bulk data goes to and from peers over TCP, where it can.
@@ -106,6 +112,17 @@ pub struct Config {
 }
 
 impl Config {
+    /// Where the entrance listens for HTTP and for HTTPS. A node that only its own host reaches keeps its apps there too.
+    #[must_use]
+    pub fn entrance(&self) -> [SocketAddr; 2] {
+        let [http, https] = if self.peer_listen.ip().is_loopback() {
+            [7480, 7443].map(|port| SocketAddr::from(([127, 0, 0, 1], port)))
+        } else {
+            [80, 443].map(|port| SocketAddr::from(([0, 0, 0, 0], port)))
+        };
+        [self.http_listen.unwrap_or(http), self.https_listen.unwrap_or(https)]
+    }
+
     /// The settings of the connections to other nodes.
     pub(crate) fn transport(&self, identity: &transport::Identity) -> transport::TransportConfig {
         transport::TransportConfig {
@@ -128,6 +145,10 @@ impl Config {
             kafka_listen: loopback(KAFKA_PORT),
             api_listen: loopback(API_PORT),
             schema_registry_listen: None,
+            http_listen: None,
+            https_listen: None,
+            acme_directory: instant_acme::LetsEncrypt::Production.url().to_owned(),
+            acme_ca: None,
             peer_listen: loopback(PEER_PORT),
             peer_tcp: true,
             kafka_advertise: None,

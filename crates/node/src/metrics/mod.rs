@@ -89,6 +89,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     kafka::register_metrics(&registry);
     crate::disk::register_metrics(&registry);
     crate::observe::register_metrics(&registry);
+    entrance::register_metrics(&registry);
     Turns::new(&registry);
     let group = engine::GroupConsensus {
         group: base::GroupId::META,

@@ -359,7 +359,13 @@ impl Parts {
         let mut core_ended = start_cores(engines, handle, &stop_core)?;
         wait_recovered(recovered_rx, &mut core_ended, &mut departed, &stop_core).await?;
         tasks::start(&tree, "record/log-ends", log_ends.clone().run())?;
-        tasks::start(&tree, "apps/ports", crate::apps::publish(balancer.clone(), services.clone()))?;
+        let http = crate::apps::HttpEntrance::new(
+            balancer.clone(),
+            vault.clone(),
+            resources.registry.clone(),
+            config.entrance(),
+        );
+        tasks::start(&tree, "apps/ports", crate::apps::publish(balancer.clone(), http, services.clone()))?;
         let kafka = listeners.kafka_address;
         let api = listeners.api_address;
         let scraper = Scraper {

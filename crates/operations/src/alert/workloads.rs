@@ -71,6 +71,21 @@ pub(super) fn apps_down(facts: &Facts<'_>) -> Vec<Alert> {
     alerts
 }
 
+pub(super) fn certificates_of_apps(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |host: &str| {
+        let record = facts.metadata.acme.hosts.get(host)?;
+        let summary = format!(
+            "{host} gets no certificate: {}",
+            record.failure.as_ref().filter(|it| it.count > 1 || it.limited)?.reason
+        );
+        let has_time =
+            record.certificate.as_ref().is_some_and(|it| facts.now.plus(Millis(it.lifetime().0 / 10)) < it.expires);
+        let remedy = "check that port 80 of that name leads to the nodes; `muster app restart` then tries again";
+        Some(alert("acme_failed", host, if has_time { Warning } else { Critical }, &summary, remedy))
+    };
+    facts.metadata.acme_hosts().into_iter().filter_map(one).collect()
+}
+
 pub(super) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |volume: &compute::VolumeRecord| {
         let name = &volume.name;

@@ -6,7 +6,7 @@ use rpc::{Call, OpError, Role, require};
 
 use crate::Ports;
 
-/// Checks the roles of `spec`, and the ports that the app does not have yet.
+/// Checks the roles of `spec`, and the ports, routes and certificate that the app does not have yet.
 pub(super) fn authorize(
     call: &Call<Ports>,
     metadata: &Metadata,
@@ -24,6 +24,17 @@ pub(super) fn authorize(
         if is_port_of_a_node(metadata, number) {
             return Err(OpError::field("publish", format!("is refused: a node itself listens on port {number}")));
         }
+    }
+    for route in spec.routes.iter().filter(|route| held().all(|spec| !spec.routes.contains(route))) {
+        // Reversed, so that a prefix covers a domain with all names below it.
+        let labels: Vec<_> = route.host.rsplit('.').collect();
+        claim(call, &format!("host/{}.{}/", labels.join("."), route.path))?;
+    }
+    if let Some(secret) = spec.tls_secret() {
+        if held().all(|spec| spec.tls_secret() != Some(secret)) {
+            require(&call.principal, Role::Operator, secret)?;
+        }
+        super::certificates::own(call, metadata, spec, secret)?;
     }
     Ok(())
 }

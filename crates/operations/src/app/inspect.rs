@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::AppView;
+use super::certificates::{self, CertificateView};
 use crate::common::{age_ms, fan_out_deadline, notes_text, read};
 use crate::vm::settings_view::SettingsView;
 use crate::{HostCall, Ports, is_loopback};
@@ -42,6 +43,9 @@ struct Output {
     cpus: u32,
     memory_mib: u64,
     settings: SettingsView,
+    http_port: Option<u16>,
+    tls: Option<String>,
+    certificates: Vec<CertificateView>,
     ready_port: Option<u16>,
     ready_path: Option<String>,
     ready_timeout_ms: u64,
@@ -73,6 +77,9 @@ const FIELDS: &[Column] = &[
     Column::plain("CPUs", "/cpus"),
     Column::plain("memory (MiB)", "/memory_mib"),
     Column::plain("publish", "/publish"),
+    Column::plain("host", "/host"),
+    Column::plain("HTTP port", "/http_port"),
+    Column::plain("TLS", "/tls"),
     Column::plain("env", "/settings/env"),
     Column::plain("files", "/settings/files"),
     Column::plain("secret", "/settings/secret"),
@@ -94,6 +101,11 @@ const REPLICAS: &[Column] = &[
     Column::plain("NODE", "/node"),
     Column::plain("RESTARTS", "/restarts"),
     Column::plain("REASON", "/reason"),
+];
+const CERTIFICATES: &[Column] = &[
+    Column::plain("CERTIFICATE", "/host"),
+    Column::plain("EXPIRES", "/expires"),
+    Column::plain("PROBLEM", "/problem"),
 ];
 const REVISIONS: &[Column] = &[
     Column::plain("REVISION", "/revision"),
@@ -133,6 +145,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         cpus: spec.vm.cpus,
         memory_mib: spec.vm.memory_mib,
         settings: SettingsView::new(*spec.vm.options.clone().unwrap_or_default()),
+        http_port: (!spec.routes.is_empty()).then(|| spec.routed_port()),
+        tls: spec.tls.as_ref().map(ToString::to_string),
+        certificates: certificates::views(&call, &metadata, spec),
         ready_port: spec.checked_port(),
         ready_path: spec.ready_path.clone(),
         ready_timeout_ms: spec.ready_timeout_ms,
@@ -170,10 +185,13 @@ pub(super) async fn port_problems(call: &Call<Ports>, metadata: &Metadata, app: 
 }
 
 fn text(output: Output) -> String {
-    let parts = [
+    let mut parts = vec![
         human::record_of(FIELDS, &output),
         human::table_of(REPLICAS, &output.app.vms),
         human::table_of(REVISIONS, &output.revisions),
     ];
+    if !output.certificates.is_empty() {
+        parts.push(human::table_of(CERTIFICATES, &output.certificates));
+    }
     parts.join("\n\n") + &notes_text(&output.problems)
 }

@@ -37,6 +37,7 @@ const COLUMNS: &[Column] = &[
     Column::plain("REVISION", "/revision"),
     Column::plain("IMAGE", "/image"),
     Column::plain("PORTS", "/publish"),
+    Column::plain("HOSTS", "/host"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("REASON", "/reason"),
 ];

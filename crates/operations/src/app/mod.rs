@@ -1,5 +1,6 @@
 //! Apps: replicas behind one address.
 
+pub(crate) mod certificates;
 mod claims;
 mod delete;
 mod deploy;

@@ -1,12 +1,13 @@
 //! The settings of an app: those of a VM, and how its replicas are checked and replaced.
 
 use compute::Restart;
-use compute::app::{AppSpec, SPREAD_REQUIRED};
+use compute::app::{AppSpec, Route, SPREAD_REQUIRED, Tls};
 use metadata::Metadata;
 use rpc::OpError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::common::not_valid;
 use crate::vm::program::duration;
 use crate::vm::settings::{Settings, default_options, must_be, set};
 
@@ -17,6 +18,15 @@ pub(super) struct AppSettings {
     pub replicas: Option<u32>,
     #[serde(flatten)]
     pub vm: Settings,
+    /// HTTP requests for these go to the app, at every node: each `HOST[/PATH]`.
+    #[schemars(length(max = 32))]
+    host: Option<Vec<String>>,
+    /// The replicas' port for those requests; by default the first published one, or 80.
+    #[schemars(range(min = 1, max = 65_535))]
+    http_port: Option<u16>,
+    /// Serve the hosts by HTTPS: `acme` (which accepts the authority's terms), or `secret:NAME` with your certificate and key.
+    #[schemars(length(min = 1, max = 255))]
+    tls: Option<String>,
     /// A replica gets traffic once this port of it accepts connections; by default the first that gets any.
     #[schemars(range(min = 1, max = 65_535))]
     ready_port: Option<u16>,
@@ -42,6 +52,15 @@ impl AppSettings {
                 AppSpec::new(self.vm.create(metadata, options)?)
             }
         };
+        if let Some(hosts) = &self.host {
+            spec.routes = hosts
+                .iter()
+                .map(|host| host.parse::<Route>())
+                .collect::<Result<_, _>>()
+                .map_err(|error| not_valid("host", error))?;
+        }
+        set(&mut spec.http_port, self.http_port.map(Some));
+        set(&mut spec.tls, self.tls.as_deref().map(parse_tls).transpose()?.map(Some));
         set(&mut spec.ready_port, self.ready_port.map(Some));
         set(&mut spec.ready_path, self.ready_path.map(Some));
         set(&mut spec.ready_timeout_ms, duration("ready_timeout", self.ready_timeout.as_deref(), 1_000)?);
@@ -52,7 +71,18 @@ impl AppSettings {
     }
 }
 
+fn parse_tls(text: &str) -> Result<Tls, OpError> {
+    match text.strip_prefix("secret:") {
+        Some(name) => Ok(Tls::Secret(name.to_owned())),
+        None if text == "acme" => Ok(Tls::Acme),
+        None => Err(must_be("tls", "`acme` or `secret:NAME`", text)),
+    }
+}
+
 fn check(spec: &AppSpec) -> Result<(), OpError> {
+    if spec.routes.is_empty() && (spec.tls.is_some() || spec.http_port.is_some()) {
+        return Err(OpError::field("host", "is required with `--tls` and `--http-port`"));
+    }
     if spec.vm.keeps_root() {
         return Err(OpError::field("keep_root", "is not possible for an app, whose replicas are replaced")
             .hint("keep its data in a volume"));
@@ -74,6 +104,13 @@ fn check(spec: &AppSpec) -> Result<(), OpError> {
 pub(super) fn unset(spec: &mut AppSpec, setting: &str) -> Result<(), OpError> {
     let default = AppSpec::new(spec.vm.clone());
     match setting.replace('_', "-").as_str() {
+        "host" => {
+            spec.routes.clear();
+            spec.http_port = None;
+            spec.tls = None;
+        }
+        "http-port" => spec.http_port = None,
+        "tls" => spec.tls = None,
         "ready-port" => spec.ready_port = None,
         "ready-path" => spec.ready_path = None,
         "ready-timeout" => spec.ready_timeout_ms = default.ready_timeout_ms,

@@ -27,6 +27,7 @@ pub(super) struct AppView {
     /// How many of that revision are ready, or have completed.
     pub updated: u32,
     publish: Vec<String>,
+    host: Vec<String>,
     /// Why the last roll-out failed, or why a replica cannot be created; may be empty.
     pub reason: String,
     age_ms: u64,
@@ -90,6 +91,7 @@ impl AppView {
             replicas: app.count,
             ready,
             updated,
+            host: spec.routes.iter().map(ToString::to_string).collect(),
             publish: spec.vm.published_ports().iter().map(ToString::to_string).collect(),
             reason,
             age_ms: age_ms(call, app.created),

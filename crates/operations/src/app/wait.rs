@@ -54,7 +54,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::streaming("app.wait", "Wait until all replicas of an app are ready", route, run)
         .docs(
             "Returns each change until then. If the last roll-out has failed, it returns the last output of the \
-             failed replica, and ends with an error. It also fails if no node can open one of the ports.",
+             failed replica, and ends with an error. It also fails if no node can open one of the ports, or a host gets no certificate.",
         )
         .examples(&[Example { command: "muster app wait web", says: "follow a roll-out" }])
         .positional_names(&["name"])
@@ -128,18 +128,11 @@ impl Waiting {
         if let Some(failure) = app.failure().filter(|_| !self.input.gone && app.count > 0) {
             step.log = self.last_lines(failure).await.unwrap_or_default();
             self.outcome = Some(Err(failed(app, &view)));
-        } else if view.is_settled() && !self.input.gone {
-            let problems = port_problems(&self.call, metadata, app).await;
-            match problems.iter().find(|problem| problem.on_every_node) {
-                Some(closed) => {
-                    self.outcome =
-                        Some(Err(OpError::failed_precondition(format!("app {} runs, but {}", app.name, closed.text))))
-                }
-                None => {
-                    step.problems = problems.into_iter().map(|problem| problem.text).collect();
-                    self.outcome = Some(Ok(()));
-                }
-            }
+        } else if view.is_settled()
+            && !self.input.gone
+            && let Some(reached) = self.reachability(metadata, app).await
+        {
+            self.outcome = Some(reached.map(|problems| step.problems = problems));
         } else if self.now >= self.deadline(app) {
             let message =
                 format!("after {} app {} is still {}", human::duration(step.elapsed_ms), app.name, view.state);
@@ -147,6 +140,30 @@ impl Waiting {
                 .hint(format!("see `muster app inspect {}`", app.name)));
         }
         Ok(Progress { app: Some(view), ..step })
+    }
+
+    /// Fails if no client can reach the app, and otherwise lists lesser problems. `None` while a certificate is on its way.
+    async fn reachability(&self, metadata: &Metadata, app: &AppRecord) -> Option<Result<Vec<String>, OpError>> {
+        let unreachable =
+            |why: &str| Some(Err(OpError::failed_precondition(format!("app {} is deployed, but {why}", app.name))));
+        if app.count == 0 {
+            return Some(Ok(Vec::new()));
+        }
+        let ports = port_problems(&self.call, metadata, app).await;
+        if let Some(closed) = ports.iter().find(|problem| problem.on_every_node) {
+            return unreachable(&closed.text);
+        }
+        let mut problems: Vec<_> = ports.into_iter().map(|problem| problem.text).collect();
+        for certificate in super::certificates::views(&self.call, metadata, app.spec()) {
+            let host = certificate.host;
+            if certificate.expires.is_none() {
+                return unreachable(&format!("{host} has no certificate: {}", certificate.problem?));
+            }
+            problems.extend(
+                certificate.problem.map(|problem| format!("the certificate of {host} is not renewed: {problem}")),
+            );
+        }
+        Some(Ok(problems))
     }
 
     /// By default, the leader has given a roll-out up by then, even if it has changed once.

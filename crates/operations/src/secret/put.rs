@@ -48,6 +48,7 @@ async fn run(call: Call<Ports>, Input { name, value, encoding }: Input) -> Resul
         let [most, size] = [SECRET_BYTES_MAX, value.len()].map(human::bytes);
         return Err(OpError::field("value", format!("must have from 1 byte to {most}, has {size}")));
     }
+    crate::app::certificates::check_replacement(&call.context.core.metadata(), &name, &value)?;
     let sealed = call.context.vault.seal(&secret_purpose(&name), &value, call.deadline).await.map_err(failure)?;
     let (_, after) = command(&call, Command::ChangeSecrets { change: SecretChange::Put(name.clone(), sealed) }).await?;
     Ok(Output { version: after.secrets.get(&name).map_or(1, |secret| secret.version), name })

@@ -10,7 +10,7 @@ use testkit::{Cluster, Folder, Shell, free_port, guest_image};
 use crate::witness::PATIENCE;
 
 /// `/` answers with the version and the node, and `/cgi-bin/slow` with the version after a second.
-const SERVER: &str = r##"-- sh -c 'cd /tmp; [ $V != broken ] || { echo no database; exit 3; }; mkdir cgi-bin; touch ok
+pub const SERVER: &str = r##"-- sh -c 'cd /tmp; [ $V != broken ] || { echo no database; exit 3; }; mkdir cgi-bin; touch ok
     printf "#!/bin/sh\nsleep 1; echo Content-Type: text/plain; echo; echo $V" >cgi-bin/slow; chmod +x cgi-bin/slow
     echo $V $MUSTER_NODE >index.html; echo serving $V; exec httpd -f'"##;
 

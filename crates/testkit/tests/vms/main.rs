@@ -3,6 +3,7 @@
 mod apps;
 mod disks;
 mod endings;
+mod entrance;
 mod failover;
 mod host;
 mod images;

@@ -20,13 +20,13 @@ use axum::routing::{get, post};
 use base::ErrorCode;
 use data_encoding::BASE64;
 use rpc::{Credentials, Invocation, OpError, Output, Pipeline};
+use runtime::idle::Busy;
 use serde_json::{Value, json};
 
 use self::cookie::{PENDING, SESSION, is_https};
 use self::page::Next;
 use super::body::Bodies;
 use super::caller::credentials;
-use super::idle::Busy;
 use super::listener::Connection;
 use super::origin;
 use super::problem::Problem;

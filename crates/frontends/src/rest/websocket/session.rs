@@ -11,6 +11,7 @@ use std::time::Duration;
 use base::{ErrorCode, Millis};
 use futures::{SinkExt, StreamExt};
 use rpc::{Credentials, Invocation, OpError, Output, Pipeline};
+use runtime::idle::Activity;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -19,7 +20,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_websockets::{CloseCode, Limits, Message, ServerBuilder};
 
 use crate::limits::{API_WEBSOCKET_MESSAGE_BYTES_MAX, API_WEBSOCKET_SILENCE_MAX, API_WEBSOCKET_WINDOW};
-use crate::rest::idle::Activity;
 use crate::rest::waits::Waits;
 use tls::Duplex;
 

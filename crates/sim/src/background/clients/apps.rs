@@ -1,7 +1,7 @@
 //! Updates and scales an app and drains nodes, while clients connect to its replicas.
 
 use base::ClusterVersion;
-use compute::app::{AppRecord, AppSpec};
+use compute::app::{AppRecord, AppSpec, Route, Tls};
 use compute::{Policy, Restart, VmOptions, VmSpec};
 use futures::FutureExt;
 use metadata::{AppChange, Command, Metadata, NodeLifecycle};
@@ -9,7 +9,7 @@ use operations::Core;
 use workers::ports::Node;
 
 use super::Client;
-use crate::check::background::apps::{BROKEN_PATH, CONVERGES, ready};
+use crate::check::background::apps::{BROKEN_PATH, CERTIFIED, CONVERGES, ready};
 
 const NAME: &str = "shop";
 
@@ -22,7 +22,8 @@ fn revision(state: &Metadata, path: &str, stop_first: bool) -> Command {
     let options = Some(Box::new(VmOptions { policy, ..VmOptions::default() }));
     let vm = VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options };
     let spec = AppSpec {
-        ready_port: Some(80),
+        routes: vec![Route { host: NAME.into(), path: String::new() }],
+        tls: Some(Tls::Acme),
         ready_path: Some(path.into()),
         ready_timeout_ms: 4_000,
         drain_timeout_ms: 3_000,
@@ -68,6 +69,13 @@ pub async fn deploy(client: Client) {
     }
     client.eventually(CONVERGES, |outside| unsettled(&outside.state)).await;
     client.count("apps settled");
+    let certificate = |state: &Metadata| state.acme.hosts.get(NAME)?.certificate.clone();
+    let old = certificate(&client.state());
+    client
+        .eventually(CERTIFIED, |outside| {
+            (certificate(&outside.state) == old).then(|| format!("{:?}", outside.state.acme))
+        })
+        .await;
     client.reach(|state| state.apps.get(NAME).filter(|app| !app.deleting).map(|_| command(AppChange::Delete))).await;
     client
         .eventually(CONVERGES, |outside| {

@@ -1,5 +1,6 @@
 //! Simulated twins of the workers' ports. Each takes virtual time, and fails in the ways of the real thing.
 
+mod authority;
 mod erlang;
 mod files;
 mod guests;
@@ -25,6 +26,7 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
     Ports {
         audit: Arc::default(),
         erlang: Arc::new(erlang::Distribution { node: process.me(), outside: outside.clone() }),
+        authority: Arc::new(authority::Authority { outside: outside.clone(), process: process.clone() }),
         files: host.clone(),
         gates: Arc::default(),
         guests: Arc::new(guests::Guests(outside.clone())),

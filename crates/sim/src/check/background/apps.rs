@@ -13,6 +13,7 @@ use crate::time::{Nanos, ms};
 pub const AVAILABLE: &str = "a roll-out keeps enough replicas ready";
 pub const DRAINED: &str = "a replica is drained before it is stopped";
 pub const CONVERGES: &str = "an app ends with ready replicas of a working revision";
+pub const CERTIFIED: &str = "every host gets a certificate, and has it renewed";
 /// The readiness check of a revision that never becomes ready.
 pub const BROKEN_PATH: &str = "/broken";
 

@@ -106,6 +106,12 @@ fn apps() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
+fn http_entrance() -> anyhow::Result<()> {
+    try_page("http_entrance", "docs/guides/http-entrance.md")
+}
+
+#[test]
 fn vm_failover() -> anyhow::Result<()> {
     try_page("vm_failover", "docs/guides/vm-failover.md")
 }

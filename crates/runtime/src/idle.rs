@@ -19,7 +19,7 @@ const FLOOD: usize = 128;
 
 /// Whose connections count together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
+pub enum Source {
     Network(IpAddr),
     User(u32),
 }
@@ -30,12 +30,19 @@ type Queues = BTreeMap<Source, BTreeMap<Key, Arc<Notify>>>;
 
 /// The idle connections of one listener.
 #[derive(Clone, Default)]
-pub(super) struct IdleConnections(Arc<Mutex<Queues>>);
+pub struct IdleConnections(Arc<Mutex<Queues>>);
 
 impl IdleConnections {
     /// Adds a new connection. Each has another `number`.
     pub fn track(&self, source: Source, number: u64) -> Arc<Activity> {
-        let activity = Activity { all: self.clone(), source, number, since: Mutex::new(None), evicted: Arc::default() };
+        let activity = Activity {
+            all: self.clone(),
+            source,
+            number,
+            since: Mutex::new(None),
+            requests: Mutex::new(0),
+            evicted: Arc::default(),
+        };
         activity.set_idle(true);
         Arc::new(activity)
     }
@@ -54,19 +61,23 @@ impl IdleConnections {
 }
 
 /// Whether one connection is idle.
-pub(super) struct Activity {
+pub struct Activity {
     all: IdleConnections,
     source: Source,
     number: u64,
     since: Mutex<Option<Instant>>,
+    /// How many [`Busy`] exist. HTTP/2 has several requests at once.
+    requests: Mutex<usize>,
     evicted: Arc<Notify>,
 }
 
 /// Keeps a connection from being evicted.
-pub(super) struct Busy(Arc<Activity>);
+pub struct Busy(Arc<Activity>);
 
 impl Activity {
     pub fn busy(self: &Arc<Activity>) -> Busy {
+        let mut requests = self.requests.lock();
+        *requests += 1;
         self.set_idle(false);
         Busy(self.clone())
     }
@@ -94,7 +105,9 @@ impl Drop for Activity {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.set_idle(true);
+        let mut requests = self.0.requests.lock();
+        *requests -= 1;
+        self.0.set_idle(*requests == 0);
     }
 }
 
@@ -116,10 +129,10 @@ mod tests {
     #[test]
     fn the_source_with_the_most_loses_its_oldest() {
         let (idle, start) = (IdleConnections::default(), Instant::now());
-        let hosts = ["192.0.2.1", "2001:db8::1", "2001:db8::2", "2001:db8::3"];
+        let hosts = ["192.0.2.1", "2001:db8::", "2001:db8::", "2001:db8::"];
         let all: Vec<_> = (0..)
             .zip(hosts)
-            .map(|(n, host)| idle.track(Source::Network(auth::network_of(host.parse().unwrap())), n))
+            .map(|(n, host)| idle.track(Source::Network(host.parse().unwrap()), n))
             .collect();
         let busy = all[1].busy();
         let next = |now| idle.evict(now).and(all.iter().position(|one| one.evicted().now_or_never().is_some()));

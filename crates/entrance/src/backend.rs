@@ -1,0 +1,99 @@
+//! One replica, with the connections that are kept for its next requests.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper_util::rt::TokioIo;
+use metadata::Endpoint;
+use parking_lot::Mutex;
+
+use crate::body::RequestBody;
+use crate::upstream::{Cluster, DialError, Silence};
+
+const IDLE_MAX: usize = 64;
+/// Servers close idle connections after two seconds or more. A request that cannot be repeated must not race with that.
+const SURELY_OPEN_FOR: Duration = Duration::from_secs(1);
+/// Of an answer's head, and of what is read ahead.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+
+pub(crate) struct Backend {
+    pub endpoint: Endpoint,
+    /// The most recently used comes last.
+    idle: Mutex<VecDeque<Link>>,
+    running: AtomicUsize,
+}
+
+/// An HTTP/1 connection to the replica.
+pub(crate) struct Link {
+    pub sender: SendRequest<RequestBody>,
+    pub silence: Silence,
+    pub is_reused: bool,
+}
+
+/// One request's use of a replica. Dropping it keeps the link for the next request.
+pub(crate) struct Lease {
+    backend: Arc<Backend>,
+    link: Option<Link>,
+}
+
+impl Backend {
+    pub fn new(endpoint: Endpoint) -> Backend {
+        Backend { endpoint, idle: Mutex::default(), running: AtomicUsize::new(0) }
+    }
+
+    pub fn running(&self) -> usize {
+        self.running.load(Ordering::Relaxed)
+    }
+
+    pub fn lease(self: Arc<Self>) -> Lease {
+        self.running.fetch_add(1, Ordering::Relaxed);
+        Lease { backend: self, link: None }
+    }
+
+    fn take_idle(&self, may_repeat: bool) -> Option<Link> {
+        let mut idle = self.idle.lock();
+        let is_usable =
+            |link: &Link| link.sender.is_ready() && (may_repeat || link.silence.since().elapsed() < SURELY_OPEN_FOR);
+        let index = idle.iter().rposition(is_usable)?;
+        idle.remove(index).inspect(|link| link.silence.end())
+    }
+}
+
+impl Lease {
+    /// A kept connection if `reuse` allows that, or a new one.
+    pub async fn link(&mut self, cluster: &dyn Cluster, reuse: bool, may_repeat: bool) -> Result<&mut Link, DialError> {
+        if reuse && let Some(link) = self.backend.take_idle(may_repeat) {
+            return Ok(self.link.insert(link));
+        }
+        let stream = cluster.dial(self.backend.endpoint).await?;
+        let silence = stream.silence.clone();
+        let handshake =
+            Builder::new().max_buf_size(BUFFER_BYTES_MAX).title_case_headers(true).handshake(TokioIo::new(stream));
+        let (sender, connection) = handshake.await.map_err(|_| DialError::Refused)?;
+        let watched = silence.clone();
+        tokio::spawn(async move {
+            // The request learns of a failure through its answer.
+            tokio::select! {
+                _ = connection.with_upgrades() => {}
+                () = watched.until_too_long() => {}
+            }
+        });
+        Ok(self.link.insert(Link { sender, silence, is_reused: false }))
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.backend.running.fetch_sub(1, Ordering::Relaxed);
+        if let Some(link) = self.link.take().filter(|link| !link.sender.is_closed()) {
+            let mut idle = self.backend.idle.lock();
+            if idle.len() >= IDLE_MAX {
+                idle.pop_front();
+            }
+            idle.push_back(Link { is_reused: true, ..link });
+        }
+    }
+}

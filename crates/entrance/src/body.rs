@@ -1,0 +1,86 @@
+//! The bodies of requests, within their limits of size and time.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Either, Full};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use tokio::time::{Sleep, sleep};
+
+use crate::limits::{ENTRANCE_BODY_BYTES_MAX, ENTRANCE_BUFFERED_BYTES_MAX, ENTRANCE_CLIENT_TIMEOUT, duration};
+use crate::refusal::Refusal;
+
+/// Completely read, or still arriving.
+pub(crate) type RequestBody = Either<Full<Bytes>, Upload>;
+
+pub(crate) struct Upload {
+    incoming: Incoming,
+    received: u64,
+    deadline: Pin<Box<Sleep>>,
+}
+
+/// Reads a short body to its end, so that a slow client holds no connection of a replica.
+pub(crate) async fn receive(incoming: Incoming) -> Result<RequestBody, Refusal> {
+    let length = incoming.size_hint().exact();
+    if incoming.is_end_stream() {
+        return Ok(Either::Left(Full::default()));
+    }
+    let upload = Upload { incoming, received: 0, deadline: Box::pin(sleep(duration(ENTRANCE_CLIENT_TIMEOUT))) };
+    match length {
+        Some(..=ENTRANCE_BUFFERED_BYTES_MAX) => Ok(Either::Left(Full::new(upload.collect().await?.to_bytes()))),
+        Some(..=ENTRANCE_BODY_BYTES_MAX) | None => Ok(Either::Right(upload)),
+        Some(_) => Err(Refusal::TooLarge),
+    }
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = Refusal;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Refusal>>> {
+        let data = match Pin::new(&mut self.incoming).poll_frame(cx) {
+            Poll::Pending => return self.deadline.as_mut().poll(cx).map(|()| Some(Err(Refusal::TooSlow))),
+            Poll::Ready(Some(Err(_))) => return Poll::Ready(Some(Err(Refusal::BadBody))),
+            // Trailers are dropped, because some servers would take them for headers.
+            Poll::Ready(frame) => frame.and_then(|frame| frame.ok()?.into_data().ok()),
+        };
+        let Some(data) = data else { return Poll::Ready(None) };
+        self.received += data.len() as u64;
+        let deadline = self.deadline.deadline() + Duration::from_millis(data.len() as u64);
+        self.deadline.as_mut().reset(deadline);
+        Poll::Ready(Some(if self.received > ENTRANCE_BODY_BYTES_MAX {
+            Err(Refusal::TooLarge)
+        } else {
+            Ok(Frame::data(data))
+        }))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.incoming.size_hint()
+    }
+}
+
+/// A body that keeps `held` until it has been sent.
+pub(crate) struct Holding<T> {
+    pub body: Incoming,
+    pub _held: T,
+}
+
+impl<T: Unpin> Body for Holding<T> {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

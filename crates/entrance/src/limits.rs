@@ -1,0 +1,27 @@
+//! What clients and replicas may take of the entrance.
+
+use base::Millis;
+
+/// Connections to one port, or a quarter of the open files if that is less. A new one replaces the oldest idle one of the
+/// address that has the most.
+pub const ENTRANCE_CONNECTIONS_MAX: usize = 16_384;
+/// A request's line and headers together.
+pub const ENTRANCE_HEAD_BYTES_MAX: usize = 32 << 10;
+/// A request's body.
+pub const ENTRANCE_BODY_BYTES_MAX: u64 = 1 << 30;
+/// A body up to this size is read before a replica is involved.
+pub const ENTRANCE_BUFFERED_BYTES_MAX: u64 = 64 << 10;
+/// Time for a TLS handshake, for the next request's head, and for a body, which gets another second for every 1,000 bytes.
+pub const ENTRANCE_CLIENT_TIMEOUT: Millis = Millis(30_000);
+/// A request fails if nothing is exchanged with its replica for this long. WebSockets may be silent for any time.
+pub const ENTRANCE_SILENCE_MAX: Millis = Millis(60_000);
+/// How long a request waits while its app has no ready replica.
+pub const ENTRANCE_PATIENCE: Millis = Millis(5_000);
+/// Running requests of one app on one node.
+pub const ENTRANCE_REQUESTS_MAX: usize = 4_096;
+/// Simultaneous requests on one HTTP/2 connection.
+pub const ENTRANCE_STREAMS_MAX: u32 = 100;
+
+pub(crate) const fn duration(time: Millis) -> std::time::Duration {
+    std::time::Duration::from_millis(time.0)
+}

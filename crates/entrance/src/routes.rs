@@ -1,0 +1,84 @@
+//! The table from hosts and paths to replicas. It is replaced as a whole.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use compute::app::Route;
+use metadata::Endpoint;
+use runtime::Registry;
+use tokio::sync::Semaphore;
+
+use crate::backend::Backend;
+use crate::limits::ENTRANCE_REQUESTS_MAX;
+use crate::metrics::Metrics;
+
+/// Where a route leads.
+pub struct RouteConfig {
+    pub route: Route,
+    pub app: String,
+    pub endpoints: Vec<Endpoint>,
+    /// With a certificate, plain requests are redirected to HTTPS.
+    pub certificate: Option<tls::Identity>,
+}
+
+pub(crate) struct App {
+    pub metrics: Metrics,
+    pub requests: Arc<Semaphore>,
+}
+
+pub(crate) struct Target {
+    pub config: RouteConfig,
+    pub app: Arc<App>,
+    pub backends: Vec<Arc<Backend>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Routes {
+    /// The targets of each host, the longest path first.
+    hosts: BTreeMap<String, Vec<Target>>,
+    apps: BTreeMap<String, Arc<App>>,
+    backends: BTreeMap<Endpoint, Arc<Backend>>,
+}
+
+impl Routes {
+    /// A table that takes over the connections and counters which are still needed.
+    pub fn successor(&self, mut configs: Vec<RouteConfig>, registry: &Registry) -> Routes {
+        let mut next = Routes::default();
+        configs.sort_by_key(|config| std::cmp::Reverse(config.route.path.len()));
+        for config in configs {
+            let new_app = || {
+                Arc::new(App {
+                    metrics: Metrics::new(registry, &config.app),
+                    requests: Arc::new(Semaphore::new(ENTRANCE_REQUESTS_MAX)),
+                })
+            };
+            let app = next
+                .apps
+                .entry(config.app.clone())
+                .or_insert_with_key(|name| self.apps.get(name).cloned().unwrap_or_else(new_app))
+                .clone();
+            let backend = |endpoint: &Endpoint| {
+                self.backends.get(endpoint).cloned().unwrap_or_else(|| Arc::new(Backend::new(*endpoint)))
+            };
+            let backends = config
+                .endpoints
+                .iter()
+                .map(|it| next.backends.entry(*it).or_insert_with_key(backend).clone())
+                .collect();
+            next.hosts.entry(config.route.host.clone()).or_default().push(Target { config, app, backends });
+        }
+        for gone in self.apps.keys().filter(|name| !next.apps.contains_key(*name)) {
+            registry.forget("app", gone);
+        }
+        next
+    }
+
+    pub fn find(&self, host: &str, path: &str) -> Option<&Target> {
+        self.hosts.get(host)?.iter().find(|target| target.config.route.covers(path))
+    }
+
+    /// If several apps share the host, that with the shortest path decides.
+    pub fn certificate(&self, host: &str) -> Option<&tls::Identity> {
+        self.hosts.get(host)?.iter().rev().find_map(|target| target.config.certificate.as_ref())
+    }
+}

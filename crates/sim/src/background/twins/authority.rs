@@ -1,0 +1,80 @@
+//! An ACME server with short-lived certificates. It fails, limits requests and forgets accounts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base::Millis;
+use rpc::Clock;
+use workers::ports::{self, IssuedCertificate, OrderError};
+
+use crate::background::outside::Shared;
+use crate::background::process::Port;
+use crate::check::background::apps::CERTIFIED;
+
+#[derive(Clone)]
+pub struct Authority {
+    pub outside: Shared,
+    pub process: Arc<Port>,
+}
+
+struct Order {
+    authority: Authority,
+    host: String,
+    token: String,
+}
+
+#[async_trait]
+impl ports::Authority for Authority {
+    fn directory(&self) -> &str {
+        "simulated"
+    }
+
+    async fn register(&self) -> Result<Vec<u8>, OrderError> {
+        self.outside.pause(1, 100).await;
+        Ok(b"account".to_vec())
+    }
+
+    async fn order(&self, _: &[u8], host: &str) -> Result<Box<dyn ports::Order>, OrderError> {
+        self.outside.pause(1, 300).await;
+        if self.outside.fault("ACME accounts forgotten", 30) {
+            return Err(OrderError::UnknownAccount);
+        }
+        if self.outside.fault("ACME orders limited", 50) {
+            return Err(OrderError::Limited { reason: "too many".into(), retry_after: Duration::from_secs(20) });
+        }
+        Ok(Box::new(Order {
+            authority: self.clone(),
+            host: host.to_owned(),
+            token: self.outside.below(u64::MAX).to_string(),
+        }))
+    }
+}
+
+#[async_trait]
+impl ports::Order for Order {
+    fn challenge(&self) -> Option<String> {
+        Some(format!("{}.key", self.token))
+    }
+
+    async fn finish(&mut self) -> Result<IssuedCertificate, OrderError> {
+        let Authority { outside, process } = &self.authority;
+        outside.pause(1, 500).await;
+        let state = outside.state();
+        if state.acme_hosts().contains(self.host.as_str()) && !state.acme.hosts.contains_key(&self.host) {
+            outside.with(|outside| outside.check(CERTIFIED, Err(format!("no node can answer for {}", self.host))));
+        }
+        // A later leader may have replaced the challenge.
+        if state.acme.answer(&self.host, &self.token).is_none() || outside.fault("ACME challenges failed", 50) {
+            return Err(OrderError::Other("the challenge was not answered".into()));
+        }
+        outside.count("certificates issued");
+        let valid_from = process.now().wall;
+        Ok(IssuedCertificate {
+            chain: self.token.clone(),
+            key: String::new(),
+            valid_from,
+            expires: valid_from.plus(Millis(9_000)),
+        })
+    }
+}
