@@ -315,7 +315,7 @@ pub(crate) fn ended(vm: &mut VmRecord, code: Option<i32>, reason: &str, now: Wal
         service.exit = Some(Exit { code, reason: reason.clone() });
     }
     let policy = vm.spec.restart();
-    let success = code.map_or(reason == GUEST_SHUTDOWN, |code| code == 0);
+    let success = is_success(code, &reason);
     if vm.desired != VmDesired::Running || vm.phase == VmPhase::Stopping || (success && policy != Restart::Always) {
         return stopped(vm, &reason, now);
     }
@@ -331,6 +331,10 @@ pub(crate) fn ended(vm: &mut VmRecord, code: Option<i32>, reason: &str, now: Wal
         vm.reason += &format!("; starts again after {} s", pause / 1_000);
     }
     outcome
+}
+
+pub(crate) fn is_success(code: Option<i32>, reason: &str) -> bool {
+    code.map_or(reason == GUEST_SHUTDOWN, |code| code == 0)
 }
 
 pub(crate) fn checked(vm: &mut VmRecord, healthy: bool, detail: &str) -> Outcome {

@@ -101,6 +101,7 @@ impl Metadata {
         state.recover_nodes(context, survival);
         let replicas = state.recover_partitions(survival);
         state.recover_vms(context, survival.node);
+        state.recover_apps(&losses);
         (state, replicas)
     }
 
@@ -162,6 +163,15 @@ impl Metadata {
             self.partitions.insert(group, fresh);
         }
         replicas
+    }
+
+    /// Replicas that may still run elsewhere are not replaced until a user scales their app up again.
+    fn recover_apps(&mut self, losses: &Losses) {
+        for name in self.apps.keys().cloned().collect::<Vec<_>>() {
+            let app = &mut self.apps[&name];
+            let survivors = app.replicas.iter().filter(|(vm, replica)| !replica.retired && !losses.vms.contains(vm));
+            app.count = app.count.min(survivors.count() as u32);
+        }
     }
 
     fn recover_vms(&mut self, context: Context, survivor: NodeId) {

@@ -130,10 +130,8 @@ mod tests {
     fn the_source_with_the_most_loses_its_oldest() {
         let (idle, start) = (IdleConnections::default(), Instant::now());
         let hosts = ["192.0.2.1", "2001:db8::", "2001:db8::", "2001:db8::"];
-        let all: Vec<_> = (0..)
-            .zip(hosts)
-            .map(|(n, host)| idle.track(Source::Network(host.parse().unwrap()), n))
-            .collect();
+        let all: Vec<_> =
+            (0..).zip(hosts).map(|(n, host)| idle.track(Source::Network(host.parse().unwrap()), n)).collect();
         let busy = all[1].busy();
         let next = |now| idle.evict(now).and(all.iter().position(|one| one.evicted().now_or_never().is_some()));
         assert_eq!(next(start), None);

@@ -30,7 +30,8 @@ pub fn get(address: SocketAddr, host: &str, path: &str) -> anyhow::Result<String
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     ensure!(answer.split(' ').nth(1) == Some("200"), "{answer:?}");
-    Ok(answer.split_once("\r\n\r\n").context("the answer has no body")?.1.trim().to_owned())
+    // A CGI script may end its headers with plain line feeds.
+    Ok(answer.replace('\r', "").split_once("\n\n").context("the answer has no body")?.1.trim().to_owned())
 }
 
 /// Repeats `request` while `work` runs.

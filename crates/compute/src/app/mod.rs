@@ -149,7 +149,7 @@ impl VmRecord {
     /// Whether its program has succeeded and is not meant to run again.
     #[must_use]
     pub fn has_completed(&self) -> bool {
-        let succeeded = self.exit().is_some_and(|exit| exit.code == Some(0));
+        let succeeded = self.exit().is_some_and(|exit| crate::service::is_success(exit.code, &exit.reason));
         self.phase == VmPhase::Stopped && succeeded && self.spec.restart() != Restart::Always
     }
 }

@@ -51,6 +51,14 @@ pub struct ObservedReplica<'a> {
     pub displaced: bool,
 }
 
+#[derive(Clone, Copy)]
+enum Order {
+    StartFirst,
+    StopFirst,
+    /// All old replicas end before a new one starts, because the writer of a volume cannot share it.
+    Exclusive,
+}
+
 /// The least useful replicas are retired first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Usefulness {
@@ -123,15 +131,23 @@ pub fn plan<'a>(
     for replica in &replicas {
         planner.classify(*replica);
     }
-    if let Some(verdict) = planner.verdict(&obstacle) {
+    let stuck = replicas.iter().find(|it| it.replica.is_leaving(it.vm) && !it.reachable && it.vm.assignment.is_some());
+    let stuck = || stuck.map(|it| format!("replica {} cannot end while its node is down", it.vm.name));
+    if let Some(verdict) = planner.verdict(|| obstacle().or_else(stuck)) {
         return vec![verdict];
     }
-    // A volume has one writer.
     let mut specs = replicas.iter().map(|it| &it.vm.spec).chain([&app.spec().vm]);
-    let stop_first = app.spec().stop_first || specs.any(|spec| spec.writable_volume().is_some());
-    planner.retire_surplus(stop_first);
+    let order = if specs.any(|spec| spec.writable_volume().is_some()) {
+        Order::Exclusive
+    } else if app.spec().stop_first {
+        Order::StopFirst
+    } else {
+        Order::StartFirst
+    };
+    // No replica is given up for a replacement that cannot be created.
+    planner.retire_surplus(if planner.outdated.is_empty() || obstacle().is_none() { order } else { Order::StartFirst });
     // Adding goes alone, because a full disk refuses it.
-    if planner.steps.is_empty() && planner.has_room(stop_first) && obstacle().is_none() {
+    if planner.steps.is_empty() && planner.has_room(order) && obstacle().is_none() {
         planner.steps.push(Step::Add);
     }
     planner.steps
@@ -172,10 +188,10 @@ impl<'a> Planner<'a> {
     }
 
     /// Whether the replica does not serve, and either never will or is not wanted any more.
-    fn is_useless(&mut self, ObservedReplica { replica, vm, .. }: ObservedReplica<'_>) -> bool {
+    fn is_useless(&mut self, ObservedReplica { replica, vm, displaced, .. }: ObservedReplica<'_>) -> bool {
         let is_wanted = replica.revision == self.app.target || Some(replica.revision) == self.app.stable;
         match vm.phase {
-            _ if !is_wanted => !replica.is_ready(vm),
+            _ if !is_wanted || displaced => !replica.is_ready(vm),
             VmPhase::Stopped => !vm.has_completed(),
             VmPhase::Failed => {
                 vm.spec.restart() != Restart::Never && self.has_held(Condition::Failed(vm.id), REPLACE_AFTER)
@@ -215,23 +231,25 @@ impl<'a> Planner<'a> {
         }
         let timeout = Millis(app.spec().ready_timeout_ms);
         let ready_once = new.iter().filter(|it| it.replica.was_ready).count();
-        if !self.has_held(Condition::NoProgress { revision, ready_once }, timeout) {
-            return None;
-        }
+        // The time in which old replicas drain and stop does not count.
         let slow = unready.next();
         let reason = match slow {
             Some(it) => format!("replica {} was not ready within {timeout}: {}", it.vm.name, it.replica.trouble(it.vm)),
             None => format!("no replica could be started within {timeout}: {}", obstacle()?),
         };
-        fail(reason, slow)
+        if self.has_held(Condition::NoProgress { revision, ready_once }, timeout) { fail(reason, slow) } else { None }
     }
 
-    fn retire_surplus(&mut self, stop_first: bool) {
+    fn retire_surplus(&mut self, order: Order) {
         let count = self.count();
         let mut surplus = self.current.split_off(count.min(self.current.len()));
         let replacements =
             self.current.iter().filter(|it| it.is_available() || planted(Plant::OldReplicaRetiredEarly)).count();
-        let needed = if stop_first { count.saturating_sub(1) } else { count };
+        let needed = match order {
+            Order::StartFirst => count,
+            Order::StopFirst => count.saturating_sub(1),
+            Order::Exclusive => 0,
+        };
         let kept = needed.saturating_sub(replacements).min(self.outdated.len());
         surplus.extend(self.outdated.split_off(kept));
         // A node can be drained although no other has room, unless that would take the app down.
@@ -241,16 +259,19 @@ impl<'a> Planner<'a> {
         self.steps.extend(surplus.iter().map(|it| Step::Retire(it.vm.id)));
     }
 
-    fn has_room(&self, stop_first: bool) -> bool {
+    fn has_room(&self, order: Order) -> bool {
         let count = self.count();
         let all = self.app.replicas.len();
         if self.current.len() >= count {
             return false;
         }
-        if stop_first {
-            return all < count;
+        match order {
+            Order::Exclusive => all == 0,
+            Order::StopFirst => all < count,
+            // Retired replicas do not hold up a roll-out, but they must not pile up on dead nodes.
+            Order::StartFirst => {
+                self.current.len() + self.outdated.len() < count + count.div_ceil(4) && all <= 3 * count + 1
+            }
         }
-        // Retired replicas do not hold up a roll-out, but they must not pile up on dead nodes.
-        self.current.len() + self.outdated.len() < count + count.div_ceil(4) && all <= 3 * count + 1
     }
 }

@@ -46,11 +46,16 @@ pub(crate) async fn publish(
     let (report, reported) = watch::channel(BTreeMap::new());
     services.answer(move |GetPortProblems(app)| ready(Ok(reported.borrow().get(&app).cloned().unwrap_or_default())));
     let mut states = balancer.handle.metadata.clone();
-    let mut open = BTreeMap::new();
+    let mut open = BTreeMap::<AppPort, AbortOnDropHandle<()>>::new();
     loop {
         let seen = balancer.handle.metadata();
         let mut missing = wanted(&seen);
-        open.retain(|port, _| missing.remove(port));
+        let unwanted: Vec<_> = open.keys().filter(|port| !missing.remove(port)).cloned().collect();
+        for task in unwanted.iter().filter_map(|port| open.remove(port)) {
+            task.abort();
+            // Its socket must be closed before the same port is opened on another address.
+            let _ = task.await;
+        }
         let mut problems = http.update(&seen);
         for port in missing {
             match listen(balancer.clone(), port.clone()).await {

@@ -31,6 +31,10 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
+    // The name of a replica can have a prefix that its app's name lacks.
+    if let Some(app) = crate::common::latest(&call).await?.vm(&input.name).and_then(|vm| vm.spec.app()) {
+        rpc::require(&call.principal, rpc::Role::Operator, app)?;
+    }
     let left = super::change(&call, &input.name, Command::DeleteVm { name: input.name.clone() }).await?;
     Ok(Output { name: input.name, gone: left.is_none() })
 }
