@@ -18,6 +18,10 @@ HOSTILE = "<img src=x onerror=alert(1)>\u202egnp\x1b[2J"
 ESCAPED = r"<img src=x onerror=alert(1)>\u{202e}gnp\u{1b}[2J"
 
 
+def state(page):
+    return page.locator(".page-head .badge").first
+
+
 def figure(page, label):
     return page.locator(".stat").filter(has=page.get_by_text(label, exact=True)).locator("strong")
 

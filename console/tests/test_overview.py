@@ -105,7 +105,7 @@ def test_every_view_empty_and_with_a_silent_node(own_cluster, visit):
     console.expect_connection("Live")
     views = page.get_by_role("navigation", name="Views").get_by_role("link")
     paths = [link.get_attribute("href")[2:] for link in views.all()]
-    for path in ("topics?q=none", "groups", "keys", "vms", "volumes", "erlang", "users", "audit"):
+    for path in ("topics?q=none", "groups", "keys", "apps", "vms", "volumes", "erlang", "users", "audit"):
         expect(console.open(path).locator(".empty")).to_be_visible()
         console.check(f"{path.split('?')[0]}-empty")
 

@@ -6,11 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from nodes import wait_until
-from tab import button, rows
-
-
-def state(page):
-    return page.locator(".page-head .badge").first
+from tab import button, rows, state
 
 
 def screen(page):

@@ -6,12 +6,19 @@ import { useStore } from "../store";
 import type { ClusterEvent } from "../worker/messages";
 
 const RECENT = 6;
-const VIEWS: Record<string, string> = { node: "nodes", topic: "topics", vm: "vms", volume: "volumes", beam: "erlang" };
+const VIEWS: Record<string, string> = {
+  node: "nodes",
+  topic: "topics",
+  app: "apps",
+  vm: "vms",
+  volume: "volumes",
+  beam: "erlang",
+};
 const ROUTINE = /^(event|time_ms|meta_index|sequence|endpoint|epoch|incarnation|vm_id|phase|node)$/;
 
 function tone(event: string): Tone {
   if (/failed|lost|damaged|unhealthy|split_brain|\.partition|raised|firing/.test(event)) return "bad";
-  return /running|healthy|healed|joined|active|cleared|resolved/.test(event) ? "good" : "neutral";
+  return /running|healthy|healed|joined|active|cleared|resolved|deployed/.test(event) ? "good" : "neutral";
 }
 
 function subject({ event, subject }: ClusterEvent) {

@@ -22,13 +22,18 @@ interface Finding {
 
 type Alert = Finding & { alert: string; subject: string };
 
+function alertLink({ alert, subject }: Alert): string | undefined {
+  if (alert.startsWith("app_")) return href(["apps", subject]);
+  return /^(node|disk)_/.test(alert) ? href(["nodes", subject]) : undefined;
+}
+
 function findings({ alerts = [], warnings, nodes, vms }: Status & { alerts?: Alert[] }): Finding[] {
   // Such as a node that is still joining.
   const unready = nodes.filter(({ name, state }) => state !== "ready" && !alerts.some((it) => it.subject === name));
   const ailing = vms.filter((vm) => vm.phase === "Failed" || vm.health === "unhealthy");
   const others = alerts.filter((it) => it.alert !== "vm_down" || !ailing.some(({ name }) => name === it.subject));
   return [
-    ...others.map((it) => ({ ...it, link: /^(node|disk)_/.test(it.alert) ? href(["nodes", it.subject]) : undefined })),
+    ...others.map((it) => ({ ...it, link: alertLink(it) })),
     ...unready.map(({ name, state, reason }) => ({
       summary: `${name} is ${state}${reason && `: ${reason}`}`,
       remedy: "if this lasts, read its log, and run `muster doctor`",

@@ -17,6 +17,8 @@ function some(title: string, names: string[]): string {
   return names.length ? `${title}: ${names.slice(0, 8).join(", ")}${names.length > 8 ? ", …" : ""}` : "";
 }
 
+const volumeNames = (mounts?: string[] | null) => mounts?.map((mount) => mount.split(":")[0] ?? "") ?? [];
+
 async function node(wanted: string) {
   const [{ nodes, vms }, { volumes }] = await Promise.all([call("cluster.status", {}), call("volume.list", {})]);
   const it = nodes.find(({ name, id }) => name === wanted || String(id) === wanted);
@@ -50,12 +52,25 @@ const LOOKUPS: Partial<Record<Operation, (name: string, input: Values) => Promis
     const { partitions } = await call("group.describe", { name });
     return [some("Its committed offsets in", [...new Set(partitions.map(({ topic }) => topic))])];
   },
+  async "app.delete"(name) {
+    const { vms, publish, host, settings } = await call("app.inspect", { name });
+    return [
+      "Its revisions and logs",
+      some(
+        "Its replicas",
+        vms.map((it) => it.name),
+      ),
+      some("Its published ports", publish),
+      some("Its routes", host),
+      some("Its volumes are kept", volumeNames(settings.volume)),
+    ];
+  },
   async "vm.delete"(name) {
     const { settings } = await call("vm.inspect", { name });
     return [
       "Its root disk, with everything that the guest wrote to it",
       some("Its published ports", settings?.publish ?? []),
-      some("Its volumes are kept", settings?.volume?.map((mount) => mount.split(":")[0] ?? "") ?? []),
+      some("Its volumes are kept", volumeNames(settings?.volume)),
     ];
   },
   async "volume.delete"(name) {

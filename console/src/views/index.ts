@@ -1,6 +1,8 @@
 import type { ComponentType } from "preact";
 import type { Operation } from "../api";
 import type { IconName } from "../components/Icon";
+import { App } from "./apps/App";
+import { Apps } from "./apps/Apps";
 import { Audit } from "./audit/Audit";
 import { Cluster } from "./erlang/Cluster";
 import { Clusters } from "./erlang/Clusters";
@@ -52,6 +54,7 @@ export const views: View[] = [
     detail: Group,
   },
   { path: "keys", title: "Keys and locks", icon: "keys", section: "Data", needs: "kv.list", list: Keys },
+  { path: "apps", title: "Apps", icon: "apps", section: "Compute", needs: "app.list", list: Apps, detail: App },
   { path: "vms", title: "Virtual machines", icon: "vms", section: "Compute", needs: "vm.list", list: Vms, detail: Vm },
   {
     path: "volumes",

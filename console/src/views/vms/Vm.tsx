@@ -7,30 +7,21 @@ import { VolumeTable } from "../volumes/Volumes";
 import { History } from "./History";
 import { Metrics } from "./Metrics";
 import { Placement } from "./Placement";
+import { settingFacts } from "./settings";
 import { Terminal } from "./Terminal";
 import { hasGuest, MAIN_SETTINGS, PowerButton } from "./Vms";
 import "./vms.css";
 
 type Inspected = Output<"vm.inspect">;
 
-function settingText(value: unknown): string {
-  if (typeof value === "boolean") return value ? "yes" : "no";
-  if (Array.isArray(value)) return value.join(", ");
-  return value && typeof value === "object"
-    ? settingText(Object.entries(value).map((pair) => pair.join("=")))
-    : String(value ?? "");
-}
-
 function Summary({ vm }: { vm: Inspected }) {
-  // `command_line` has the same, quoted.
-  const settings = Object.entries(vm.settings ?? {}).filter(([name]) => name !== "command");
   const limits = Object.entries(vm.host?.limits ?? {}).map(([name, it]) => [
     label(name),
     <Prose key={name} text={it.detail} />,
   ]);
   const facts = {
     Image: vm.image,
-    ...Object.fromEntries(settings.map(([name, value]) => [label(name), settingText(value)])),
+    ...settingFacts(vm.settings ?? {}),
     "Last exit": vm.exit_reason,
     "Exit code": vm.exit_code,
     "Console topic": <Link to={["topics", vm.console_topic]} />,
