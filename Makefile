@@ -195,6 +195,13 @@ soak-consensus:
 	$(CARGO) build --release -p muster
 	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run --release -p testkit --example soak -- $(SOAK)
 
+## make bench-apps   failed requests during updates, drains and a node's death; the HTTP entrance beside nginx
+.PHONY: bench-apps
+bench-apps: setup
+	command -v nginx >/dev/null && command -v wrk >/dev/null || apt-get install -y -q --no-install-recommends nginx-light wrk
+	$(CARGO) build --release -p muster
+	MUSTER_BIN=$(TARGET_DIR)/release/muster $(CARGO) run -p testkit --example apps
+
 ## make bench-consensus   compare muster with etcd: puts and linearizable gets, three nodes each
 .PHONY: bench-consensus
 bench-consensus: setup

@@ -140,7 +140,7 @@ impl VmRecord {
     /// `starting`, `healthy` or `unhealthy`, while it runs and has a health check.
     #[must_use]
     pub fn health(&self) -> Option<&'static str> {
-        self.spec.options.as_ref()?.program.health.as_ref().filter(|_| self.phase == VmPhase::Running)?;
+        self.spec.options.as_ref()?.health_check().filter(|_| self.phase == VmPhase::Running)?;
         Some(match self.service.as_ref()?.healthy {
             None => "starting",
             Some(true) => "healthy",

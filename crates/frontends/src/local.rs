@@ -1,10 +1,12 @@
 //! Input that the command line takes from the caller's files and environment. A node never opens a path that a call names,
 //! except the backup store of an administrator.
 
-use std::fs::File;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, stdin};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use clap::{Arg, ArgAction};
 use rpc::{Local, Spec};
@@ -17,6 +19,7 @@ use crate::limits::TEXT_FILE_BYTES_MAX;
 pub(crate) const ENV_FILE: &str = "env_file";
 /// No VM takes more, and a device may never end.
 const FILE_BYTES_MAX: u64 = 256 << 10;
+const FILES_MAX: usize = 64;
 
 /// Why a flag's value cannot be taken from this machine. The text continues a sentence that begins with the flag.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +40,8 @@ pub(crate) enum LocalError {
     UnsetVariable { name: String },
     #[error("must be LOCAL:PATH[:MODE], such as app.conf:/etc/app.conf, is {given:?}")]
     MalformedFile { given: String },
+    #[error("takes at most {FILES_MAX} files; put more into an image or a volume")]
+    TooManyFiles,
     #[error("needs a time zone, but TZ={name:?} is unknown")]
     UnknownTimeZone { name: String },
 }
@@ -64,7 +69,11 @@ pub(crate) fn value(how: Local, given: &[String]) -> Result<Option<Value>, Local
         Local::Time => return given.first().map(|time| crate::local_time::complete(time).map(Value::from)).transpose(),
         Local::Text => return given.first().map(|path| lines(path).map(Value::from)).transpose(),
         Local::Secret => return given.first().map(|path| secret(path).map(Value::from)).transpose(),
-        Local::Files => given.iter().map(|given| file(given)).collect::<Result<_, _>>()?,
+        Local::Files => {
+            let mut files = Vec::new();
+            given.iter().try_for_each(|given| add_given(given, &mut files))?;
+            files
+        }
         Local::Environment => given.iter().map(|variable| with_value(variable)).collect::<Result<_, _>>()?,
     };
     Ok((!items.is_empty()).then(|| items.into()))
@@ -119,16 +128,39 @@ fn is_comment(rest: &str) -> bool {
     rest.starts_with(char::is_whitespace) && rest.trim_start().starts_with('#')
 }
 
-fn file(given: &str) -> Result<Value, LocalError> {
+fn add_given(given: &str, files: &mut Vec<Value>) -> Result<(), LocalError> {
     let Some((local, target)) = given.rsplit_once(":/") else {
         return Err(LocalError::MalformedFile { given: given.into() });
     };
-    let (content, mode) = read(local, FILE_BYTES_MAX)?;
-    // The file belongs to root in the guest, so a private mode would hide it from the program's user.
-    let usual = if mode & 0o100 == 0 { "644" } else { "755" };
-    let (path, mode) = target.rsplit_once(':').unwrap_or((target, usual));
+    let (path, mode) = target.rsplit_once(':').map_or((target, None), |(path, mode)| (path, Some(mode)));
+    add_file(local, &format!("/{path}"), mode, files)
+}
+
+/// Adds a file, or those in a folder. Links are followed; the kernel's limit on them ends a circle.
+fn add_file(local: &str, path: &str, mode: Option<&str>, files: &mut Vec<Value>) -> Result<(), LocalError> {
+    let unreadable = |error| LocalError::Unreadable { path: local.into(), error };
+    if Path::new(local).is_dir() {
+        let names =
+            fs::read_dir(local).map_err(unreadable)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+        for name in names.collect::<io::Result<BTreeSet<_>>>().map_err(unreadable)? {
+            let inner = format!("{local}/{name}");
+            // Opening a pipe would wait for a writer.
+            if fs::metadata(&inner).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+                continue;
+            }
+            add_file(&inner, &format!("{}/{name}", path.trim_end_matches('/')), mode, files)?;
+        }
+        return Ok(());
+    }
+    if files.len() == FILES_MAX {
+        return Err(LocalError::TooManyFiles);
+    }
+    let (content, local_mode) = read(local, FILE_BYTES_MAX)?;
+    // A private mode would hide the file from other users in the guest.
+    let mode = mode.unwrap_or(if local_mode & 0o100 == 0 { "644" } else { "755" });
     let content = data_encoding::BASE64.encode(&content);
-    Ok(json!({ "path": format!("/{path}"), "mode": mode, "content": content, "encoding": "base64" }))
+    files.push(json!({ "path": path, "mode": mode, "content": content, "encoding": "base64" }));
+    Ok(())
 }
 
 fn text(path: &str) -> Result<String, LocalError> {
@@ -163,6 +195,10 @@ fn read(path: &str, bytes_max: u64) -> Result<(Vec<u8>, u32), LocalError> {
 mod tests {
     use super::*;
 
+    fn file(given: &str) -> Result<Value, LocalError> {
+        Ok(value(Local::Files, &[given.to_owned()])?.unwrap()[0].take())
+    }
+
     #[test]
     fn environment_files_are_read_as_people_write_them() {
         let text = "# comment\r\n\r\nA=1\r\n export B = \" two \"\nC='$x'\nD=\nE=a=b#c\nHOME";
@@ -179,11 +215,22 @@ mod tests {
         for (given, says) in [
             ("app.conf", "must be LOCAL:PATH"),
             ("/no/such:/a", "cannot read /no/such"),
-            ("/:/a", "cannot read /"),
+            ("/dev/null/x:/a", "cannot read /dev/null/x"),
             ("/dev/zero:/a", "cannot use /dev/zero: it is larger than 256 KiB"),
         ] {
             assert!(file(given).unwrap_err().to_string().starts_with(says), "{given}");
         }
         assert_eq!(file("/dev/null:/a:600").unwrap()["mode"], "600");
+    }
+
+    #[test]
+    fn a_folder_gives_its_files_and_a_circle_of_links_ends() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("deep")).unwrap();
+        fs::write(folder.path().join("deep/a"), "").unwrap();
+        let given = format!("{}:/srv/", folder.path().display());
+        assert_eq!(file(&given).unwrap()["path"], "/srv/deep/a");
+        std::os::unix::fs::symlink(".", folder.path().join("again")).unwrap();
+        assert!(file(&given).is_err());
     }
 }

@@ -60,6 +60,10 @@ impl Child {
         self.exit.wait_at_most(limit, Option::is_some).clone()
     }
 
+    pub fn running_pid(&self) -> Option<i32> {
+        self.exit.lock().is_none().then_some(self.pid)
+    }
+
     pub fn signal(&self, signal: i32) {
         if self.exit.lock().is_none() {
             sys::kill(self.pid, signal);

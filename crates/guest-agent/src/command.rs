@@ -12,6 +12,7 @@ use rustix::io::{Errno, write};
 
 use crate::children::{Child, OUT_OF_MEMORY};
 use crate::error::{Context, Error};
+use crate::namespaces::Namespaces;
 use crate::spawn::{SETUP_FAILED, spawn};
 use crate::streams::{self, Streams};
 use crate::threads::{self, Monitor};
@@ -54,7 +55,8 @@ impl Command {
         let Streams { input, outputs, terminal, of_process } =
             Streams::open(terminal).cannot("open the command's streams")?;
         let mut output = Output { open_streams: outputs.len(), ..Output::default() };
-        let spawned = spawn(process, of_process);
+        let spawned =
+            spawn(process, of_process, if is_program { Namespaces::of_program() } else { Namespaces::of_command() });
         if let Err(exit) = &spawned {
             let line_end = if terminal.is_some() { "\r\n" } else { "\n" };
             output.windows[1].push(format!("muster: {}{line_end}", exit.reason).as_bytes(), WINDOW_BYTES_MAX);

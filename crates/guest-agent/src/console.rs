@@ -7,6 +7,7 @@ use rustix::event::PollFlags;
 use rustix::fs::{Mode, OFlags};
 use rustix::termios::{QueueSelector, tcflush};
 
+use crate::namespaces::Namespaces;
 use crate::spawn::spawn;
 use crate::{power, streams};
 
@@ -24,7 +25,7 @@ fn session() -> io::Result<()> {
     // /dev/console cannot be a controlling terminal, so Ctrl-C would not work there.
     let terminal = rustix::fs::open("/dev/ttyS0", OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?;
     let shell = Process { user: "0".into(), ..Process::default() };
-    match spawn(&shell, [terminal.try_clone()?, terminal.try_clone()?, terminal]) {
+    match spawn(&shell, [terminal.try_clone()?, terminal.try_clone()?, terminal], Namespaces::OfAgent) {
         Ok(child) => drop(child.wait()),
         Err(exit) => say!("{}", exit.reason),
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use guest_protocol::{HealthCheck, Process, Window};
 
 use crate::error::Error;
+use crate::namespaces::Namespaces;
 use crate::spawn::{shell, spawn_unattended};
 use crate::{streams, threads};
 
@@ -37,7 +38,8 @@ pub fn until_unhealthy(check: &HealthCheck, on_first_success: impl Fn()) -> Stri
 
 fn run(check: &HealthCheck) -> Result<(), Error> {
     let process = Process { arguments: vec![shell(), "-c".into(), check.command.clone()], ..Process::default() };
-    let (child, output) = spawn_unattended(&process).map_err(|exit| Error::CheckNotStarted(exit.reason))?;
+    let (child, output) =
+        spawn_unattended(&process, Namespaces::of_command()).map_err(|exit| Error::CheckNotStarted(exit.reason))?;
     let (began, timeout, watched) = (Instant::now(), Duration::from_millis(check.timeout_ms), Arc::clone(&child));
     let enforce_timeout = move || {
         watched.wait_at_most(timeout);

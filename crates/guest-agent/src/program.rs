@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use base::ErrorCode;
 use guest_protocol::limits::{LOG_CHUNK_BYTES_MAX, WAIT_MS_MAX, WINDOW_BYTES_MAX};
-use guest_protocol::{Answer, Exit, Process, Refusal, Setup, Status, Window};
+use guest_protocol::{Answer, Exit, HealthCheck, Process, Refusal, Setup, Status, Window};
 
 use crate::children::Child;
 use crate::error::Error;
+use crate::namespaces::Namespaces;
 use crate::spawn::{setup_failed, spawn_unattended};
 use crate::threads::{self, Monitor};
 use crate::{health, power, setup, streams, volumes};
@@ -39,7 +40,7 @@ pub fn start(setup: &Setup) -> Result<(), Exit> {
         PROGRAM.update(|program| program.status.ready = true);
         return if setup.attached { Ok(()) } else { check_health().map_err(setup_failed) };
     }
-    let (child, output) = spawn_unattended(&setup.program)?;
+    let (child, output) = spawn_unattended(&setup.program, Namespaces::of_program())?;
     supervise(&child).map_err(setup_failed)?;
     PROGRAM.update(|program| (program.status.ready, program.logging) = (true, true));
     let follow = move || {
@@ -75,6 +76,9 @@ pub fn is(child: &Arc<Child>) -> bool {
 
 fn check_health() -> Result<(), Error> {
     let Some(check) = setup::current().and_then(|setup| setup.health.as_ref()) else { return Ok(()) };
+    if check.only_reports.is_some() {
+        return threads::start(|| report_health(check.clone()));
+    }
     threads::start(move || {
         let detail = health::until_unhealthy(check, || PROGRAM.update(|program| program.status.healthy = true));
         if power::is_shutting_down() || has_ended() {
@@ -86,6 +90,30 @@ fn check_health() -> Result<(), Error> {
             finish(Exit { code: 1, reason: detail });
         }
     })
+}
+
+/// Follows the program's health without acting on it, as Docker does.
+fn report_health(mut check: HealthCheck) {
+    let recover = || {
+        PROGRAM.update(|program| {
+            program.status.healthy = true;
+            program.status.unhealthy = None;
+        })
+    };
+    loop {
+        let detail = health::until_unhealthy(&check, recover);
+        if power::is_shutting_down() || has_ended() {
+            return;
+        }
+        PROGRAM.update(|program| program.status.unhealthy = Some(detail));
+        check.start_period_ms = 0;
+    }
+}
+
+/// The program's process, while it is the first one of a PID namespace.
+pub fn namespace_leader() -> Option<i32> {
+    setup::current()?.pid_1?;
+    PROGRAM.lock().child.as_ref()?.running_pid()
 }
 
 /// Whether the program has ended, even if its files are still being written out.
@@ -100,9 +128,10 @@ pub fn finish(exit: Exit) {
     if power::is_shutting_down() {
         return;
     }
+    let is_enforced = setup::current().and_then(|setup| setup.health.as_ref()?.only_reports).is_none();
     PROGRAM.update(|program| {
         program.status.failing = None;
-        program.status.exit = Some(match &program.status.unhealthy {
+        program.status.exit = Some(match program.status.unhealthy.as_ref().filter(|_| is_enforced) {
             // A failure, however gracefully it ended.
             Some(detail) => Exit { code: exit.code.max(1), reason: format!("unhealthy: {detail}") },
             None => exit,

@@ -28,7 +28,7 @@ pub fn write_files(setup: &Setup, user: &User) -> Result<(), Error> {
         .and_then(|()| Ok(mount("secrets", DIRECTORY, "ramfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=700")?))
         .cannot(format_args!("mount {DIRECTORY}"))?;
     for secret in files {
-        let path = format!("{DIRECTORY}/{}", secret.name);
+        let path = format!("{DIRECTORY}/{}", secret.file.as_ref().unwrap_or(&secret.name));
         fs::write(&path, &secret.value)
             .and_then(|()| chown(&path, Some(user.uid), Some(user.gid)))
             .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o400)))

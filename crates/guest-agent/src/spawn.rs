@@ -10,6 +10,7 @@ use guest_protocol::{AGENT_COMMAND, Exit, Process};
 
 use crate::children::Child;
 use crate::error::Error;
+use crate::namespaces::Namespaces;
 use crate::users::User;
 use crate::{root, setup, sys};
 
@@ -30,7 +31,7 @@ pub fn shell() -> String {
 }
 
 /// If the first of `stdio` is a terminal, it becomes the controlling one.
-pub fn spawn(process: &Process, stdio: [OwnedFd; 3]) -> Result<Arc<Child>, Exit> {
+pub fn spawn(process: &Process, stdio: [OwnedFd; 3], namespaces: Namespaces) -> Result<Arc<Child>, Exit> {
     let defaults = setup::current().map(|setup| setup.program.clone()).unwrap_or_default();
     let refused = |reason| Exit { code: CANNOT_RUN, reason };
     let user = User::find(if process.user.is_empty() { &defaults.user } else { &process.user })
@@ -51,20 +52,19 @@ pub fn spawn(process: &Process, stdio: [OwnedFd; 3]) -> Result<Arc<Child>, Exit>
     }
     let [stdin, stdout, stderr] = stdio;
     command.stdin(stdin).stdout(stdout).stderr(stderr);
-    sys::in_own_session_as(&mut command, user, terminal);
-    Child::spawn(command).map_err(|error| Exit {
+    namespaces.spawn(command, |command| sys::in_own_session_as(command, user, terminal)).map_err(|error| Exit {
         code: if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN },
         reason: format!("cannot run {name}: {error}"),
     })
 }
 
 /// With empty input, and one pipe for all output.
-pub fn spawn_unattended(process: &Process) -> Result<(Arc<Child>, PipeReader), Exit> {
+pub fn spawn_unattended(process: &Process, namespaces: Namespaces) -> Result<(Arc<Child>, PipeReader), Exit> {
     let pipes = || {
         let (output, writer) = io::pipe()?;
         io::Result::Ok((output, [io::pipe()?.0.into(), writer.try_clone()?.into(), writer.into()]))
     };
     let (output, stdio) =
         pipes().map_err(|error| Exit { code: CANNOT_RUN, reason: format!("cannot open a pipe: {error}") })?;
-    Ok((spawn(process, stdio)?, output))
+    Ok((spawn(process, stdio, namespaces)?, output))
 }

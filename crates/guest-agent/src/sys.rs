@@ -1,6 +1,7 @@
 //! The few things that the standard library and rustix do not offer safely. Nothing else in this crate is unsafe.
 #![allow(unsafe_code)]
 
+use std::ffi::CString;
 use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
@@ -31,6 +32,33 @@ pub fn in_own_session_as(command: &mut Command, user: User, terminal: bool) {
             check(libc::setuid(user.uid))
         });
     }
+}
+
+/// Makes the next child of this thread the first process of a PID namespace, with a `/proc` of its own.
+pub fn in_new_namespaces(command: &mut Command) -> io::Result<()> {
+    // SAFETY: neither namespace concerns memory or file descriptors. The closure only makes system calls.
+    unsafe {
+        command.pre_exec(|| {
+            check(libc::unshare(libc::CLONE_NEWNS))?;
+            let flags = libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOEXEC;
+            check(libc::mount(c"proc".as_ptr(), c"/proc".as_ptr(), c"proc".as_ptr(), flags, std::ptr::null()))
+        });
+        check(libc::unshare(libc::CLONE_NEWPID))
+    }
+}
+
+pub fn in_mount_namespace(command: &mut Command, namespace: File) -> io::Result<()> {
+    // Entering the namespace resets the working directory.
+    let workdir =
+        CString::new(command.get_current_dir().map_or(&b"/"[..], |path| path.as_os_str().as_encoded_bytes()))?;
+    // SAFETY: the closure only makes system calls, on memory that it owns.
+    unsafe {
+        command.pre_exec(move || {
+            check(libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNS))?;
+            check(libc::chdir(workdir.as_ptr()))
+        });
+    }
+    Ok(())
 }
 
 /// As kill(2), which unlike rustix takes real-time signals. A process that is gone is no error.

@@ -1,9 +1,6 @@
 //! Volumes: mounted, grown, frozen for snapshots, unmounted.
 
-use std::fs::{self, File, Metadata};
-use std::io;
-use std::os::unix::fs::{MetadataExt, chown};
-use std::path::Path;
+use std::fs::File;
 use std::time::{Duration, Instant};
 
 use guest_protocol::Volume;
@@ -12,7 +9,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount_remount, unmount};
 use crate::error::{Context, Error};
 use crate::threads::{self, Monitor, poll_for};
 use crate::users::User;
-use crate::{disks, sys};
+use crate::{disks, new_volume, sys};
 
 /// In the order of mounting.
 static MOUNTED: Monitor<Vec<Mounted>> = Monitor::new(Vec::new());
@@ -29,28 +26,16 @@ pub fn mount_all(volumes: &[Volume], user: &User) -> Result<(), Error> {
     // One may lie inside another.
     volumes.sort_unstable_by_key(|(_, volume)| volume.path.len());
     for (index, volume) in volumes {
-        let covered = fs::metadata(&volume.path).ok();
+        let covered = File::open(&volume.path).ok();
         let top = disks::mount(&serial(index), &volume.path, volume.read_only)?;
         // An earlier agent of a whole system may have left it frozen.
         let _ = sys::thaw(&top);
         if !volume.read_only {
-            hand_over(Path::new(&volume.path), covered, user).cannot(format_args!("prepare {}", volume.path))?;
+            new_volume::prepare(volume, covered.as_ref(), user).cannot(format_args!("prepare {}", volume.path))?;
         }
         MOUNTED.lock().push(Mounted { index, volume: volume.clone(), top, frozen_until: None });
     }
     Ok(())
-}
-
-/// Gives a new volume to the owner of the folder that it covers or, if that is root, to the program's user. It also loses
-/// `lost+found`, because databases refuse a folder that is not empty.
-fn hand_over(path: &Path, covered: Option<Metadata>, user: &User) -> io::Result<()> {
-    if fs::read_dir(path)?.nth(1).is_some() || fs::remove_dir(path.join("lost+found")).is_err() {
-        return Ok(());
-    }
-    let owner = covered.as_ref().map(|folder| (folder.uid(), folder.gid())).filter(|(uid, _)| *uid != 0);
-    let (uid, gid) = owner.unwrap_or((user.uid, user.gid));
-    chown(path, Some(uid), Some(gid))?;
-    covered.map_or(Ok(()), |folder| fs::set_permissions(path, folder.permissions()))
 }
 
 pub fn freeze(index: u32, limit: Duration) -> Result<(), Error> {

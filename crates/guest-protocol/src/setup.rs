@@ -28,6 +28,9 @@ pub struct Setup {
     pub health: Option<HealthCheck>,
     #[n(20)]
     pub secrets: Option<Vec<Secret>>,
+    /// The program is the first process of a PID namespace.
+    #[n(21)]
+    pub pid_1: Option<bool>,
 }
 
 /// A secret of the program.
@@ -41,6 +44,9 @@ pub struct Secret {
     /// Empty wherever the host stores a set-up.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub value: Vec<u8>,
+    /// The name of its file, if not its own.
+    #[n(3)]
+    pub file: Option<String>,
 }
 
 impl std::fmt::Debug for Secret {
@@ -71,6 +77,9 @@ pub struct Volume {
     pub path: String,
     #[n(1)]
     pub read_only: bool,
+    /// If it is new, it gets the files that it covers.
+    #[n(2)]
+    pub seeded: Option<bool>,
 }
 
 /// A file that is written before the program starts.
@@ -112,4 +121,7 @@ pub struct HealthCheck {
     pub retries: u32,
     #[n(4)]
     pub start_period_ms: u64,
+    /// An unhealthy program runs on, and may become healthy again.
+    #[n(5)]
+    pub only_reports: Option<bool>,
 }

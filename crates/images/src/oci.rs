@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use compute::ImageConfig;
+use compute::{HealthCheck, ImageConfig};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256, Sha512};
@@ -97,6 +97,37 @@ struct Defaults {
     user: Option<String>,
     working_dir: Option<String>,
     stop_signal: Option<String>,
+    healthcheck: Option<Healthcheck>,
+}
+
+/// Docker's extension of the configuration. Times are in nanoseconds, and 0 means the default.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Healthcheck {
+    test: Option<Vec<String>>,
+    interval: i64,
+    timeout: i64,
+    start_period: i64,
+    retries: i32,
+}
+
+impl Healthcheck {
+    fn check(self) -> Option<HealthCheck> {
+        let command = match &self.test?[..] {
+            [kind, command, ..] if kind == "CMD-SHELL" => command.clone(),
+            [kind, words @ ..] if kind == "CMD" => shlex::try_join(words.iter().map(String::as_str)).ok()?,
+            _ => return None,
+        };
+        let millis = |nanos: i64| if nanos > 0 { (nanos.unsigned_abs() / 1_000_000).max(100) } else { 30_000 };
+        Some(HealthCheck {
+            command,
+            interval_ms: millis(self.interval),
+            timeout_ms: millis(self.timeout),
+            retries: if self.retries > 0 { self.retries.unsigned_abs() } else { 3 },
+            // Docker's first check comes after one interval. Ours are frequent until then, and do not count if they fail.
+            start_period_ms: (self.start_period.max(0).unsigned_abs() / 1_000_000).max(millis(self.interval)),
+        })
+    }
 }
 
 /// The defaults of an image with so many layers, and the digests of those layers when unpacked.
@@ -121,9 +152,12 @@ pub(crate) fn config(file: &Section, layers: usize) -> Result<(ImageConfig, Vec<
         user: defaults.user.unwrap_or_default(),
         workdir: defaults.working_dir.unwrap_or_default(),
         stop_signal: defaults.stop_signal.unwrap_or_default(),
+        health: defaults.healthcheck.and_then(Healthcheck::check).map(Box::new),
     };
     let lists = [&config.entrypoint, &config.command, &config.env].into_iter().flatten();
-    let texts = lists.chain([&config.user, &config.workdir, &config.stop_signal]);
+    let texts = lists
+        .chain([&config.user, &config.workdir, &config.stop_signal])
+        .chain(config.health.iter().map(|it| &it.command));
     if texts.map(|text| text.len() + 1).sum::<usize>() > CONFIG_BYTES_MAX {
         return Err(Error::TooLarge(format!(
             "its command and environment exceed {}",

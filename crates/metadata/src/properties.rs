@@ -265,7 +265,7 @@ impl Command {
             },
             Command::FinishVolumeTask { .. } => row(V3, BOUNDED, Accept, &[]),
             Command::ChangeImages { change } => match change {
-                ImageChange::Put { .. } => row(V3, UNBOUNDED, Refuse, &[]),
+                ImageChange::Put { record, .. } => row(record.image.since(), UNBOUNDED, Refuse, &[]),
                 ImageChange::Delete { .. } | ImageChange::Report { .. } => row(V3, BOUNDED, Accept, &[]),
             },
 
@@ -352,9 +352,8 @@ impl Command {
                         let cost = UNBOUNDED.plus(partitions_bytes(name, *partitions, *replication_factor));
                         row(V3, cost, Refuse, &[CreatesPartitions])
                     }
-                    RestorePart::Volume { .. } | RestorePart::Image(_) | RestorePart::ImageName(..) => {
-                        row(V3, UNBOUNDED, Refuse, &[])
-                    }
+                    RestorePart::Volume { .. } | RestorePart::Image(_) => row(V3, UNBOUNDED, Refuse, &[]),
+                    RestorePart::ImageName(_, record) => row(record.image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::Vm(_, spec, ..) => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
                     RestorePart::App(..) => row(V4, UNBOUNDED, Refuse, &[]),
                     RestorePart::State(_) => row(V3, UNBOUNDED.with_copies(1), Refuse, &[]),

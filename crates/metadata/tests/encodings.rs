@@ -278,6 +278,7 @@ fn schemas() {
 
 fn image_changes() -> [metadata::ImageChange; 3] {
     let config = compute::ImageConfig {
+        health: None,
         entrypoint: vec!["entry".into()],
         command: vec!["command".into()],
         env: vec!["A=1".into()],

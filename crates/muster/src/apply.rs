@@ -9,30 +9,50 @@ use clap::ArgMatches;
 use frontends::render::{self, Format};
 use operations::outputs::{Plan, PlannedChange, PlannedStep};
 use rpc::{OpError, Spec, human};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::activity::during;
 use crate::client::Client;
 use crate::requests::{REGISTRY, decode};
-use crate::{output, remote, terminal};
+use crate::{compose, output, remote, terminal};
 
 const PLAN: &str = "manifest.plan";
 /// A long file runs into rate limits.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 const BUSY_MAX: Duration = Duration::from_secs(30);
 
+/// The input of `manifest.plan`.
+struct File {
+    input: Value,
+    /// For a Compose file: the line from which each line of the manifest comes.
+    origins: Vec<usize>,
+}
+
+impl File {
+    fn origin(&self, line: usize) -> usize {
+        line.checked_sub(1).and_then(|index| self.origins.get(index)).copied().unwrap_or(line)
+    }
+}
+
 struct Applier {
     client: Client,
     format: Format,
+}
+
+/// `muster diff`.
+pub(crate) fn diff(args: &ArgMatches) -> anyhow::Result<()> {
+    let applier = Applier { client: remote::client(args), format: remote::format(args) };
+    let answer = applier.plan(&applier.read(args)?)?;
+    terminal::print(output::text(applier.spec(PLAN)?, &answer, applier.format))
 }
 
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let format = remote::format(args);
     let applier = Applier { client: remote::client(args), format };
     let spec = applier.spec(PLAN)?;
-    let mut input = Value::Object(frontends::cli::fields(spec, args)?);
-    input["steps"] = true.into();
-    let answer = applier.call(PLAN, &input)?;
+    let mut file = applier.read(args)?;
+    file.input["steps"] = true.into();
+    let answer = applier.plan(&file)?;
     let mut plan: Plan = decode(spec, &answer)?;
     let shown = without_steps(answer);
     let text = output::text(spec, &shown, format);
@@ -48,13 +68,20 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
             terminal::complain(&render::output(spec, &shown, Format::Human));
         }
         confirm()?;
-        let answer = applier.call(PLAN, &input)?;
+        let answer = applier.plan(&file)?;
         plan = decode(spec, &answer)?;
         if without_steps(answer) != shown {
             bail!(refused("the cluster has changed since the difference was shown", "run the command again"));
         }
     }
-    Ok(applier.carry_out(&plan.changes)?)
+    applier.carry_out(&plan.changes)?;
+    if args.get_flag("wait") {
+        plan.changes
+            .iter()
+            .filter(|it| it.kind == "app" && it.action != "delete")
+            .try_for_each(|app| applier.wait(&app.name))?;
+    }
+    Ok(())
 }
 
 /// The plan as the node sent it, but without the steps, which have the values of variables and files.
@@ -116,6 +143,49 @@ impl Applier {
                 outcome => return outcome,
             }
         }
+    }
+
+    fn read(&self, args: &ArgMatches) -> Result<File, OpError> {
+        let mut input = Value::Object(frontends::cli::fields(self.spec(PLAN)?, args)?);
+        let path = args.get_one::<String>("file").map_or("-", String::as_str);
+        let has_image = |name: &str| self.call("image.inspect", &json!({ "name": name })).is_ok();
+        let variables =
+            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let text = input["file"].as_str().unwrap_or_default();
+        let Some(translated) = compose::translate(text, path.as_ref(), variables.collect(), &has_image)? else {
+            return Ok(File { input, origins: Vec::new() });
+        };
+        for note in &translated.notes {
+            terminal::complain(&format!("note: {}", human::one_line(note)));
+        }
+        input["file"] = translated.text.into();
+        Ok(File { input, origins: translated.origins })
+    }
+
+    /// Asks for the plan, and makes its line numbers those of the user's file.
+    fn plan(&self, file: &File) -> Result<Value, OpError> {
+        let renumbered = |message: &str| {
+            let (line, rest) = message.strip_prefix("line ")?.split_once(':')?;
+            Some(format!("line {}:{rest}", file.origin(line.parse().ok()?)))
+        };
+        let mut plan = self
+            .call(PLAN, &file.input)
+            .map_err(|error| OpError { message: renumbered(&error.message).unwrap_or(error.message), ..error })?;
+        for change in plan["changes"].as_array_mut().into_iter().flatten() {
+            change["line"] = json!(change["line"].as_u64().map(|line| file.origin(line as usize)));
+        }
+        Ok(plan)
+    }
+
+    fn wait(&self, app: &str) -> Result<(), OpError> {
+        let spec = self.spec("app.wait")?;
+        for step in self.client.stream(spec, &json!({ "name": app }))? {
+            let step = step?;
+            if self.format == Format::Human {
+                report(&output::text(spec, &step, self.format));
+            }
+        }
+        Ok(())
     }
 
     fn take_step(&self, step: &PlannedStep) -> Result<(), OpError> {

@@ -9,6 +9,7 @@ mod apply;
 mod client;
 mod client_config;
 mod command;
+mod compose;
 mod console;
 mod demo;
 mod dev;

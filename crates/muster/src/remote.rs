@@ -16,6 +16,9 @@ use crate::{client_config, image, output, terminal, vm_state};
 
 /// Carries out what the command line asks for.
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
+    if let Some(("diff", args)) = matches.subcommand() {
+        return crate::apply::diff(args);
+    }
     let format = format(matches);
     let Wanted { spec, input, then } = frontends::cli::wanted(&REGISTRY, matches)?
         .ok_or_else(|| OpError::new(ErrorCode::Internal, "this command has no operation"))?;

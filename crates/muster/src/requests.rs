@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 
 use base::ErrorCode;
 use operations::outputs::{
-    AcceptedInput, Caller, ClusterStatus, CommandData, ConsoleData, GrantedLease, ImageDetails, ImageStep, IssuedLogin,
-    JoinToken, StartedLogin, VmDetails, VmStep,
+    AcceptedInput, AppStep, Caller, ClusterStatus, CommandData, ConsoleData, GrantedLease, ImageDetails, ImageStep,
+    IssuedLogin, JoinToken, RecordView, StartedLogin, VmDetails, VmStep,
 };
 use operations::{ConsoleLine, Diagnosis, Ports};
 use rpc::{OpError, Registry, Spec};
@@ -255,16 +255,20 @@ requests! {
         failover: &'a str,
     }
 
-    "vm.create" -> IgnoredAny;
-    /// Creates a VM that runs a server.
-    struct VmCreateService<'a> {
+    "app.deploy" -> IgnoredAny;
+    struct AppDeploy<'a> {
         name: &'a str,
         image: &'a str,
+        replicas: u32,
+        memory_mib: u64,
         command: &'a [&'a str],
-        volume: &'a [String],
+        env: &'a [String],
+        role: &'a [&'a str],
         publish: &'a [String],
-        egress: &'a [&'a str],
     }
+
+    "app.wait" -> AppStep;
+    struct AppProgress<'a> { name: &'a str }
 
     "vm.inspect" -> VmDetails;
     struct VmInspect<'a> { name: &'a str }
@@ -282,8 +286,11 @@ requests! {
     "vm.wait" -> IgnoredAny;
     struct VmWaitUntil<'a> { name: &'a str, until: &'a str, timeout_s: u64 }
 
-    "volume.create" -> IgnoredAny;
-    struct VolumeCreate<'a> { name: &'a str, size: &'a str, node: &'a str }
+    "topic.create" -> IgnoredAny;
+    struct TopicCreate<'a> { name: &'a str }
+
+    "topic.consume" -> RecordView;
+    struct TopicConsume<'a> { name: &'a str }
 }
 
 /// The fields of an input that come from the user's flags. A later field of the request replaces one of the same name.

@@ -76,6 +76,7 @@ pub use hosts::{GetMetrics, HostCall, Hosts, NoHosts, decode_message};
 pub use image::is_like_a_path;
 pub use image::port::{ImageImport, ImageOrigin, Images, ImportStep};
 pub use kv::{plain_text, value_too_large};
+pub use manifest::yaml;
 pub use node::peers::GetPeerPaths;
 pub use node::report::{GetNodeReport, NodeReport};
 pub use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};

@@ -2,6 +2,8 @@
 
 pub use crate::access::Login as IssuedLogin;
 pub use crate::access::whoami::Output as Caller;
+pub use crate::app::view::{AppView, ReplicaView};
+pub use crate::app::wait::Progress as AppStep;
 pub use crate::cluster::status::Output as ClusterStatus;
 pub use crate::guest::console_read::Output as ConsoleData;
 pub use crate::guest::input::Output as AcceptedInput;

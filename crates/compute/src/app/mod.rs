@@ -48,6 +48,14 @@ pub struct AppSpec {
     pub http_port: Option<u16>,
     #[n(8)]
     pub tls: Option<Tls>,
+    /// The apps whose roll-outs must be complete before this one begins.
+    #[n(9)]
+    pub after: Vec<String>,
+    /// The apps of one project also know each other by their `aliases`.
+    #[n(10)]
+    pub project: Option<String>,
+    #[n(11)]
+    pub aliases: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -168,6 +176,9 @@ impl AppSpec {
             routes: Vec::new(),
             http_port: None,
             tls: None,
+            after: Vec::new(),
+            project: None,
+            aliases: Vec::new(),
         }
     }
 

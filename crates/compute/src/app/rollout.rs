@@ -104,6 +104,13 @@ enum Condition {
 #[derive(Debug, Default)]
 pub struct Timers(BTreeMap<Condition, Mono>);
 
+impl Timers {
+    /// Gives the roll-out its full time again.
+    pub fn extend_rollout(&mut self) {
+        self.0.retain(|condition, _| !matches!(condition, Condition::NoProgress { .. }));
+    }
+}
+
 struct Planner<'a> {
     app: &'a AppRecord,
     now: Mono,

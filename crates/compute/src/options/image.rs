@@ -1,5 +1,6 @@
 //! What a VM boots.
 
+use base::ClusterVersion;
 use minicbor::{Decode, Encode};
 
 /// An imported image, by its content.
@@ -15,6 +16,14 @@ pub struct ImageRef {
     pub bytes: u64,
     #[n(3)]
     pub config: ImageConfig,
+}
+
+impl ImageRef {
+    /// The first cluster version at which every node can store it.
+    #[must_use]
+    pub fn since(&self) -> ClusterVersion {
+        if self.config.health.is_some() { ClusterVersion::V4 } else { ClusterVersion::V3 }
+    }
 }
 
 /// What the file of an image holds.
@@ -46,4 +55,7 @@ pub struct ImageConfig {
     pub workdir: String,
     #[n(5)]
     pub stop_signal: String,
+    /// Docker's `HEALTHCHECK`. Since cluster version 4.
+    #[n(6)]
+    pub health: Option<Box<super::HealthCheck>>,
 }

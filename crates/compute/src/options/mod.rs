@@ -42,6 +42,18 @@ pub struct VmOptions {
     pub conventions: Option<Conventions>,
 }
 
+impl VmOptions {
+    /// The user's health check, or else the image's.
+    #[must_use]
+    pub fn health_check(&self) -> Option<&HealthCheck> {
+        match (&self.program.health, self.conventions) {
+            (own, None) => own.as_ref(),
+            (Some(own), _) => (own.command != NO_HEALTH_CHECK).then_some(own),
+            (None, _) => self.image.as_ref()?.config.health.as_deref().filter(|_| !self.program.attached),
+        }
+    }
+}
+
 impl crate::VmSpec {
     /// The first cluster version at which every node can store these settings.
     #[must_use]
@@ -49,7 +61,9 @@ impl crate::VmSpec {
         match &self.options {
             None => ClusterVersion::V1,
             Some(options) if options.roles.is_some() || options.conventions.is_some() => ClusterVersion::V4,
-            Some(_) => ClusterVersion::V3,
+            Some(options) if options.program.secrets.iter().flatten().any(|it| it.file.is_some()) => ClusterVersion::V4,
+            Some(options) if options.program.pid_1.is_some() => ClusterVersion::V4,
+            Some(options) => options.image.as_ref().map_or(ClusterVersion::V3, ImageRef::since),
         }
     }
 }
@@ -58,7 +72,7 @@ impl crate::VmSpec {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Conventions {
-    /// Plain names lead to VMs and apps.
+    /// Plain names lead to VMs and apps, the image's health check counts, and a new volume gets the image's files.
     #[n(0)]
     Docker,
 }

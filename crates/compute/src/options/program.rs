@@ -2,6 +2,9 @@
 
 use minicbor::{Decode, Encode};
 
+/// The health command that turns the image's check off.
+pub const NO_HEALTH_CHECK: &str = "none";
+
 /// The user's settings, which override those of the image. If neither names a command, the guest idles.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Program {
@@ -29,6 +32,9 @@ pub struct Program {
     pub attached: bool,
     #[n(10)]
     pub secrets: Option<Vec<SecretUse>>,
+    /// It is the first process of a PID namespace. Never `Some(false)`. Since cluster version 4.
+    #[n(11)]
+    pub pid_1: Option<bool>,
 }
 
 /// A secret that the program gets.
@@ -39,12 +45,16 @@ pub struct SecretUse {
     /// As this environment variable, or else as a file.
     #[n(1)]
     pub variable: Option<String>,
+    /// The name of that file, if not the secret's. Since cluster version 4.
+    #[n(2)]
+    pub file: Option<String>,
 }
 
 impl std::fmt::Display for SecretUse {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.variable.iter().try_for_each(|variable| write!(f, "{variable}="))?;
-        f.write_str(&self.name)
+        f.write_str(&self.name)?;
+        self.file.iter().try_for_each(|file| write!(f, ":{file}"))
     }
 }
 

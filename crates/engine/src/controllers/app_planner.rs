@@ -28,6 +28,9 @@ impl AppPlanner {
             });
             let replicas: Vec<_> = observed.collect();
             let mut timers = earlier.remove(&app.id).unwrap_or_default();
+            if metadata.awaits_rollout(app) {
+                timers.extend_rollout();
+            }
             let steps = plan(app, &replicas, || metadata.replica_obstacle(app), &mut timers, view.now.mono);
             self.timers.insert(app.id, timers);
             if !steps.is_empty() {

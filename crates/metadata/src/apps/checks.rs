@@ -57,6 +57,7 @@ impl Metadata {
         }
         valid_spec(&spec.vm).map_err(invalid)?;
         check_count(spec, count)?;
+        self.check_no_circle(name, spec)?;
         if let Some((vm, port)) = self.vms.values().find_map(|vm| Some((vm, shared_port(&spec.vm, &vm.spec)?))) {
             return refuse(
                 ErrorCode::AlreadyExists,

@@ -1,6 +1,7 @@
 //! Apps in the replicated state. The rules of a roll-out are in [`compute::app::rollout`].
 
 mod checks;
+mod relations;
 mod replicas;
 
 use base::simulation::{Plant, planted};

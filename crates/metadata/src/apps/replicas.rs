@@ -55,6 +55,9 @@ impl Metadata {
         if self.vms.len() >= VMS_MAX {
             return Some(format!("the cluster has {VMS_MAX} VMs, its maximum"));
         }
+        if let Some(other) = self.awaited_app(app) {
+            return Some(format!("it waits for a successful roll-out of app {other}"));
+        }
         self.check_references(&app.name, &app.spec().vm).err().map(|refusal| refusal.message)
     }
 

@@ -5,9 +5,9 @@ use clap::Command;
 use super::{examples, option, switch};
 
 pub(super) fn apply() -> Command {
-    let file = option("file", "FILE", "The manifest, in YAML or JSON; - reads it from standard input");
+    let file = option("file", "FILE", "A manifest in YAML or JSON, or a Compose file; - reads it from standard input");
     Command::new("apply")
-        .about("Make topics, volumes, VMs, users and ACLs match a file")
+        .about("Make topics, volumes, VMs, apps, users and ACLs match a file")
         .long_about(
             "Checks the whole file, shows the difference, and asks before it changes anything. Objects that the file does not \
              name are left alone; `state: absent` deletes one. Settings that an entry leaves out go back to their defaults. \
@@ -15,10 +15,10 @@ pub(super) fn apply() -> Command {
         )
         .arg(file.short('f').required(true))
         .arg(switch("yes", "Do not ask for confirmation").short('y'))
-        .arg(switch("dry-run", "Only show the difference, as `muster diff` does"))
+        .arg(switch("wait", "Follow the roll-outs of the changed apps; fail if one does")) .arg(switch("dry-run", "Only show the difference, as `muster diff` does"))
         .arg(switch("allow-data-loss", "Allow changes that delete records, volumes or kept root disks"))
         .after_help(examples(&[
             ("muster apply -f shop.yaml", "show the difference, and ask"),
-            ("muster apply -f shop.yaml --yes", "in a script"),
+            ("muster apply -f shop.yaml --yes", "in a script"), ("muster apply -f compose.yaml --wait", "run the services of a Compose file as apps"),
         ]))
 }

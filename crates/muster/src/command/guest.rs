@@ -78,6 +78,13 @@ fn cp() -> Command {
         .long_about("If the target is a folder, the copy is made inside it. SOURCE/. copies what a folder contains.")
         .arg(required("source", "SOURCE", "A local path, or VM:PATH"))
         .arg(required("target", "TARGET", "VM:PATH, or a local path"))
+        .arg(
+            Arg::new("user")
+                .long("user")
+                .short('u')
+                .value_name("USER[:GROUP]")
+                .help("Act as this user in the VM, who then owns the copies [default: root]"),
+        )
         .after_help(examples(&[
             ("muster vm cp site web:/srv", "into web"),
             ("muster vm cp web:/etc/hosts .", "out of it"),

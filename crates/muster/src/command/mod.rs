@@ -249,7 +249,7 @@ fn dev() -> Command {
 
 fn demo() -> Command {
     let command = Command::new("demo")
-        .about("Show what muster does: three nodes, a VM's console in Kafka, a web server that outlives its daemon")
+        .about("Show what muster does: three nodes, a VM's console in Kafka, an app that outlives a node")
         .arg(switch("exit", "Stop everything at the end instead of waiting for Ctrl-C"))
         .after_help(examples(&[
             ("muster demo", "until Ctrl-C"),

@@ -1,7 +1,8 @@
 //! `muster demo`: what muster does, in one command. Three nodes form a cluster, a VM boots, its console is read out of
-//! Kafka by a stock client, and a web server outlives its node's daemon.
+//! Kafka by a stock client, and an app takes orders through an update and the death of a node.
 
-mod web;
+mod orders;
+mod shop;
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use operations::outputs::{ReportedPhase, VmPhase};
 use rpc::{OpError, human};
 use serde_json::{Value, json};
 
+use self::shop::APP;
 use crate::dev::{Cluster, Plan, api_flag, ready_fields, starting_fields};
 use crate::requests::{GetClusterStatus, Request, VmCreate, VmLogsFollow, VmWait};
 use crate::signals::Signals;
@@ -99,7 +101,7 @@ impl Demo {
         self.wait_for_vm(VM)?;
         let line = self.read_console()?;
         self.told.step("greeting", json!({ "line": line }), &format!("read from Kafka: {line}"))?;
-        let server = self.show_web_server()?;
+        let server = self.show_shop()?;
         // Programs get the status as the node sent it.
         let spec = GetClusterStatus::spec();
         let value = self.cluster.client.value(spec, &GetClusterStatus {}.input()).map_err(told)?;
@@ -207,10 +209,10 @@ impl Demo {
     fn suggestions(&self, server: SocketAddr) -> String {
         let first = self.plan.layout.first();
         let (api, kafka, muster) = (api_flag(first.api), first.kafka, terminal::program());
-        let (web, console) = (web::VM, crate::console::url(first.api));
+        let console = crate::console::url(first.api);
         format!(
             "The console is at {console}\n\n\
-             Things to try:\n  curl http://{server}\n  {muster} vm exec {web}{api} -- ps\n  \
+             Things to try:\n  curl 'http://{server}/cgi-bin/order?1'\n  {muster} app scale {APP} 3 --wait{api}\n  \
              {muster} vm logs -f {VM}{api}\n  kcat -b {kafka} -C -t muster.events -o beginning -e\n  \
              echo hello | kcat -b {kafka} -P -t greetings && kcat -b {kafka} -C -t greetings -e"
         )

@@ -18,7 +18,7 @@ use crate::activity::Activity;
 use crate::requests::CommandStartAs;
 use crate::{remote, terminal};
 
-type Transfer = fn(&Process, &str, &str) -> anyhow::Result<()>;
+type Transfer = fn(&Process, &str, &str, &str) -> anyhow::Result<()>;
 
 pub(super) fn run(api: &Api, args: &ArgMatches) -> anyhow::Result<()> {
     let [source, target] = ["source", "target"].map(|name| args.get_one::<String>(name).map_or("", String::as_str));
@@ -29,7 +29,8 @@ pub(super) fn run(api: &Api, args: &ArgMatches) -> anyhow::Result<()> {
     };
     let process = Process::new(api, vm)?;
     let (copier, from, to) = (process.clone(), from.to_owned(), to.to_owned());
-    let interrupted = Events::catch()?.interruptible(move || transfer(&copier, &from, &to));
+    let user = args.get_one::<String>("user").cloned().unwrap_or_else(|| "0".to_owned());
+    let interrupted = Events::catch()?.interruptible(move || transfer(&copier, &from, &to, &user));
     process.close();
     ensure!(interrupted?.is_none(), "the copy was interrupted and is incomplete");
     match remote::format(args) {
@@ -43,10 +44,10 @@ fn in_guest(text: &str) -> Option<(&str, &str)> {
     Some((vm, if path.is_empty() { "." } else { path }))
 }
 
-fn upload(process: &Process, source: &str, target: &str) -> anyhow::Result<()> {
+fn upload(process: &Process, source: &str, target: &str, user: &str) -> anyhow::Result<()> {
     std::fs::metadata(source).with_context(|| format!("cannot read {source}"))?;
     let command = [AGENT_COMMAND, "unpack", target, filecopy::name_of(source)];
-    process.call(&CommandStartAs { process: process.id(), command: &command, user: "0" })?;
+    process.call(&CommandStartAs { process: process.id(), command: &command, user })?;
     let ((reader, writer), feeder) = (io::pipe()?, process.clone());
     std::thread::spawn(move || feeder.feed(reader));
     let activity = Activity::start("copying");
@@ -64,8 +65,8 @@ fn upload(process: &Process, source: &str, target: &str) -> anyhow::Result<()> {
     finish(process, io::sink())
 }
 
-fn download(process: &Process, source: &str, target: &str) -> anyhow::Result<()> {
-    process.call(&CommandStartAs { process: process.id(), command: &[AGENT_COMMAND, "pack", source], user: "0" })?;
+fn download(process: &Process, source: &str, target: &str, user: &str) -> anyhow::Result<()> {
+    process.call(&CommandStartAs { process: process.id(), command: &[AGENT_COMMAND, "pack", source], user })?;
     let ((reader, writer), fetcher) = (io::pipe()?, process.clone());
     let activity = Activity::start("copying");
     let writer = activity.counting(writer);

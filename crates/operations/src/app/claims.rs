@@ -15,6 +15,11 @@ pub(super) fn authorize(
 ) -> Result<(), OpError> {
     crate::vm::roles::require_all(call, &spec.vm)?;
     let held = || app.into_iter().flat_map(AppRecord::specs_in_use);
+    if let Some(project) = &spec.project
+        && !held().any(|old| old.project == spec.project && old.aliases == spec.aliases)
+    {
+        claim(call, &format!("{project}-"))?;
+    }
     for port in spec.vm.published_ports() {
         if held().flat_map(|spec| spec.vm.published_ports()).any(|old| old.host == port.host) {
             continue;
@@ -34,7 +39,10 @@ pub(super) fn authorize(
         if held().all(|spec| spec.tls_secret() != Some(secret)) {
             require(&call.principal, Role::Operator, secret)?;
         }
-        super::certificates::own(call, metadata, spec, secret)?;
+        // A secret that a manifest has yet to create is checked when the app is deployed.
+        if metadata.secrets.get(secret).is_none_or(|record| !record.value.bytes.is_empty()) {
+            super::certificates::own(call, metadata, spec, secret)?;
+        }
     }
     Ok(())
 }

@@ -83,6 +83,9 @@ pub(super) fn plan(call: &Call<Ports>, metadata: &Metadata, input: Input) -> Res
         input.unset.iter().try_for_each(|setting| unset(spec, setting))?;
     }
     let spec = input.settings.apply(metadata, current)?;
+    if let Some(project) = spec.project.as_ref().filter(|project| !input.name.starts_with(&format!("{project}-"))) {
+        return Err(OpError::field("name", format!("must begin with `{project}-` in that project")));
+    }
     // Deploying a revision that has failed tries it again.
     if let Some(app) = app.filter(|app| *app.spec() == spec && app.failed != Some(app.target) && !app.deleting) {
         return Ok((count != app.count || app.failed.is_some()).then_some(AppChange::Scale(count)));

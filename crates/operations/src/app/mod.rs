@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 mod claims;
+pub(crate) mod declared;
 mod delete;
 mod deploy;
 mod inspect;
@@ -11,8 +12,8 @@ mod restart;
 mod rollback;
 mod scale;
 mod settings;
-mod view;
-mod wait;
+pub(crate) mod view;
+pub(crate) mod wait;
 
 use compute::app::{AppRecord, AppSpec};
 use metadata::{AppChange, Command, Metadata};

@@ -39,6 +39,15 @@ pub(super) struct AppSettings {
     drain_timeout: Option<String>,
     /// Stop each old replica before its replacement starts.
     stop_first: Option<bool>,
+    /// Begin each roll-out only after those of these apps have succeeded.
+    #[schemars(length(max = 32), inner(length(min = 1, max = 50)))]
+    after: Option<Vec<String>>,
+    /// The project to which it belongs. Its name must begin with that and a `-`.
+    #[schemars(length(min = 1, max = 48))]
+    project: Option<String>,
+    /// Further names by which the other apps of its project reach it.
+    #[schemars(length(max = 16), inner(length(min = 1, max = 63)))]
+    alias: Option<Vec<String>>,
 }
 
 impl AppSettings {
@@ -66,6 +75,9 @@ impl AppSettings {
         set(&mut spec.ready_timeout_ms, duration("ready_timeout", self.ready_timeout.as_deref(), 1_000)?);
         set(&mut spec.drain_timeout_ms, duration("drain_timeout", self.drain_timeout.as_deref(), 0)?);
         set(&mut spec.stop_first, self.stop_first);
+        set(&mut spec.after, self.after);
+        set(&mut spec.project, self.project.map(Some));
+        set(&mut spec.aliases, self.alias);
         check(&spec)?;
         Ok(spec)
     }
@@ -82,6 +94,13 @@ fn parse_tls(text: &str) -> Result<Tls, OpError> {
 fn check(spec: &AppSpec) -> Result<(), OpError> {
     if spec.routes.is_empty() && (spec.tls.is_some() || spec.http_port.is_some()) {
         return Err(OpError::field("host", "is required with `--tls` and `--http-port`"));
+    }
+    if spec.project.is_none() && !spec.aliases.is_empty() {
+        return Err(OpError::field("project", "is required with `--alias`"));
+    }
+    let is_plain = |alias: &str| alias.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'));
+    if let Some(alias) = spec.aliases.iter().find(|alias| !is_plain(alias)) {
+        return Err(must_be("alias", "lower-case letters, digits, `-` and `_`", alias));
     }
     if spec.vm.keeps_root() {
         return Err(OpError::field("keep_root", "is not possible for an app, whose replicas are replaced")
@@ -111,6 +130,9 @@ pub(super) fn unset(spec: &mut AppSpec, setting: &str) -> Result<(), OpError> {
         }
         "http-port" => spec.http_port = None,
         "tls" => spec.tls = None,
+        "after" => spec.after.clear(),
+        "project" => spec.project = None,
+        "alias" => spec.aliases.clear(),
         "ready-port" => spec.ready_port = None,
         "ready-path" => spec.ready_path = None,
         "ready-timeout" => spec.ready_timeout_ms = default.ready_timeout_ms,

@@ -13,7 +13,7 @@ use crate::vm::SilentNodes;
 
 /// An app.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct AppView {
+pub struct AppView {
     pub name: String,
     /// `ready`, `deploying`, `rolling back`, `degraded`, `failed`, `completed`, `stopped` or `deleting`.
     pub state: String,
@@ -36,7 +36,7 @@ pub(super) struct AppView {
 
 /// A replica of an app.
 #[derive(PartialEq, Clone, Serialize, Deserialize, JsonSchema)]
-pub(super) struct ReplicaView {
+pub struct ReplicaView {
     /// The name of its VM.
     pub name: String,
     pub revision: u64,
@@ -54,12 +54,12 @@ const COMPLETED: &str = "completed";
 const STOPPED: &str = "stopped";
 
 impl AppView {
-    pub async fn current(call: &Call<Ports>, metadata: &Metadata, app: &AppRecord) -> AppView {
+    pub(super) async fn current(call: &Call<Ports>, metadata: &Metadata, app: &AppRecord) -> AppView {
         let hosts = metadata.app_replicas(app).filter_map(|(_, vm)| vm.reporting_node()).collect();
         AppView::new(call, metadata, app, &SilentNodes::among(call, hosts).await)
     }
 
-    pub fn new(call: &Call<Ports>, metadata: &Metadata, app: &AppRecord, silent: &SilentNodes) -> AppView {
+    pub(super) fn new(call: &Call<Ports>, metadata: &Metadata, app: &AppRecord, silent: &SilentNodes) -> AppView {
         let vms: Vec<_> =
             metadata.app_replicas(app).map(|(replica, vm)| ReplicaView::new(metadata, replica, vm, silent)).collect();
         let ready = vms.iter().filter(|vm| vm.state == READY).count() as u32;
@@ -100,7 +100,7 @@ impl AppView {
     }
 
     /// Whether it has the replicas that it should have. Retired ones may still finish their connections, unless it is stopped.
-    pub fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         match self.state.as_str() {
             READY | COMPLETED => self.updated == self.replicas,
             STOPPED => self.vms.is_empty(),
@@ -108,7 +108,7 @@ impl AppView {
         }
     }
 
-    pub fn rollout_text(self) -> String {
+    pub(super) fn rollout_text(self) -> String {
         let replicas = count(self.replicas as usize, "replica");
         format!("app {} is rolling out revision {} with {replicas}", human::one_line(&self.name), self.revision)
     }

@@ -36,13 +36,13 @@ struct Input {
 
 /// A step of a roll-out.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
-struct Progress {
+pub struct Progress {
     /// Time since the call began.
     elapsed_ms: u64,
     /// Null once it is gone.
-    app: Option<AppView>,
+    pub app: Option<AppView>,
     /// The replicas that have changed since the last step.
-    changed: Vec<ReplicaView>,
+    pub changed: Vec<ReplicaView>,
     /// After a failure: the last output of the replica that failed.
     log: Vec<ReplicaLine>,
     /// In the last step: what keeps clients from reaching the app.
@@ -121,7 +121,7 @@ impl Waiting {
         let view = AppView::current(&self.call, metadata, app).await;
         let shown = self.shown.replace(view.vms.clone()).unwrap_or_default();
         step.changed = view.vms.iter().filter(|vm| !shown.contains(vm)).cloned().collect();
-        if view.updated > self.best {
+        if view.updated > self.best || metadata.awaits_rollout(app) {
             self.best = view.updated;
             self.progressed = self.now;
         }

@@ -32,6 +32,7 @@ pub struct Output {
     user: String,
     workdir: String,
     stop_signal: String,
+    health_check: Option<String>,
 }
 
 const FIELDS: &[Column] = &[
@@ -49,6 +50,7 @@ const FIELDS: &[Column] = &[
     Column::plain("user", "/user"),
     Column::plain("workdir", "/workdir"),
     Column::plain("stop signal", "/stop_signal"),
+    Column::plain("health check", "/health_check"),
     Column::duration("age", "/age_ms"),
 ];
 
@@ -64,8 +66,9 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let record = super::find(&metadata, &input.name)?;
-    let ImageConfig { entrypoint, command, env, user, workdir, stop_signal } = record.image.config.clone();
+    let ImageConfig { entrypoint, command, env, user, workdir, stop_signal, health } = record.image.config.clone();
+    let health_check = health.as_deref().map(crate::vm::settings_view::health_check);
     let (image, vms) =
         (super::view(&call, &metadata, &input.name, record), super::users(&call, &metadata, &record.image));
-    Ok(Output { image, vms, entrypoint, command, env, user, workdir, stop_signal })
+    Ok(Output { image, vms, entrypoint, command, env, user, workdir, stop_signal, health_check })
 }

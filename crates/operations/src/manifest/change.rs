@@ -17,7 +17,7 @@ const VALUE_COLUMNS_MAX: usize = 1_000;
 pub struct Change {
     /// `create`, `update` or `delete`.
     pub action: String,
-    /// `cluster`, `topic`, `volume`, `vm`, `user` or `acl`.
+    /// `cluster`, `topic`, `volume`, `secret`, `vm`, `app`, `user` or `acl`.
     pub kind: String,
     /// Of an ACL, its user. Of the cluster, `settings`.
     pub name: String,

@@ -12,13 +12,13 @@ use crate::Ports;
 use crate::common::latest;
 
 /// Keys that come first, in this order.
-const LEADING: [&str; 11] =
-    ["cluster", "topics", "volumes", "vms", "users", "name", "state", "image", "user", "path", "partitions"];
+const LEADING: [&str; 12] =
+    ["cluster", "topics", "volumes", "vms", "apps", "users", "name", "state", "image", "user", "path", "partitions"];
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Input {
-    /// Only these parts: cluster, topics, volumes, vms, users or acls.
+    /// Only these parts: cluster, topics, volumes, vms, apps, users or acls.
     #[serde(default)]
     only: Vec<String>,
     /// Only names that begin with this. An ACL goes by its user.
@@ -29,7 +29,7 @@ struct Input {
 }
 
 pub(super) fn operation() -> Operation<Ports> {
-    let summary = "Write topics, volumes, VMs, users and ACLs as a file for `apply`";
+    let summary = "Write topics, volumes, VMs, apps, users and ACLs as a file for `apply`";
     Operation::new("manifest.export", summary, (Method::Get, "/v1/manifest"), run)
         .docs(
             "Has the settings of all that your roles let you see, but no data, passwords or secrets. Muster's own topics \
@@ -57,7 +57,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<String, Value>,
             manifest.insert(kind.list.to_owned(), if kind.is_single() { entries.remove(0) } else { entries.into() });
         }
     }
-    for vm in manifest.get_mut("vms").and_then(Value::as_array_mut).into_iter().flatten() {
+    let programs = manifest.iter_mut().filter(|(list, _)| matches!(list.as_str(), "vms" | "apps"));
+    for vm in programs.filter_map(|(_, entries)| entries.as_array_mut()).flatten() {
         match input.with_values {
             true => rpc::require(&call.principal, Role::Operator, name_of(vm))?,
             false => crate::vm::entry::hide_values(vm),

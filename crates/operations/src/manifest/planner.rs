@@ -84,12 +84,12 @@ impl Planner<'_> {
     /// What others need comes first. Records and volumes are deleted only after all else has worked.
     fn phase(&self, kind: &Kind, entry: &Value) -> u8 {
         match (kind.noun, entry["state"] == "absent") {
-            ("cluster" | "topic" | "volume", false) | ("user", _) => 0,
+            ("cluster" | "topic" | "volume" | "secret", false) | ("user", _) => 0,
             ("acl", false) => 1,
-            ("acl" | "vm", true) => 2,
+            ("acl" | "vm" | "app", true) => 2,
             // It may give up a volume that a new VM gets.
             ("vm", false) if self.state.vm(name_of(entry)).is_some() => 3,
-            ("vm", false) => 4,
+            ("vm" | "app", false) => 4,
             _ => 5,
         }
     }

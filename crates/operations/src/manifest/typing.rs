@@ -11,9 +11,8 @@ use super::yaml::{Content, Node, at_line};
 /// The value of `field`, which is empty for the whole file. Bounds and required fields are left to `rpc::validate()`.
 pub(super) fn value(node: &Node, schema: &Value, field: &str) -> Result<Value, OpError> {
     let must_be = |what: &str| match field {
-        "" => {
-            at_line(node.line, "this is not a manifest").hint("it has the lists topics, volumes, vms, users and acls")
-        }
+        "" => at_line(node.line, "this is not a manifest")
+            .hint("it has the lists topics, volumes, secrets, vms, apps, users and acls"),
         _ => at_line(node.line, format!("`{}` needs {what} here", human::shorten(field, 64))),
     };
     let item = |node| value(node, &schema["items"], field);

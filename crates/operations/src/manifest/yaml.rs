@@ -15,7 +15,7 @@ const NODE_BYTES: usize = 32;
 const MERGE_KEY: &str = "<<";
 
 #[derive(Clone)]
-pub(super) struct Node {
+pub struct Node {
     /// Of a field, the line of its key.
     pub line: usize,
     pub content: Arc<Content>,
@@ -23,7 +23,7 @@ pub(super) struct Node {
     height: usize,
 }
 
-pub(super) enum Content {
+pub enum Content {
     Null,
     Text(String),
     List(Vec<Node>),
@@ -31,7 +31,8 @@ pub(super) enum Content {
 }
 
 impl Node {
-    fn new(line: usize, content: Content) -> Node {
+    #[must_use]
+    pub fn new(line: usize, content: Content) -> Node {
         let below = match &content {
             Content::List(items) => items.iter().map(|item| item.height + 1).max(),
             Content::Map(fields) => fields.values().map(|field| field.height + 1).max(),
@@ -58,12 +59,15 @@ impl Node {
     }
 }
 
-pub(super) fn at_line(line: usize, problem: impl std::fmt::Display) -> OpError {
+pub fn at_line(line: usize, problem: impl std::fmt::Display) -> OpError {
     OpError::invalid_argument(format!("line {line}: {problem}"))
 }
 
 /// The one document in `text`.
-pub(super) fn read(text: &str) -> Result<Node, OpError> {
+///
+/// # Errors
+/// If it is malformed or too large, with the line.
+pub fn read(text: &str) -> Result<Node, OpError> {
     // The parser would take it for the end of the file.
     if let Some(index) = text.lines().position(|line| line.contains('\0')) {
         return Err(at_line(index + 1, "this is not text"));

@@ -1,5 +1,6 @@
 //! Secrets for VMs and webhooks. No operation returns a value.
 
+pub(crate) mod declared;
 mod delete;
 mod list;
 mod put;

@@ -41,14 +41,24 @@ pub(super) fn operation() -> Operation<Ports> {
         .text(text)
 }
 
-async fn run(call: Call<Ports>, Input { name, value, encoding }: Input) -> Result<Output, OpError> {
-    super::check_name("name", &name)?;
+pub(super) fn checked_value(
+    metadata: &metadata::Metadata,
+    name: &str,
+    value: String,
+    encoding: Encoding,
+) -> Result<bytes::Bytes, OpError> {
+    super::check_name("name", name)?;
     let value = bytes_of("value", value, encoding)?;
     if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
         let [most, size] = [SECRET_BYTES_MAX, value.len()].map(human::bytes);
         return Err(OpError::field("value", format!("must have from 1 byte to {most}, has {size}")));
     }
-    crate::app::certificates::check_replacement(&call.context.core.metadata(), &name, &value)?;
+    crate::app::certificates::check_replacement(metadata, name, &value)?;
+    Ok(value)
+}
+
+async fn run(call: Call<Ports>, Input { name, value, encoding }: Input) -> Result<Output, OpError> {
+    let value = checked_value(&call.context.core.metadata(), &name, value, encoding)?;
     let sealed = call.context.vault.seal(&secret_purpose(&name), &value, call.deadline).await.map_err(failure)?;
     let (_, after) = command(&call, Command::ChangeSecrets { change: SecretChange::Put(name.clone(), sealed) }).await?;
     Ok(Output { version: after.secrets.get(&name).map_or(1, |secret| secret.version), name })

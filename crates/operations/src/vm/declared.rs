@@ -80,7 +80,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
 }
 
 /// Plans to pull a registry's image that the cluster lacks, as `muster vm create` does.
-fn pull_if_missing(planner: &mut Planner<'_>, change: &mut Change, name: &str) -> Result<(), OpError> {
+pub(crate) fn pull_if_missing(planner: &mut Planner<'_>, change: &mut Change, name: &str) -> Result<(), OpError> {
     let is_reference =
         name.contains(['/', ':']) && !crate::is_like_a_path(name) && metadata::valid_image_name(name).is_ok();
     if !is_reference || planner.state.images.contains_key(name) {
@@ -117,7 +117,7 @@ fn forget(state: &mut Metadata, name: &str) {
 }
 
 /// Takes hidden values out of an input, which makes `vm.update` keep them. The VM must have each.
-fn drop_hidden(input: &mut Value, current: &Value) -> Result<(), OpError> {
+pub(crate) fn drop_hidden(input: &mut Value, current: &Value) -> Result<(), OpError> {
     let missing = |field: String| {
         OpError::field(field, format!("is {HIDDEN}, but the VM has no such value to keep"))
             .hint("write the value into the file; `muster export --with-values` includes it")
@@ -174,7 +174,12 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
 }
 
 /// Adds to the input of `vm.update` what resets the settings that `entry` leaves out. Returns the resulting specification.
-fn complete(planner: &Planner<'_>, current: &VmSpec, entry: &Value, input: &mut Value) -> Result<VmSpec, OpError> {
+pub(crate) fn complete(
+    planner: &Planner<'_>,
+    current: &VmSpec,
+    entry: &Value,
+    input: &mut Value,
+) -> Result<VmSpec, OpError> {
     let (before, default) = (describe(&planner.state, current), default_spec(default_options()));
     let removed = to_unset(&before, entry);
     input["cpus"] = entry.get("cpus").cloned().unwrap_or(default.cpus.into());

@@ -11,10 +11,10 @@ use crate::common::node_name;
 use crate::manifest::{HIDDEN, concise, exact_size, exact_time, items};
 
 /// The fields whose values may be secrets.
-pub(super) const SENSITIVE: [&str; 3] = ["env", "files", "cloud_init"];
+pub(crate) const SENSITIVE: [&str; 3] = ["env", "files", "cloud_init"];
 
 /// All settings that are not the default, exactly and with their values.
-pub(super) fn describe(metadata: &Metadata, spec: &VmSpec) -> Value {
+pub(crate) fn describe(metadata: &Metadata, spec: &VmSpec) -> Value {
     let options = *spec.options.clone().unwrap_or_else(default_options);
     let mut entry = json!(SettingsView::new(options.clone()));
     let VmOptions { program, disks, policy, limits, cloud_init, .. } = options;
@@ -56,12 +56,12 @@ fn file(file: &GuestFile) -> Value {
 }
 
 /// What identifies an item of `env` or `files`.
-pub(super) fn key_of(item: &Value) -> &str {
+pub(crate) fn key_of(item: &Value) -> &str {
     item.as_str().map(variable_name).or(item["path"].as_str()).unwrap_or_default()
 }
 
 /// An item of `env` or `files` without its value.
-pub(super) fn hidden(item: &Value) -> Value {
+pub(crate) fn hidden(item: &Value) -> Value {
     match item {
         Value::String(_) => format!("{}={HIDDEN}", key_of(item)).into(),
         _ => json!({ "path": item["path"], "mode": item["mode"], "content": HIDDEN }),
@@ -79,7 +79,7 @@ pub(crate) fn hide_values(entry: &mut Value) {
 }
 
 /// Variables and files by their keys, so that their order makes no difference.
-pub(super) fn comparable(mut entry: Value) -> Value {
+pub(crate) fn comparable(mut entry: Value) -> Value {
     for field in ["env", "files"] {
         entry[field] = items(&entry[field]).map(|item| (key_of(item), item.clone())).collect();
     }

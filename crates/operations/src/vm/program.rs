@@ -29,16 +29,20 @@ pub(super) struct ProgramSettings {
     user: Option<String>,
     /// The program's working directory.
     workdir: Option<String>,
+    /// Run the program as process 1, as s6-overlay and other init systems require.
+    pid_1: Option<bool>,
     /// The signal that asks the program to end; by default the image's, or TERM.
     stop_signal: Option<String>,
     /// How long it may take to end before it is killed; by default `10s`, and `60s` for a whole system.
     stop_grace: Option<String>,
-    /// Files to write into the guest before the program starts.
+    /// Files or folders to write into the guest before the program starts.
     #[schemars(length(max = 64))]
     files: Option<Vec<File>>,
-    /// Secrets for the program: `NAME` becomes the file /run/secrets/NAME, `VARIABLE=NAME` an environment variable.
+    /// Secrets for the program: `NAME` becomes the file /run/secrets/NAME, `NAME:FILE` another file there,
+    /// `VARIABLE=NAME` an environment variable.
     secret: Option<Vec<String>>,
     /// A shell command that succeeds while the program is healthy. An unhealthy program is ended as failed.
+    /// `none` turns the image's check off.
     #[schemars(length(min = 1, max = 4_096))]
     health_cmd: Option<String>,
     /// Time between two health checks; by default `10s`.
@@ -67,7 +71,7 @@ struct File {
 impl ProgramSettings {
     /// The names of the secrets that it adds.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
-        self.secret.iter().flatten().map(|text| split_secret(text).1)
+        self.secret.iter().flatten().map(|text| split_file(split_secret(text).1).0)
     }
 
     /// Variables, files and secrets are added to those that are there; everything else replaces.
@@ -79,6 +83,7 @@ impl ProgramSettings {
             &mut program.entrypoint,
             self.entrypoint.map(|name| Some(if name.is_empty() { Vec::new() } else { vec![name] })),
         );
+        set(&mut program.pid_1, self.pid_1.map(|wanted| wanted.then_some(true)));
         set(&mut program.user, self.user.map(Some));
         set(&mut program.workdir, self.workdir.map(Some));
         set(&mut program.stop_signal, self.stop_signal.map(|signal| Some(signal.to_uppercase())));
@@ -164,14 +169,23 @@ fn split_secret(text: &str) -> (Option<&str>, &str) {
     text.split_once('=').map_or((None, text), |(variable, name)| (Some(variable), name))
 }
 
+fn split_file(text: &str) -> (&str, Option<&str>) {
+    text.split_once(':').map_or((text, None), |(name, file)| (name, Some(file)))
+}
+
 fn add_secret(secrets: &mut Vec<SecretUse>, text: &str) -> Result<(), OpError> {
     let (variable, name) = split_secret(text);
+    let (name, file) = split_file(name);
     crate::secret::check_name("secret", name)?;
-    if variable.is_some_and(|variable| variable.is_empty() || variable.contains(char::is_control)) {
+    file.map_or(Ok(()), |file| crate::secret::check_name("secret", file))?;
+    if variable.is_some_and(|variable| variable.is_empty() || file.is_some() || variable.contains(char::is_control)) {
         return Err(OpError::field("secret", "must be NAME or VARIABLE=NAME"));
     }
-    let new = SecretUse { name: name.to_owned(), variable: variable.map(str::to_owned) };
-    let same_place = |known: &SecretUse| known.variable == new.variable && (variable.is_some() || known.name == name);
+    let new = SecretUse { name: name.to_owned(), variable: variable.map(str::to_owned), file: file.map(str::to_owned) };
+    let same_place = |known: &SecretUse| {
+        known.variable == new.variable
+            && (variable.is_some() || known.file.as_ref().unwrap_or(&known.name) == file.unwrap_or(name))
+    };
     match secrets.iter().position(same_place) {
         Some(at) => secrets[at] = new,
         None if secrets.len() < VM_SECRETS_MAX => secrets.push(new),

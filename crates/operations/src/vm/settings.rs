@@ -258,6 +258,9 @@ fn image_kind(options: &VmOptions) -> Option<ImageKind> {
 
 /// Refuses settings that would have no effect with that image, and too many of them.
 fn check_whole(options: &VmOptions) -> Result<(), OpError> {
+    if options.program.pid_1.is_some() && image_kind(options) == Some(ImageKind::System) {
+        return Err(OpError::field("pid_1", "is not possible in a whole system, which has its own init"));
+    }
     if options.cloud_init.is_some() && image_kind(options) != Some(ImageKind::System) {
         return Err(OpError::field("cloud_init", "needs the image of a whole system"));
     }

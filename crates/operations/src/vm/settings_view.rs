@@ -29,6 +29,7 @@ pub struct SettingsView {
     stop_signal: Option<String>,
     stop_grace: Option<String>,
     health_check: Option<String>,
+    pid_1: Option<bool>,
     restart: String,
     node_label: BTreeMap<String, String>,
     spread: Option<String>,
@@ -49,6 +50,7 @@ pub struct SettingsView {
 
 impl SettingsView {
     pub(crate) fn new(options: VmOptions) -> SettingsView {
+        let health_check = options.health_check().map(health_check);
         let VmOptions { image, program, network, disks, policy, limits, cloud_init, roles, conventions: _ } = options;
         let size = |size: u64| bytes(size as usize);
         let mount = |it: &VolumeMount| format!("{}:{}{}", it.name, it.path, if it.read_only { ":ro" } else { "" });
@@ -64,7 +66,8 @@ impl SettingsView {
             workdir: program.workdir,
             stop_signal: program.stop_signal,
             stop_grace: program.stop_grace_ms.map(duration),
-            health_check: program.health.as_ref().map(health_check),
+            health_check,
+            pid_1: program.pid_1,
             restart: match policy.restart {
                 Restart::OnFailure => "on-failure",
                 Restart::Always => "always",
@@ -88,7 +91,7 @@ impl SettingsView {
     }
 }
 
-fn health_check(check: &HealthCheck) -> String {
+pub(crate) fn health_check(check: &HealthCheck) -> String {
     let [interval, timeout, start] = [check.interval_ms, check.timeout_ms, check.start_period_ms].map(duration);
     format!("{} (every {interval}, timeout {timeout}, {} retries, start period {start})", check.command, check.retries)
 }

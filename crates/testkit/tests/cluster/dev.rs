@@ -55,9 +55,17 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
         wait_until(DEMO_LIMIT, "the demo has shown a greeting, the status, and what to try", || {
             enclave.process().ensure_running()?;
             let said = enclave.process().output();
-            let shown = ["hello from ", "is back: hello from a volume", "__meta: leader", "muster vm", "kcat"]
-                .iter()
-                .all(|part| said.contains(part));
+            let shown = [
+                "hello from ",
+                "during the update: 0 of",
+                "after kill -9",
+                "confirmed orders are in",
+                "__meta: leader",
+                "muster vm",
+                "kcat",
+            ]
+            .iter()
+            .all(|part| said.contains(part));
             ensure!(shown, "it said so far:\n{}", enclave.process().last_words());
             Ok(())
         })?;

@@ -1,6 +1,8 @@
 //! The longer tests of virtual machines: `make test-vms`.
 
 mod apps;
+mod compose;
+mod conventions;
 mod disks;
 mod endings;
 mod entrance;

@@ -150,6 +150,14 @@ impl Follower {
         let told = &mut self.told;
         let mut news = vec![News::Output(output)];
         news.extend((status.ready && !std::mem::replace(&mut told.ready, true)).then_some(News::Ready));
+        // An image's check can recover.
+        if status.unhealthy.is_none()
+            && status.failing.is_none()
+            && status.exit.is_none()
+            && told.unhealthy.take().is_some()
+        {
+            told.healthy = false;
+        }
         // A check may still succeed after the program has failed.
         if status.healthy && !told.healthy && told.unhealthy.is_none() {
             told.healthy = true;

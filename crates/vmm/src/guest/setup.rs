@@ -62,6 +62,8 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     let stop_signal = signal_number(if signal.is_empty() { "TERM" } else { signal })
         .ok_or_else(|| LaunchError::UnknownSignal(signal.to_owned()))?;
     let arguments = arguments(&program, &image);
+    let is_container = options.image.as_ref().is_some_and(|image| image.kind == ImageKind::Container);
+    let seeded = (is_container && options.conventions.is_some()).then_some(true);
     let mounts = &options.disks.volumes;
     let files = program.files.into_iter().map(|file| File { path: file.path, mode: file.mode, content: file.content });
     Ok(Setup {
@@ -71,7 +73,10 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
             Some(ImageKind::Container) => Root::Overlay,
             Some(ImageKind::System) => Root::System,
         },
-        volumes: mounts.iter().map(|mount| Volume { path: mount.path.clone(), read_only: mount.read_only }).collect(),
+        volumes: mounts
+            .iter()
+            .map(|mount| Volume { path: mount.path.clone(), read_only: mount.read_only, seeded })
+            .collect(),
         program: Process {
             arguments,
             env: [vec![format!("HOSTNAME={name}")], image.env, cluster, program.env, identity].concat(),
@@ -80,13 +85,18 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
         },
         files: files.collect(),
         secrets: program.secrets.map(|secrets| {
-            secrets.into_iter().map(|it| Secret { name: it.name, variable: it.variable, value: Vec::new() }).collect()
+            secrets
+                .into_iter()
+                .map(|it| Secret { name: it.name, variable: it.variable, file: it.file, value: Vec::new() })
+                .collect()
         }),
         attached: program.attached,
         stop_signal,
         stop_grace_ms: program.stop_grace_ms.unwrap_or(STOP_GRACE_MS_DEFAULT),
-        health: program.health.map(|check| HealthCheck {
-            command: check.command,
+        pid_1: program.pid_1,
+        health: options.health_check().map(|check| HealthCheck {
+            only_reports: program.health.is_none().then_some(true),
+            command: check.command.clone(),
             interval_ms: check.interval_ms,
             timeout_ms: check.timeout_ms,
             retries: check.retries,

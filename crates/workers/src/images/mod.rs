@@ -50,7 +50,10 @@ impl Images {
     ) -> Result<ImageRef> {
         let no_collection = self.collection.read().await;
         let _no_collection = (!planted(Plant::ImageCollectedDuringImport)).then_some(no_collection);
-        let image = store.await?;
+        let mut image = store.await?;
+        if self.context.core.metadata().cluster_version < image.since() {
+            image.config.health = None;
+        }
         let imported = self.context.now().wall;
         let record = Box::new(ImageRecord { image: image.clone(), source, fingerprint, imported });
         self.record(ImageChange::Put { name: name.clone(), record, node: self.context.me() }).await?;

@@ -160,7 +160,7 @@ impl Switch {
             tokio::task::coop::consume_budget().await;
             match protocol::read(&mut reader).await? {
                 ToDaemon::Hello(_) => return Err(io::ErrorKind::InvalidData.into()),
-                ToDaemon::Lookup(name) => shim.answer(&self.look_up(name)),
+                ToDaemon::Lookup(name) => shim.answer(&self.look_up(shim.vm, name)),
                 // The task ends with the tunnel, and so delivers what a guest sent just before it powered off.
                 ToDaemon::Connect(request) => drop(tokio::spawn(shim.clone().carry(self.balancer.clone(), request))),
                 ToDaemon::Packet(to, payload) => {
@@ -187,9 +187,9 @@ impl Switch {
         }
     }
 
-    fn look_up(&self, name: String) -> ToShim {
+    fn look_up(&self, guest: VmId, name: String) -> ToShim {
         let metadata = self.handle.metadata();
-        let app = metadata.apps.get(&name);
+        let app = metadata.resolve_app(guest, &name);
         let vm = match app {
             Some(app) => metadata.app_replicas(app).find(|(replica, vm)| replica.is_ready(vm)).map(|(_, vm)| vm),
             None => metadata.vm(&name),

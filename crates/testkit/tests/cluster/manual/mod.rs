@@ -112,6 +112,12 @@ fn http_entrance() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
+fn compose() -> anyhow::Result<()> {
+    try_page("compose", "docs/guides/compose.md")
+}
+
+#[test]
 fn vm_failover() -> anyhow::Result<()> {
     try_page("vm_failover", "docs/guides/vm-failover.md")
 }

@@ -1,0 +1,68 @@
+//! The keys of the Compose specification, by what becomes of them. Lists are separated by spaces.
+
+pub(super) struct Keys {
+    /// Translated, or true of every VM anyway.
+    pub accepted: &'static str,
+    /// Left out with a note.
+    pub ignored: &'static str,
+    /// With what to do instead.
+    pub refused: &'static [(&'static str, &'static str)],
+}
+
+const MERGE: &str = "merge the files first, for example with `docker compose config`";
+const DEVICES: &str = "a VM has no devices of its host; remove it if the service can do without";
+
+pub(super) const TOP: Keys = Keys {
+    accepted: "name version services volumes networks secrets configs",
+    ignored: "",
+    refused: &[("include", MERGE), ("models", "run the model as a service")],
+};
+
+pub(super) const SERVICE: Keys = Keys {
+    accepted: "image build command entrypoint environment env_file user working_dir stop_signal stop_grace_period restart \
+               healthcheck ports expose volumes secrets configs depends_on links networks network_mode container_name hostname \
+               profiles deploy scale mem_limit mem_reservation cpus init privileged cap_add attach develop",
+    ignored: "labels label_file annotations logging pull_policy platform tty stdin_open read_only tmpfs shm_size ulimits sysctls \
+              security_opt cap_drop group_add domainname dns dns_opt dns_search mac_address cgroup cgroup_parent cpu_count \
+              cpu_percent cpu_period cpu_quota cpu_shares cpuset memswap_limit mem_swappiness oom_kill_disable oom_score_adj \
+              pids_limit blkio_config storage_opt userns_mode isolation",
+    refused: &[
+        ("extends", MERGE),
+        ("devices device_cgroup_rules gpus runtime", DEVICES),
+        ("pid ipc uts", "each replica has its own kernel; put programs that share one into the same image"),
+        ("volumes_from", "name the volumes"),
+        ("extra_hosts external_links", "use the address itself, or the name of a VM or app"),
+        ("post_start pre_stop", "put the commands into the entrypoint"),
+    ],
+};
+
+pub(super) const DEPLOY: Keys = Keys {
+    accepted: "replicas resources mode restart_policy update_config",
+    ignored: "labels endpoint_mode rollback_config",
+    refused: &[("placement", "use `x-muster: {node_label: {KEY: VALUE}}`")],
+};
+pub(super) const UPDATE: Keys =
+    Keys { accepted: "order", ignored: "parallelism delay failure_action monitor max_failure_ratio", refused: &[] };
+pub(super) const RESTART: Keys = Keys { accepted: "condition", ignored: "delay max_attempts window", refused: &[] };
+pub(super) const RESOURCES: Keys =
+    Keys { accepted: "cpus memory", ignored: "pids", refused: &[("devices generic_resources", DEVICES)] };
+pub(super) const HEALTH: Keys =
+    Keys { accepted: "test interval timeout retries start_period start_interval disable", ignored: "", refused: &[] };
+pub(super) const PORT: Keys =
+    Keys { accepted: "target published host_ip protocol mode name app_protocol", ignored: "", refused: &[] };
+pub(super) const MOUNT: Keys =
+    Keys { accepted: "type source target read_only volume bind tmpfs consistency", ignored: "", refused: &[] };
+pub(super) const MOUNT_OPTIONS: Keys =
+    Keys { accepted: "", ignored: "nocopy labels", refused: &[("subpath", "use a volume of its own")] };
+pub(super) const VOLUME: Keys = Keys {
+    accepted: "name external driver",
+    ignored: "labels",
+    refused: &[("driver_opts", "a volume is a disk on a node; fill it with `muster vm cp`")],
+};
+pub(super) const ATTACHMENT: Keys = Keys {
+    accepted: "aliases",
+    ignored: "priority gw_priority mac_address interface_name driver_opts",
+    refused: &[("ipv4_address ipv6_address link_local_ips", "reach the service by its name")],
+};
+pub(super) const SECRET: Keys = Keys { accepted: "source target", ignored: "uid gid mode", refused: &[] };
+pub(super) const CONFIG: Keys = Keys { accepted: "source target mode", ignored: "uid gid", refused: &[] };

@@ -1,0 +1,155 @@
+//! The second half of the demo: a web app writes orders to a topic, while it is updated and a node is killed.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use base::ErrorCode;
+use serde_json::json;
+
+use super::orders::{self, Order};
+use super::{Demo, LOOK_INTERVAL, in_background, told};
+use crate::requests::{AppDeploy, AppProgress, TopicConsume, TopicCreate};
+
+pub(super) const APP: &str = "shop";
+const TOPIC: &str = "shop-orders";
+const ROLE: &str = "operator:shop-";
+/// Required of every host for VMs, and static there.
+const BUSYBOX: &str = "/bin/busybox";
+/// The CGI program. It has no password: its VM's role lets it write.
+const TAKE_ORDER: &str = r#"#!/bin/sh
+id=${QUERY_STRING//[!0-9-]/}
+wget -qO /dev/null --header Content-Type:application/json --post-data "{\"value\": \"$id\"}" \
+    "$MUSTER_API/v1/topics/$TOPIC/records" || { printf 'Status: 503 Not stored\r\n\r\n'; exit; }
+printf 'Content-Type: text/plain\r\n\r\n%s\n' "order $id taken by version $VERSION on $MUSTER_NODE"
+"#;
+/// Each part of the demo ends after so many further confirmations.
+const CONFIRMATIONS: usize = 5;
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
+
+impl Demo {
+    /// Returns the address of the app.
+    pub(super) fn show_shop(&mut self) -> anyhow::Result<SocketAddr> {
+        let image = self.import_image().context("cannot import busybox as an image")?;
+        self.told.step("image", json!({ "image": image }), &format!("image {image} is imported"))?;
+        if let Err(error) = self.call(&TopicCreate { name: TOPIC })
+            && error.code != ErrorCode::AlreadyExists
+        {
+            return Err(told(error));
+        }
+        let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        self.deploy(&image, address, 1)?;
+
+        let orders = orders::place(address)?;
+        let hosts = self.deploy(&image, address, 2)?;
+        let mut confirmed = self.count(&orders, address, "during the update")?;
+        // The demo itself talks to the first node. A cluster of fewer than three cannot lose one.
+        let nodes = &self.plan.layout.nodes;
+        if let Some(place) = nodes.iter().skip(1).find(|place| nodes.len() >= 3 && hosts.contains(&place.name)) {
+            self.cluster.kill(&place.name);
+            confirmed.extend(self.count(&orders, address, &format!("after kill -9 of {}", place.name))?);
+            ensure!(self.cluster.restart(&self.plan, place)?, "interrupted");
+            confirmed.extend(self.count(&orders, address, &format!("until {} is back", place.name))?);
+        }
+        drop(orders);
+        self.check_topic(&confirmed)?;
+        Ok(address)
+    }
+
+    fn import_image(&self) -> anyhow::Result<String> {
+        let root = self.plan.dir.join("busybox");
+        let bin = root.join("bin");
+        fs::create_dir_all(&bin)?;
+        fs::copy(BUSYBOX, bin.join("busybox"))?;
+        for link in ["cat", "httpd", "ls", "ps", "sh", "wget"].map(|applet| bin.join(applet)) {
+            if !link.exists() {
+                symlink("busybox", link)?;
+            }
+        }
+        let scripts = root.join("srv/cgi-bin");
+        fs::create_dir_all(&scripts)?;
+        fs::write(root.join("srv/index.html"), "<a href=\"cgi-bin/order?1\">Order</a>\n")?;
+        fs::write(scripts.join("order"), TAKE_ORDER)?;
+        fs::set_permissions(scripts.join("order"), Permissions::from_mode(0o755))?;
+        crate::image::ensure(&self.cluster.client, &root.to_string_lossy(), self.told.format).map_err(told)
+    }
+
+    /// Shows the roll-out, and returns the nodes of the replicas.
+    fn deploy(&self, image: &str, address: SocketAddr, version: u32) -> anyhow::Result<Vec<String>> {
+        self.call(&AppDeploy {
+            name: APP,
+            image,
+            replicas: 2,
+            memory_mib: 128,
+            command: &["httpd", "-f", "-h", "/srv"],
+            env: &[format!("VERSION={version}"), format!("TOPIC={TOPIC}")],
+            role: &[ROLE],
+            publish: &[format!("{address}:80")],
+        })
+        .map_err(told)?;
+        let text = format!("deploying version {version} of app {APP}: 2 replicas with the role {ROLE}");
+        self.told.step("deploy", json!({ "app": APP, "version": version }), &text)?;
+        let steps =
+            in_background("app.wait", self.cluster.client.request_stream(&AppProgress { name: APP }).map_err(told)?)?;
+        let mut replicas = Vec::new();
+        while let Some(step) = self.receive(&steps)? {
+            let step = step.map_err(told)?;
+            for vm in step.changed.iter().filter(|vm| matches!(vm.state.as_str(), "ready" | "stopping")) {
+                let text = format!("replica {} of revision {} is {}", vm.name, vm.revision, vm.state);
+                self.told.step("replica", json!({ "replica": vm }), &text)?;
+            }
+            replicas = step.app.map(|app| app.vms).unwrap_or_default();
+        }
+        Ok(replicas.into_iter().filter_map(|vm| vm.node).collect())
+    }
+
+    /// Reports on the orders since the last report, and returns the ids of the confirmed ones.
+    fn count(&self, orders: &Receiver<Order>, address: SocketAddr, when: &str) -> anyhow::Result<BTreeSet<String>> {
+        let mut seen: Vec<_> = orders.try_iter().collect();
+        let mut pages = Vec::new();
+        let began = Instant::now();
+        while pages.len() < CONFIRMATIONS {
+            ensure!(began.elapsed() < CONFIRMED_WITHIN, "http://{address} takes no orders {when}");
+            let order = self.receive(orders)?.context("the orders have ended")?;
+            pages.extend(order.confirmation.clone());
+            seen.push(order);
+        }
+        let requests = seen.len();
+        let confirmed: BTreeSet<_> = seen.into_iter().filter(|it| it.confirmation.is_some()).map(|it| it.id).collect();
+        let failed = requests - confirmed.len();
+        let page = pages.pop().unwrap_or_default();
+        let fields = json!({ "address": address, "page": page, "requests": requests, "failed": failed });
+        self.told.step("page", fields, &format!("{when}: {failed} of {requests} requests failed; {page}"))?;
+        Ok(confirmed)
+    }
+
+    fn check_topic(&self, confirmed: &BTreeSet<String>) -> anyhow::Result<()> {
+        let mut stored = BTreeSet::new();
+        for record in self.cluster.client.request_stream(&TopicConsume { name: TOPIC }).map_err(told)? {
+            stored.extend(record.map_err(told)?.value);
+        }
+        let lost: Vec<_> = confirmed.difference(&stored).collect();
+        ensure!(lost.is_empty(), "the topic {TOPIC} lacks the confirmed orders {lost:?}");
+        let text = format!("all {} confirmed orders are in the topic {TOPIC}", confirmed.len());
+        self.told.step(
+            "records",
+            json!({ "topic": TOPIC, "confirmed": confirmed.len(), "records": stored.len() }),
+            &text,
+        )
+    }
+
+    /// The next item. Fails at Ctrl-C.
+    fn receive<T>(&self, items: &Receiver<T>) -> anyhow::Result<Option<T>> {
+        loop {
+            ensure!(!self.plan.signals.came_within(Duration::ZERO), "interrupted");
+            match items.recv_timeout(LOOK_INTERVAL) {
+                Err(RecvTimeoutError::Timeout) => {}
+                item => return Ok(item.ok()),
+            }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Apps in a manifest. As for a VM, what an entry leaves out goes back to the default, except for the number of replicas.
+
+use compute::Restart;
+use compute::app::{AppRecord, AppSpec};
+use metadata::{AppChange, Command, Metadata};
+use rpc::{Call, OpError, Role, require};
+use serde_json::{Value, json};
+
+use super::settings::AppSettings;
+use crate::Ports;
+use crate::manifest::{Change, Kind, Planner, concise, exact_time, items, typed};
+use crate::vm::declared::{complete, drop_hidden, pull_if_missing};
+use crate::vm::entry::{self, SENSITIVE, comparable};
+
+pub(crate) const KIND: Kind = Kind { list: "apps", noun: "app", schema, present, absent, export };
+
+fn schema() -> Value {
+    let mut schema = rpc::schema_of::<AppSettings>();
+    schema["properties"]["name"] = json!({ "type": "string", "maxLength": compute::limits::APP_NAME_BYTES_MAX });
+    schema["required"] = json!(["name"]);
+    schema
+}
+
+/// The settings that a VM lacks, or for which it has another default. Those with their default are null or empty.
+fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 12] {
+    let AppSpec {
+        vm,
+        ready_port,
+        ready_path,
+        ready_timeout_ms,
+        drain_timeout_ms,
+        stop_first,
+        routes,
+        http_port,
+        tls,
+        after,
+        project,
+        aliases,
+    } = spec;
+    let default = AppSpec::new(vm.clone());
+    let time = |ms: u64, default| json!((ms != default).then(|| exact_time(ms)));
+    let restart = match vm.restart() {
+        Restart::Always => None,
+        Restart::OnFailure => Some("on-failure"),
+        Restart::Never => Some("never"),
+    };
+    [
+        ("restart", json!(restart)),
+        ("host", routes.iter().map(ToString::to_string).collect()),
+        ("http_port", json!(http_port)),
+        ("tls", json!(tls.as_ref().map(ToString::to_string))),
+        ("ready_port", json!(ready_port)),
+        ("ready_path", json!(ready_path)),
+        ("ready_timeout", time(*ready_timeout_ms, default.ready_timeout_ms)),
+        ("drain_timeout", time(*drain_timeout_ms, default.drain_timeout_ms)),
+        ("stop_first", json!(stop_first)),
+        ("after", json!(after)),
+        ("project", json!(project)),
+        ("alias", json!(aliases)),
+    ]
+}
+
+fn describe(metadata: &Metadata, app: &AppRecord) -> Value {
+    let mut entry = entry::describe(metadata, &app.spec().vm);
+    entry["name"] = json!(app.name);
+    entry["replicas"] = json!(app.count);
+    for (field, value) in own_fields(app.spec()) {
+        entry[field] = value;
+    }
+    concise(entry)
+}
+
+fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
+    let apps = metadata.apps.values().filter(|app| call.principal.sees(&app.name) && !app.deleting);
+    apps.map(|app| describe(metadata, app)).collect()
+}
+
+fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Result<(), OpError> {
+    require(&planner.call.principal, Role::Operator, &change.name)?;
+    let existing = planner.state.apps.get(&change.name).cloned();
+    let before = existing.as_ref().map(|app| describe(&planner.state, app)).unwrap_or_default();
+    let mut input = entry.clone();
+    input["state"].take();
+    drop_hidden(&mut input, &before)?;
+    if let Some(image) = entry["image"].as_str().filter(|image| before["image"] != *image) {
+        pull_if_missing(planner, change, image)?;
+    }
+    if let Some(app) = &existing {
+        complete(planner, &app.spec().vm, entry, &mut input)?;
+        // The entry's own values are applied afterwards.
+        let own = own_fields(app.spec()).map(|(field, _)| json!(field));
+        input["unset"] = items(&input["unset"]).cloned().chain(own).collect();
+    }
+    let Some(planned) = super::deploy::plan(planner.call, &planner.state, typed(&input)?)? else { return Ok(()) };
+    change.note = match (&existing, &planned) {
+        (Some(_), AppChange::Deploy { .. }) => Some("its replicas are replaced".into()),
+        (Some(app), _) if app.failed.is_some() => Some("its failed roll-out is dismissed".into()),
+        _ => None,
+    };
+    change.step("app.deploy", input);
+    planner.rehearse(Command::ChangeApp { name: change.name.clone(), change: planned })?;
+    let after = describe(&planner.state, super::find(&planner.state, &change.name)?);
+    change.compare(&existing.map(|_| comparable(before)).unwrap_or_default(), &comparable(after));
+    change.hide(&SENSITIVE);
+    Ok(())
+}
+
+fn absent(planner: &mut Planner<'_>, change: &mut Change, _: &Value) -> Result<(), OpError> {
+    require(&planner.call.principal, Role::Operator, &change.name)?;
+    let state = &mut planner.state;
+    let Some(app) = state.apps.remove(&change.name) else { return Ok(()) };
+    for vm in app.replicas.keys().filter_map(|id| state.vms.remove(id)) {
+        state.vm_names.remove(&vm.name);
+    }
+    change.step("app.delete", json!({ "name": app.name }));
+    // Later changes may need its ports or its volumes.
+    change.step("app.wait", json!({ "name": app.name, "gone": true }));
+    Ok(())
+}
