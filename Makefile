@@ -81,7 +81,7 @@ test-packages: package
 	for suite in $(SUITES); do scripts/clean-system $$suite $(TARGET_DIR)/systems/$$suite && \
 		packaging/tests/run $(TARGET_DIR)/packages $(TARGET_DIR)/systems/$$suite || exit; done
 
-## make run     set up, build, and run the demo: three nodes, a VM's console in Kafka, a web server
+## make run     set up, build, and run the demo: three nodes, a VM's console in Kafka, an app
 # A checkout in which muster was built for development keeps using that build. Any other gets the quickest one.
 DEMO_SETTINGS := $(if $(wildcard $(TARGET_DIR)/debug/incremental/muster-*),,--config .cargo/demo.toml)
 .PHONY: run

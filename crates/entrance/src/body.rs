@@ -11,6 +11,7 @@ use tokio::time::{Sleep, sleep};
 
 use crate::limits::{ENTRANCE_BODY_BYTES_MAX, ENTRANCE_BUFFERED_BYTES_MAX, ENTRANCE_CLIENT_TIMEOUT, duration};
 use crate::refusal::Refusal;
+use crate::uploads::Place;
 
 /// Completely read, or still arriving.
 pub(crate) type RequestBody = Either<Full<Bytes>, Upload>;
@@ -19,15 +20,21 @@ pub(crate) struct Upload {
     incoming: Incoming,
     received: u64,
     deadline: Pin<Box<Sleep>>,
+    _place: Place,
 }
 
 /// Reads a short body to its end, so that a slow client holds no connection of a replica.
-pub(crate) async fn receive(incoming: Incoming) -> Result<RequestBody, Refusal> {
+pub(crate) async fn receive(incoming: Incoming, enter: impl FnOnce() -> Option<Place>) -> Result<RequestBody, Refusal> {
     let length = incoming.size_hint().exact();
     if incoming.is_end_stream() {
         return Ok(Either::Left(Full::default()));
     }
-    let upload = Upload { incoming, received: 0, deadline: Box::pin(sleep(duration(ENTRANCE_CLIENT_TIMEOUT))) };
+    let upload = Upload {
+        incoming,
+        received: 0,
+        _place: enter().ok_or(Refusal::TooManyUploads)?,
+        deadline: Box::pin(sleep(duration(ENTRANCE_CLIENT_TIMEOUT))),
+    };
     match length {
         Some(..=ENTRANCE_BUFFERED_BYTES_MAX) => Ok(Either::Left(Full::new(upload.collect().await?.to_bytes()))),
         Some(..=ENTRANCE_BODY_BYTES_MAX) | None => Ok(Either::Right(upload)),

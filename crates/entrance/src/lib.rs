@@ -21,6 +21,7 @@ mod routes;
 mod server;
 #[cfg(test)]
 mod tests;
+mod uploads;
 mod upstream;
 
 pub use metrics::register_metrics;

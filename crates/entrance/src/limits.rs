@@ -19,6 +19,8 @@ pub const ENTRANCE_SILENCE_MAX: Millis = Millis(60_000);
 pub const ENTRANCE_PATIENCE: Millis = Millis(5_000);
 /// Running requests of one app on one node.
 pub const ENTRANCE_REQUESTS_MAX: usize = 4_096;
+/// Those of them that come from one address and whose body is still arriving.
+pub const ENTRANCE_UPLOADS_MAX: usize = 128;
 /// Simultaneous requests on one HTTP/2 connection.
 pub const ENTRANCE_STREAMS_MAX: u32 = 100;
 

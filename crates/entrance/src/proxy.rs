@@ -108,16 +108,16 @@ impl Entrance {
         {
             return Ok(text(StatusCode::OK, answer));
         }
-        let place = {
+        let (place, uploads) = {
             let routes = self.routes.read();
             let target = routes.find(&host, head.uri.path()).ok_or(Refusal::NoRoute)?;
             *app = Some(target.app.clone());
-            if target.config.certificate.is_some() && !client.is_encrypted {
+            if target.config.https_only && !client.is_encrypted {
                 return self.redirect(&host, authority.port().is_some(), &head);
             }
-            target.app.requests.clone().try_acquire_owned().map_err(|_| Refusal::Busy)?
+            (target.app.requests.clone().try_acquire_owned().map_err(|_| Refusal::Busy)?, target.app.uploads.clone())
         };
-        let body = body::receive(incoming).await?;
+        let body = body::receive(incoming, || uploads.enter(client.address)).await?;
         let busy = client.activity.busy();
         let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
         let scheme = if client.is_encrypted { "https" } else { "http" };

@@ -22,6 +22,8 @@ pub(crate) enum Refusal {
     TooLarge,
     #[error("the app has too many requests")]
     Busy,
+    #[error("too many uploads from this address are unfinished")]
+    TooManyUploads,
     #[error("the app has no ready replica")]
     NoReplica,
     #[error("the app did not answer in HTTP")]
@@ -39,6 +41,7 @@ impl Refusal {
             Refusal::TooSlow => StatusCode::REQUEST_TIMEOUT,
             Refusal::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Refusal::Busy | Refusal::NoReplica => StatusCode::SERVICE_UNAVAILABLE,
+            Refusal::TooManyUploads => StatusCode::TOO_MANY_REQUESTS,
             Refusal::BadAnswer => StatusCode::BAD_GATEWAY,
             Refusal::NoAnswer => StatusCode::GATEWAY_TIMEOUT,
         }

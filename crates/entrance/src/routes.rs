@@ -11,19 +11,22 @@ use tokio::sync::Semaphore;
 use crate::backend::Backend;
 use crate::limits::ENTRANCE_REQUESTS_MAX;
 use crate::metrics::Metrics;
+use crate::uploads::Uploads;
 
 /// Where a route leads.
 pub struct RouteConfig {
     pub route: Route,
     pub app: String,
     pub endpoints: Vec<Endpoint>,
-    /// With a certificate, plain requests are redirected to HTTPS.
+    /// Plain requests are redirected, even while this node cannot read the certificate.
+    pub https_only: bool,
     pub certificate: Option<tls::Identity>,
 }
 
 pub(crate) struct App {
     pub metrics: Metrics,
     pub requests: Arc<Semaphore>,
+    pub uploads: Arc<Uploads>,
 }
 
 pub(crate) struct Target {
@@ -50,6 +53,7 @@ impl Routes {
                 Arc::new(App {
                     metrics: Metrics::new(registry, &config.app),
                     requests: Arc::new(Semaphore::new(ENTRANCE_REQUESTS_MAX)),
+                    uploads: Arc::default(),
                 })
             };
             let app = next

@@ -45,7 +45,7 @@ struct Bench {
 fn route(text: &str, vms: &[u64]) -> RouteConfig {
     let guest = |vm| StartId { vm: VmId(vm), epoch: VmEpoch(1), incarnation: VmIncarnation(1) };
     let endpoints = vms.iter().map(|vm| Endpoint { node: NodeId(1), guest: guest(*vm), port: 80 }).collect();
-    RouteConfig { route: text.parse().unwrap(), app: text.into(), endpoints, certificate: None }
+    RouteConfig { route: text.parse().unwrap(), app: text.into(), endpoints, https_only: false, certificate: None }
 }
 
 fn run(test: impl AsyncFnOnce(Bench)) {
@@ -203,5 +203,19 @@ fn slow_clients_and_silent_replicas_time_out() {
         assert_eq!(status(&mut long_body).await, "408");
         assert_eq!(status(&mut unanswered).await, "504");
         assert_eq!(bench.dialled.len(), 2);
+    });
+}
+
+#[test]
+fn stalled_uploads_of_one_client_leave_room_for_other_requests() {
+    run(async |mut bench| {
+        let upload = "POST / HTTP/1.1\r\nHost: shop\r\nTransfer-Encoding: chunked\r\n\r\n";
+        let mut stalled = Vec::new();
+        for _ in 0..crate::limits::ENTRANCE_UPLOADS_MAX {
+            stalled.push((bench.send(upload).await, bench.accept().await));
+        }
+        assert_eq!(status(&mut bench.send(upload).await).await, "429");
+        let _client = bench.send(GET).await;
+        assert!(bench.accept().await.1.starts_with("GET"));
     });
 }

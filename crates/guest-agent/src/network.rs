@@ -18,11 +18,12 @@ const SETTINGS: [(&str, &str); 3] = [
     ("ipv6/conf/eth0/disable_ipv6", "1"),
 ];
 
-pub fn configure(hostname: &str) -> Result<(), Error> {
+pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
     rustix::system::sethostname(hostname.as_bytes()).cannot("set the host name")?;
+    let names = [&[hostname.to_owned()], aliases].concat().join(" ");
     for (path, content) in [
         ("/etc/hostname", format!("{hostname}\n")),
-        ("/etc/hosts", format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{hostname}\n")),
+        ("/etc/hosts", format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{names}\n")),
         ("/etc/resolv.conf", format!("nameserver {GATEWAY}\n")),
     ] {
         // A kept root disk may be full, and only a guest that runs can be cleaned up.

@@ -29,9 +29,11 @@ pub fn write_files(setup: &Setup, user: &User) -> Result<(), Error> {
         .cannot(format_args!("mount {DIRECTORY}"))?;
     for secret in files {
         let path = format!("{DIRECTORY}/{}", secret.file.as_ref().unwrap_or(&secret.name));
+        // Compose names the files, and its programs may read them after they have changed their user.
+        let mode = if secret.file.is_some() { 0o444 } else { 0o400 };
         fs::write(&path, &secret.value)
             .and_then(|()| chown(&path, Some(user.uid), Some(user.gid)))
-            .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o400)))
+            .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(mode)))
             .cannot(format_args!("write {path}"))?;
     }
     fs::set_permissions(DIRECTORY, Permissions::from_mode(0o755)).cannot(format_args!("open {DIRECTORY}"))

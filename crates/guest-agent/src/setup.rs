@@ -37,7 +37,7 @@ pub fn apply(mut setup: Setup) {
 fn prepare(setup: &Setup) -> Result<(), Error> {
     if is_init() {
         root::switch(setup.root)?;
-        network::configure(&setup.hostname)?;
+        network::configure(&setup.hostname, setup.aliases.as_deref().unwrap_or_default())?;
     }
     let _ = setrlimit(Resource::Nofile, OPEN_FILES);
     // An unknown user is reported when the program starts: one of the files may still define it.

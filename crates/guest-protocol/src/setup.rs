@@ -31,6 +31,9 @@ pub struct Setup {
     /// The program is the first process of a PID namespace.
     #[n(21)]
     pub pid_1: Option<bool>,
+    /// Further names of the guest in its `/etc/hosts`.
+    #[n(22)]
+    pub aliases: Option<Vec<String>>,
 }
 
 /// A secret of the program.

@@ -111,11 +111,11 @@ impl Certificate {
 
 impl Acme {
     /// When to order the next certificate for a host: after two thirds of the current one's life, or at once if that is from
-    /// another authority.
+    /// another authority or sealed with an older key than `newest_key`, which may be lost or stolen.
     #[must_use]
-    pub fn due(&self, host: &str, directory: &str) -> Wall {
+    pub fn due(&self, host: &str, directory: &str, newest_key: u32) -> Wall {
         let Some(record) = self.hosts.get(host) else { return Wall(0) };
-        let current = record.certificate.as_ref().filter(|it| it.directory == directory);
+        let current = record.certificate.as_ref().filter(|it| it.directory == directory && it.key.key >= newest_key);
         let renewal = current.map(|it| it.valid_from.plus(Millis(it.lifetime().0 / 3 * 2)));
         renewal.max(record.failure.as_ref().map(|failure| failure.retry_at)).unwrap_or(Wall(0))
     }
@@ -128,6 +128,11 @@ impl Acme {
 }
 
 impl Metadata {
+    #[must_use]
+    pub fn newest_cluster_key(&self) -> u32 {
+        self.cluster_keys.keys().max().copied().unwrap_or(0)
+    }
+
     /// The hosts for which an app wants a certificate.
     #[must_use]
     pub fn acme_hosts(&self) -> BTreeSet<&str> {

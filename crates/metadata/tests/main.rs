@@ -16,6 +16,7 @@ mod images;
 mod kv;
 mod once;
 mod recovered;
+mod rollouts;
 mod sso;
 mod story;
 mod topic_settings;

@@ -56,8 +56,13 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let mut plan: Plan = decode(spec, &answer)?;
     let shown = without_steps(answer);
     let text = output::text(spec, &shown, format);
-    if plan.changes.is_empty() || args.get_flag("dry-run") {
+    let wait = |plan: &Plan| plan.apps.iter().filter(|_| args.get_flag("wait")).try_for_each(|app| applier.wait(app));
+    if args.get_flag("dry-run") {
         return terminal::print(text);
+    }
+    if plan.changes.is_empty() {
+        terminal::print(text)?;
+        return Ok(wait(&plan)?);
     }
     report(&text);
     if !args.get_flag("allow-data-loss") {
@@ -75,13 +80,7 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
         }
     }
     applier.carry_out(&plan.changes)?;
-    if args.get_flag("wait") {
-        plan.changes
-            .iter()
-            .filter(|it| it.kind == "app" && it.action != "delete")
-            .try_for_each(|app| applier.wait(&app.name))?;
-    }
-    Ok(())
+    Ok(wait(&plan)?)
 }
 
 /// The plan as the node sent it, but without the steps, which have the values of variables and files.

@@ -40,6 +40,7 @@ fn every_list_continues_where_its_answer_ended() {
         put(&world, &format!("app/{n}"), 1);
         world.value("topic.create", json!({ "name": format!("t{n}") })).unwrap();
         world.value("vm.create", json!({ "name": format!("vm{n}") })).unwrap();
+        world.value("app.deploy", json!({ "name": format!("app{n}") })).unwrap();
         world.value("lock.acquire", json!({ "name": format!("lock {n}") })).unwrap();
     }
     let registry = crate::registry().unwrap();
@@ -68,7 +69,10 @@ fn every_list_continues_where_its_answer_ended() {
             spec.name
         );
     }
-    assert_eq!(paged, ["kv.list", "lease.list", "lock.list", "schema.list", "topic.list", "vm.list", "volume.list"]);
+    assert_eq!(
+        paged,
+        ["app.list", "kv.list", "lease.list", "lock.list", "schema.list", "topic.list", "vm.list", "volume.list"]
+    );
 }
 
 #[test]

@@ -281,3 +281,9 @@ fn an_app_needs_the_right_to_its_hosts() {
         "example.com leads to app shop-web"
     );
 }
+
+#[test]
+fn the_right_to_a_path_does_not_choose_the_hosts_certificate() {
+    let input = json!({ "name": "shop-web", "host": ["example.com/a"], "tls": "secret:shop-pem" });
+    assert!(is_denied(&ask(&two_teams(), "operator:shop- operator:host/com.example./a/", "app.deploy", input)));
+}

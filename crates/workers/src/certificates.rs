@@ -50,7 +50,11 @@ impl Renewer<'_> {
         let metadata = self.context.metadata();
         self.not_before.retain(|_, until| now.mono < *until);
         let hosts = metadata.acme_hosts().into_iter().filter(|host| !self.not_before.contains_key(*host));
-        let (due, host) = hosts.map(|host| (metadata.acme.due(host, self.ports.authority.directory()), host)).min()?;
+        let (due, host) = hosts
+            .map(|host| {
+                (metadata.acme.due(host, self.ports.authority.directory(), metadata.newest_cluster_key()), host)
+            })
+            .min()?;
         (due <= now.wall).then(|| host.to_owned())
     }
 
@@ -99,7 +103,10 @@ impl Renewer<'_> {
 
     async fn account(&self) -> Result<Vec<u8>, OrderError> {
         let directory = self.ports.authority.directory().to_owned();
-        if let Some(sealed) = self.context.metadata().acme.accounts.get(&directory) {
+        let metadata = self.context.metadata();
+        if let Some(sealed) =
+            metadata.acme.accounts.get(&directory).filter(|it| it.key >= metadata.newest_cluster_key())
+        {
             return Ok(self.ports.secrets.open(ACCOUNT_PURPOSE, sealed).map_err(Failure::from)?);
         }
         let plain = self.ports.authority.register().await?;

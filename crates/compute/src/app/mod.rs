@@ -281,6 +281,7 @@ impl AppRecord {
         let mut spec = self.spec().vm.clone();
         let options = spec.options.get_or_insert_default();
         options.network.publish.clear();
+        options.program.aliases = Some(self.spec().aliases.clone());
         let policy = &mut options.policy;
         policy.spread_required = Some(policy.spread.as_deref() == Some(SPREAD_REQUIRED));
         policy.spread = Some(format!("{}/{}", self.name, self.target));

@@ -62,7 +62,9 @@ impl crate::VmSpec {
             None => ClusterVersion::V1,
             Some(options) if options.roles.is_some() || options.conventions.is_some() => ClusterVersion::V4,
             Some(options) if options.program.secrets.iter().flatten().any(|it| it.file.is_some()) => ClusterVersion::V4,
-            Some(options) if options.program.pid_1.is_some() => ClusterVersion::V4,
+            Some(options) if options.program.pid_1.is_some() || options.program.hostname.is_some() => {
+                ClusterVersion::V4
+            }
             Some(options) => options.image.as_ref().map_or(ClusterVersion::V3, ImageRef::since),
         }
     }

@@ -35,6 +35,12 @@ pub struct Program {
     /// It is the first process of a PID namespace. Never `Some(false)`. Since cluster version 4.
     #[n(11)]
     pub pid_1: Option<bool>,
+    /// In place of the VM's name. Since cluster version 4.
+    #[n(12)]
+    pub hostname: Option<String>,
+    /// Further names by which a replica reaches itself, also before it is ready.
+    #[n(13)]
+    pub aliases: Option<Vec<String>>,
 }
 
 /// A secret that the program gets.

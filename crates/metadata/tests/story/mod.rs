@@ -13,8 +13,8 @@ use base::{
 use bytes::Bytes;
 use compute::{VmReport, VmReportEvent, VmSpec};
 use metadata::{
-    Command, CommandEnvelope, CommandOrigin, CommandResult, CoordinatorKind, KeyExpect, KeyLife, Metadata, OnceKey,
-    Survival, token_hash,
+    AppChange, Command, CommandEnvelope, CommandOrigin, CommandResult, CoordinatorKind, KeyExpect, KeyLife, Metadata,
+    OnceKey, Survival, token_hash,
 };
 use wire::{Member, NodeAddress};
 
@@ -107,7 +107,8 @@ pub fn tell_later(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResu
     state
 }
 
-/// What comes with version 4: the cluster gets a setting, an Erlang application stops, and a guest does not power off.
+/// What comes with version 4: the cluster gets a setting, an Erlang application stops, a guest does not power off, and an
+/// app comes and goes.
 pub fn at_version_4(state: &Metadata) -> Metadata {
     let mut state = state.clone();
     state.cluster_version = ClusterVersion::V4;
@@ -125,7 +126,34 @@ pub fn at_version_4(state: &Metadata) -> Metadata {
         let wall = Wall(BEGIN + 1_000 * state.applied as i64);
         state.apply(state.applied + 1, &CommandEnvelope::new(None, wall, command));
     }
+    for change in of_an_app() {
+        let change = match change {
+            AppChange::Advance { steps, .. } => AppChange::Advance { version: state.apps["cart"].version, steps },
+            other => other,
+        };
+        let wall = Wall(BEGIN + 1_000 * state.applied as i64);
+        state.apply(
+            state.applied + 1,
+            &CommandEnvelope::new(None, wall, Command::ChangeApp { name: "cart".into(), change }),
+        );
+    }
     state
+}
+
+fn of_an_app() -> [AppChange; 6] {
+    use compute::app::rollout::Step;
+    use compute::app::{AppSpec, RolloutFailure};
+    let vm = compute::VmSpec {
+        cpus: 1,
+        memory_mib: 128,
+        image: "minimal".into(),
+        node: None,
+        options: Some(Box::default()),
+    };
+    let deploy = |after| AppChange::Deploy { after, spec: Box::new(AppSpec::new(vm.clone())), count: 2 };
+    let take = |step| AppChange::Advance { version: 0, steps: vec![step] };
+    let failure = RolloutFailure { reason: "replica cart-9 failed: exit code 1".into(), replica: None };
+    [deploy(0), take(Step::Complete), deploy(1), take(Step::Fail(failure)), AppChange::Scale(3), AppChange::Delete]
 }
 
 /// Three jobs. Each has the index of its first entry as its id.

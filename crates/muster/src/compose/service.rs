@@ -83,6 +83,7 @@ fn program(_: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<
         app,
         &[
             ("user", "user"),
+            ("hostname", "hostname"),
             ("working_dir", "workdir"),
             ("stop_signal", "stop_signal"),
             ("stop_grace_period", "stop_grace"),
@@ -265,6 +266,8 @@ fn relations(project: &mut Project<'_>, name: &str, service: &Field<'_>, app: &m
             && need.text_at("condition")?.as_deref() == Some("service_completed_successfully")
         {
             app.set("restart", &need, "never");
+            // A migration must not be stopped halfway.
+            app.set("ready_timeout", &need, "24h");
         }
     }
     Ok(())

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use base::ErrorCode;
+use operations::outputs::ReplicaView;
 use serde_json::json;
 
 use super::orders::{self, Order};
@@ -98,11 +99,14 @@ impl Demo {
         let mut replicas = Vec::new();
         while let Some(step) = self.receive(&steps)? {
             let step = step.map_err(told)?;
-            for vm in step.changed.iter().filter(|vm| matches!(vm.state.as_str(), "ready" | "stopping")) {
+            let Some(app) = step.app else { continue };
+            let is_news =
+                |vm: &&ReplicaView| vm.state == if vm.revision == app.revision { "ready" } else { "stopping" };
+            for vm in step.changed.iter().filter(is_news) {
                 let text = format!("replica {} of revision {} is {}", vm.name, vm.revision, vm.state);
                 self.told.step("replica", json!({ "replica": vm }), &text)?;
             }
-            replicas = step.app.map(|app| app.vms).unwrap_or_default();
+            replicas = app.vms;
         }
         Ok(replicas.into_iter().filter_map(|vm| vm.node).collect())
     }

@@ -104,13 +104,21 @@ impl HttpEntrance {
         let mut configs = Vec::new();
         for app in metadata.apps.values() {
             for (route, tls) in routes(app) {
-                let certificate = self.certificate(metadata, route, tls, &parsed).unwrap_or_else(|error| {
+                let certificate = self.certificate(metadata, route, tls, &parsed);
+                let https_only = !matches!(certificate, Ok(None));
+                let certificate = certificate.unwrap_or_else(|error| {
                     let reason = format!("the certificate for {} is unusable: {error}", route.host);
                     problems.entry(app.name.clone()).or_default().insert(self.listeners[1].address.port(), reason);
                     None
                 });
                 let endpoints = metadata.endpoints(app, |spec| spec.routes.contains(route).then(|| spec.routed_port()));
-                configs.push(RouteConfig { route: route.clone(), app: app.name.clone(), endpoints, certificate });
+                configs.push(RouteConfig {
+                    route: route.clone(),
+                    app: app.name.clone(),
+                    endpoints,
+                    https_only,
+                    certificate,
+                });
             }
         }
         self.entrance.set_routes(configs);

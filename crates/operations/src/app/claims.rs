@@ -31,20 +31,30 @@ pub(super) fn authorize(
         }
     }
     for route in spec.routes.iter().filter(|route| held().all(|spec| !spec.routes.contains(route))) {
-        // Reversed, so that a prefix covers a domain with all names below it.
-        let labels: Vec<_> = route.host.rsplit('.').collect();
-        claim(call, &format!("host/{}.{}/", labels.join("."), route.path))?;
+        claim(call, &host_right(&route.host, &route.path))?;
     }
     if let Some(secret) = spec.tls_secret() {
+        // A certificate serves all paths of its host, also those of other apps.
+        for route in &spec.routes {
+            if !held().any(|old| old.tls == spec.tls && old.routes.contains(route)) {
+                claim(call, &host_right(&route.host, ""))?;
+            }
+        }
         if held().all(|spec| spec.tls_secret() != Some(secret)) {
             require(&call.principal, Role::Operator, secret)?;
         }
-        // A secret that a manifest has yet to create is checked when the app is deployed.
+        // A secret that a manifest has yet to store is checked when the app is deployed.
         if metadata.secrets.get(secret).is_none_or(|record| !record.value.bytes.is_empty()) {
             super::certificates::own(call, metadata, spec, secret)?;
         }
     }
     Ok(())
+}
+
+/// The host is reversed, so that a prefix covers a domain with all names below it.
+fn host_right(host: &str, path: &str) -> String {
+    let labels: Vec<_> = host.rsplit('.').collect();
+    format!("host/{}.{path}/", labels.join("."))
 }
 
 fn claim(call: &Call<Ports>, name: &str) -> Result<(), OpError> {

@@ -79,6 +79,12 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     require(&planner.call.principal, Role::Operator, &change.name)?;
     let existing = planner.state.apps.get(&change.name).cloned();
     let before = existing.as_ref().map(|app| describe(&planner.state, app)).unwrap_or_default();
+    if let (Some(owner), Some(project)) = (before["project"].as_str(), entry["project"].as_str())
+        && owner != project
+    {
+        return Err(OpError::failed_precondition(format!("it belongs to the project {owner}"))
+            .hint("rename the service or its project"));
+    }
     let mut input = entry.clone();
     input["state"].take();
     drop_hidden(&mut input, &before)?;

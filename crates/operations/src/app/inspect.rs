@@ -93,6 +93,7 @@ const FIELDS: &[Column] = &[
     Column::plain("egress", "/settings/egress"),
     Column::plain("spread", "/settings/spread"),
     Column::plain("restart", "/settings/restart"),
+    Column::plain("host name", "/settings/hostname"),
     Column::plain("PID 1", "/settings/pid_1"),
     Column::plain("health check", "/settings/health_check"),
     Column::plain("ready port", "/ready_port"),

@@ -46,6 +46,9 @@ pub struct Output {
     unchanged: usize,
     /// Differences that are left as they are, each with the reason.
     notes: Vec<String>,
+    /// The apps that should exist, changed or not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub apps: Vec<String>,
 }
 
 pub(super) fn operation() -> Operation<Ports> {
@@ -84,7 +87,12 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         changes.iter_mut().for_each(|change| change.steps.clear());
     }
     let notes = unchanged.iter().filter_map(|it| Some(format!("{} {}: {}", it.kind, it.name, it.note.as_ref()?)));
-    Ok(Output { changes, unchanged: unchanged.len(), notes: notes.collect() })
+    let apps = super::items(&manifest["apps"])
+        .filter(|app| app["state"] != "absent")
+        .filter_map(|app| app["name"].as_str())
+        .map(String::from)
+        .collect();
+    Ok(Output { changes, apps, unchanged: unchanged.len(), notes: notes.collect() })
 }
 
 /// The file's tree for line numbers, and its checked value.

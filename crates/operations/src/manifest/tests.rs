@@ -43,6 +43,7 @@ vms:
   failover: no
   node_label: {ssd: yes}
   spread: front
+  role: viewer:shop-
   publish: [2222:22, "[::1]:53:53/udp"]
   egress: none
   volume: data:/data:ro
@@ -52,7 +53,7 @@ vms:
   io_rate: 1500K
   iops: 100
   cloud_init: hunter2
-- {name: idle, state: stopped}
+- {name: idle, state: stopped, pid_1: yes, hostname: box}
 users:
 - {name: ann, role: [viewer, operator:shop-]}
 acls:
@@ -147,7 +148,10 @@ fn every_setting_survives_export_and_apply() {
     let exported = ask(&first, "manifest.export", with_values.clone()).unwrap();
     let web = &exported["vms"][1];
     for field in (crate::vm::declared::KIND.schema)()["properties"].as_object().unwrap().keys() {
-        assert!(field == "state" || !web[field].is_null(), "{field} is missing in SHOP, or is not exported");
+        assert!(
+            field == "state" || !web[field].is_null() || !exported["vms"][0][field].is_null(),
+            "{field} is missing in SHOP, or is not exported"
+        );
     }
     assert_eq!([&web["env"][0], &web["user"], &web["command"][1]], ["COUNTRY=NO", "0100", "1.10"]);
     apply(&second, &first.shown("manifest.export", with_values.clone()));
@@ -382,4 +386,12 @@ fn a_vm_keeps_settings_that_would_be_refused_as_new() {
         let error = ask(&world, "vm.update", json!({ "name": "old", field: value })).unwrap_err();
         assert!(error.message.starts_with(&format!("`{field}` is refused")), "{error:?}");
     }
+}
+
+#[test]
+fn a_project_cannot_replace_the_app_of_another() {
+    let world = cluster();
+    apply(&world, "apps: [{name: shop-api-db, project: shop}]");
+    let refusal = changes(&world, "apps: [{name: shop-api-db, project: shop-api}]").unwrap_err();
+    assert!(refusal.message.contains("belongs to the project shop"), "{refusal}");
 }

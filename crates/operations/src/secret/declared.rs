@@ -7,7 +7,6 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::common::failure;
 use crate::kv::Encoding;
 use crate::manifest::{Change, Kind, Planner, typed};
 
@@ -34,7 +33,9 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     require(&planner.call.principal, Role::Operator, &name)?;
     let value = super::put::checked_value(&planner.state, &name, value, encoding)?;
     match planner.state.secrets.get(&name) {
-        Some(old) if planner.call.context.vault.open(&secret_purpose(&name), &old.value).map_err(failure)? == value => {
+        Some(old)
+            if planner.call.context.vault.open(&secret_purpose(&name), &old.value).is_ok_and(|old| old == value) =>
+        {
             return Ok(());
         }
         Some(_) => {
@@ -44,15 +45,15 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
         }
         None => {
             change.action = "create".into();
-            // Sealing may create a key, which a plan must not do.
-            let record = metadata::SecretRecord {
-                value: Sealed { key: 0, bytes: Vec::new() },
-                version: 1,
-                changed: planner.call.clock.now().wall,
-            };
-            planner.state.secrets.insert(name.clone(), record);
         }
     }
+    // Sealing may create a key, which a plan must not do.
+    let record = metadata::SecretRecord {
+        value: Sealed { key: 0, bytes: Vec::new() },
+        version: 1,
+        changed: planner.call.clock.now().wall,
+    };
+    planner.state.secrets.insert(name.clone(), record);
     change.step(
         "secret.put",
         json!({ "name": name, "value": data_encoding::BASE64.encode(&value), "encoding": "base64" }),

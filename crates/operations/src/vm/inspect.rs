@@ -64,6 +64,7 @@ const LINES: &[Column] = &[
     Column::plain("workdir", "/settings/workdir"),
     Column::plain("stop signal", "/settings/stop_signal"),
     Column::plain("stop grace", "/settings/stop_grace"),
+    Column::plain("host name", "/settings/hostname"),
     Column::plain("PID 1", "/settings/pid_1"),
     Column::plain("health check", "/settings/health_check"),
     Column::plain("restart", "/settings/restart"),

@@ -31,6 +31,9 @@ pub(super) struct ProgramSettings {
     workdir: Option<String>,
     /// Run the program as process 1, as s6-overlay and other init systems require.
     pid_1: Option<bool>,
+    /// The guest's host name; by default the VM's name.
+    #[schemars(length(min = 1, max = 64))]
+    hostname: Option<String>,
     /// The signal that asks the program to end; by default the image's, or TERM.
     stop_signal: Option<String>,
     /// How long it may take to end before it is killed; by default `10s`, and `60s` for a whole system.
@@ -38,7 +41,7 @@ pub(super) struct ProgramSettings {
     /// Files or folders to write into the guest before the program starts.
     #[schemars(length(max = 64))]
     files: Option<Vec<File>>,
-    /// Secrets for the program: `NAME` becomes the file /run/secrets/NAME, `NAME:FILE` another file there,
+    /// Secrets for the program: `NAME` becomes the file /run/secrets/NAME, `NAME:FILE` one there for all users,
     /// `VARIABLE=NAME` an environment variable.
     secret: Option<Vec<String>>,
     /// A shell command that succeeds while the program is healthy. An unhealthy program is ended as failed.
@@ -84,6 +87,7 @@ impl ProgramSettings {
             self.entrypoint.map(|name| Some(if name.is_empty() { Vec::new() } else { vec![name] })),
         );
         set(&mut program.pid_1, self.pid_1.map(|wanted| wanted.then_some(true)));
+        set(&mut program.hostname, self.hostname.map(Some));
         set(&mut program.user, self.user.map(Some));
         set(&mut program.workdir, self.workdir.map(Some));
         set(&mut program.stop_signal, self.stop_signal.map(|signal| Some(signal.to_uppercase())));
@@ -119,6 +123,13 @@ impl ProgramSettings {
         }
         if let Some(path) = self.workdir.as_ref().filter(|path| !path.starts_with('/') || path.len() > PATH_BYTES_MAX) {
             return Err(must_be("workdir", "an absolute path", path));
+        }
+        if let Some(name) = self
+            .hostname
+            .as_ref()
+            .filter(|name| !name.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it)))
+        {
+            return Err(must_be("hostname", "made of letters, digits, `-`, `_` and dots", name));
         }
         match self.stop_signal.as_ref().filter(|signal| !is_signal(signal)) {
             Some(signal) => Err(must_be("stop_signal", "a signal, such as TERM, SIGQUIT or 2", signal)),

@@ -261,6 +261,9 @@ fn check_whole(options: &VmOptions) -> Result<(), OpError> {
     if options.program.pid_1.is_some() && image_kind(options) == Some(ImageKind::System) {
         return Err(OpError::field("pid_1", "is not possible in a whole system, which has its own init"));
     }
+    if options.program.hostname.is_some() && image_kind(options) == Some(ImageKind::System) {
+        return Err(OpError::field("hostname", "is set by cloud-init in a whole system"));
+    }
     if options.cloud_init.is_some() && image_kind(options) != Some(ImageKind::System) {
         return Err(OpError::field("cloud_init", "needs the image of a whole system"));
     }

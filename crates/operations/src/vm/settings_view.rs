@@ -30,6 +30,7 @@ pub struct SettingsView {
     stop_grace: Option<String>,
     health_check: Option<String>,
     pid_1: Option<bool>,
+    hostname: Option<String>,
     restart: String,
     node_label: BTreeMap<String, String>,
     spread: Option<String>,
@@ -68,6 +69,7 @@ impl SettingsView {
             stop_grace: program.stop_grace_ms.map(duration),
             health_check,
             pid_1: program.pid_1,
+            hostname: program.hostname,
             restart: match policy.restart {
                 Restart::OnFailure => "on-failure",
                 Restart::Always => "always",

@@ -130,6 +130,7 @@ pub(crate) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
         ("stop-signal", None) => program.stop_signal = None,
         ("stop-grace", None) => program.stop_grace_ms = None,
         ("pid-1", None) => program.pid_1 = None,
+        ("hostname", None) => program.hostname = None,
         ("health-cmd", None) => program.health = None,
         ("restart", None) => options.policy.restart = default_options().policy.restart,
         ("failover", None) => options.policy.failover = default_options().policy.failover,

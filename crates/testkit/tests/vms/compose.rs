@@ -3,7 +3,7 @@
 use testkit::{Cluster, Folder, Shell, free_port, guest_image};
 
 const FILE: &str = r#"name: shop
-x-box: &box {image: box, mem_limit: 100m, init: true}
+x-box: &box {image: box, mem_limit: 100m, stop_grace_period: 1s, hostname: box}
 services:
   web:
     <<: *box
@@ -18,8 +18,8 @@ services:
     depends_on: {data_base: {condition: service_healthy}}
   data_base:
     <<: *box
-    command: sh -c 'sleep 3; echo start >>/srv/index.html; exec httpd -f -h /srv'
-    healthcheck: {test: [CMD, wget, -qO-, 127.0.0.1]}
+    command: sh -c '[ $$$$ = 1 -a $$(hostname) = box ] || exit; sleep 3; echo start >>/srv/index.html; exec httpd -f -h /srv'
+    healthcheck: {test: [CMD, wget, -qO-, data_base]}
     volumes: [data:/srv]
 volumes: {data: {x-muster: {size: 32M}}}
 secrets: {key: {environment: KEY}}

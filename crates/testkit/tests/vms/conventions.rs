@@ -62,7 +62,7 @@ fn a_program_can_be_process_1_and_gets_files_for_its_user() {
         shell.run(&format!("muster vm create web --image box --pid-1 --user app --workdir /work -v data:/work --file site:/srv --wait -- {program}"))?;
         let seen = shell.run("muster vm cp --user app site web:/work; muster vm exec web -- cat /proc/1/comm site/deep/index /srv/deep/index")?;
         ensure!(seen.contains("sh\npage\npage"), "{seen}");
-        shell.run("muster vm stop web --wait; muster vm start web --wait; muster vm exec web -- grep stopped end")?;
+        shell.run("muster vm stop web; muster vm wait web --until stopped; muster vm start web; muster vm wait web; muster vm exec web -- grep stopped end")?;
         Ok(())
     });
 }

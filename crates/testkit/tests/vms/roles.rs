@@ -1,7 +1,10 @@
 //! Guests that use Kafka, the API and the schema registry of their cluster.
 
+use std::net::{SocketAddr, TcpStream};
+use std::time::Instant;
+
 use anyhow::ensure;
-use testkit::{Cluster, Folder, Shell, Signal, Start, guest_image};
+use testkit::{Cluster, Folder, Shell, Signal, Start, guest_image, raw_kafka};
 
 use crate::failover::runs_elsewhere;
 use crate::witness::PATIENCE;
@@ -12,6 +15,23 @@ pub fn import_tools(folder: &Folder, shell: &Shell) -> anyhow::Result<()> {
     let copy =
         "for file in /usr/bin/kcat /usr/bin/curl; do cp -L --parents $file $(ldd $file | grep -o '/[^ ]*') $root; done";
     shell.run(&format!("root={}; {copy}; muster image import tools $root", root.display())).map(drop)
+}
+
+/// Sends AlterClientQuotas, version 0.
+fn limit_producer(broker: SocketAddr, user: &str, bytes_per_second: f64) -> anyhow::Result<()> {
+    let text = |text: &str| [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat();
+    let one = &1_i32.to_be_bytes()[..];
+    let body = [
+        one,
+        one,
+        &text("user"),
+        &text(user),
+        one,
+        &text("producer_byte_rate"),
+        &bytes_per_second.to_be_bytes(),
+        &[0, 0],
+    ];
+    raw_kafka::ask(&TcpStream::connect(broker)?, &raw_kafka::frame(49, 0, &body.concat())).map(drop)
 }
 
 const IN_GUEST: &str = r#"guest() { muster vm exec shop-a -- sh -c "$1"; }"#;
@@ -46,9 +66,15 @@ fn a_guest_has_its_roles_and_acls_and_nothing_more() {
         shell.fails(to_bank, "authorization failed")?;
         shell.says("guest 'curl -s $MUSTER_API/v1/kv/bank'", "permission_denied")?;
         shell.says("guest 'curl -s -H X-Forwarded-For:192.0.2.1 api.muster/v1/whoami'", "unauthenticated")?;
+        shell.says("guest 'curl -s -H Host:rebound.test api.muster/v1/whoami'", "unauthenticated")?;
         shell.soon_says("muster audit | grep Metadata | grep bank", "vm:shop-a")?;
         shell.run("muster acl add vm:shop-a --operation write --topic bank")?;
         shell.soon_says(to_bank, "")?;
+
+        limit_producer(cluster.nodes[0].kafka, "vm:shop-a", 10_000.0)?;
+        let began = Instant::now();
+        shell.run("guest 'printf %10000s. $(seq 15) | kcat -b kafka.muster -P -D. -t bank -X batch.num.messages=1'")?;
+        ensure!(began.elapsed().as_secs() >= 10, "the quota is ignored: 150 kB took {:?}", began.elapsed());
 
         // A guest that takes all its connections locks out only itself.
         let flood = "curl -sS -m 15 -Z --parallel-immediate --parallel-max 300 ftp://kafka.muster:9092/[1-300]";

@@ -55,6 +55,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     let image = options.image.as_ref().map(|image| image.config.clone()).unwrap_or_default();
     let program = options.program.clone();
     let name = &spec.name;
+    let hostname = program.hostname.as_ref().unwrap_or(name);
     let identity =
         vec![format!("MUSTER_VM={name}"), format!("MUSTER_NODE={node}"), format!("MUSTER_EPOCH={}", spec.epoch.0)];
     let cluster = if options.roles.is_some() { compute::addresses::cluster_environment() } else { Vec::new() };
@@ -67,7 +68,8 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     let mounts = &options.disks.volumes;
     let files = program.files.into_iter().map(|file| File { path: file.path, mode: file.mode, content: file.content });
     Ok(Setup {
-        hostname: name.clone(),
+        hostname: hostname.clone(),
+        aliases: program.aliases,
         root: match options.image.as_ref().map(|image| image.kind) {
             None => Root::Initrd,
             Some(ImageKind::Container) => Root::Overlay,
@@ -79,7 +81,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
             .collect(),
         program: Process {
             arguments,
-            env: [vec![format!("HOSTNAME={name}")], image.env, cluster, program.env, identity].concat(),
+            env: [vec![format!("HOSTNAME={hostname}")], image.env, cluster, program.env, identity].concat(),
             user: program.user.unwrap_or(image.user),
             workdir: program.workdir.unwrap_or(image.workdir),
         },
