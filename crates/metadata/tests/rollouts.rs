@@ -1,6 +1,6 @@
 //! Roll-outs whose old replicas are slow, broken or out of reach. The test plays the leader and the node.
 
-use base::{ClusterId, Mono, NodeId, VersionRange, VmEpoch, VmId, Wall};
+use base::{ClusterId, Millis, Mono, NodeId, VersionRange, VmEpoch, VmId, Wall};
 use compute::app::AppSpec;
 use compute::app::rollout::{ObservedReplica, Step, Timers, plan};
 use compute::{VmReport, VmReportEvent, VmSpec, VolumeMount};
@@ -66,7 +66,7 @@ impl World {
     fn steps(&mut self) -> Vec<Step> {
         let mut taken = Vec::new();
         for _ in 0..17 {
-            self.now.0 += 1_000;
+            self.now = self.now.plus(Millis(1_000));
             let app = &self.state.apps["db"];
             let replicas: Vec<_> = self
                 .state

@@ -79,7 +79,7 @@ impl Bench {
     fn idle_percent(&self) -> Result<f64> {
         let used = || cpu_time(self.cluster.nodes.iter().filter_map(Node::pid));
         let before = used()?;
-        testkit::holds_for(IDLE, "the nodes run", || used().map(drop))?;
+        testkit::holds_for(IDLE, || used().map(drop))?;
         Ok(used()?.saturating_sub(before).div_duration_f64(IDLE) * 100.0)
     }
 

@@ -56,7 +56,8 @@ impl Metadata {
             return Some(format!("the cluster has {VMS_MAX} VMs, its maximum"));
         }
         if let Some(other) = self.awaited_app(app) {
-            return Some(format!("it waits for a successful roll-out of app {other}"));
+            let missing = if self.apps.contains_key(other) { "" } else { ", which does not exist" };
+            return Some(format!("it waits for a successful roll-out of app {other}{missing}"));
         }
         self.check_references(&app.name, &app.spec().vm).err().map(|refusal| refusal.message)
     }

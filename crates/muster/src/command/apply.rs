@@ -15,10 +15,12 @@ pub(super) fn apply() -> Command {
         )
         .arg(file.short('f').required(true))
         .arg(switch("yes", "Do not ask for confirmation").short('y'))
-        .arg(switch("wait", "Follow the roll-outs of the changed apps; fail if one does")) .arg(switch("dry-run", "Only show the difference, as `muster diff` does"))
+        .arg(switch("wait", "Follow the roll-outs of its apps; fail if one does"))
+        .arg(switch("dry-run", "Only show the difference, as `muster diff` does"))
         .arg(switch("allow-data-loss", "Allow changes that delete records, volumes or kept root disks"))
         .after_help(examples(&[
             ("muster apply -f shop.yaml", "show the difference, and ask"),
-            ("muster apply -f shop.yaml --yes", "in a script"), ("muster apply -f compose.yaml --wait", "run the services of a Compose file as apps"),
+            ("muster apply -f shop.yaml --yes", "in a script"),
+            ("muster apply -f compose.yaml --wait", "run the services of a Compose file as apps"),
         ]))
 }

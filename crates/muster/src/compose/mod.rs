@@ -27,6 +27,9 @@ use self::variables::Variables;
 
 const PROBLEMS_SHOWN: usize = 20;
 
+/// No manifest has these keys. The last is a common slip.
+const OWN_KEYS: [&str; 3] = ["services", "include", "service"];
+
 /// `None` if `text` is no Compose file. `has_image` tells whether the cluster has an image of that name.
 pub(crate) fn translate(
     text: &str,
@@ -35,8 +38,7 @@ pub(crate) fn translate(
     has_image: &dyn Fn(&str) -> bool,
 ) -> Result<Option<Translated>, OpError> {
     let Ok(tree) = yaml::read(text) else { return Ok(None) };
-    if !matches!(&*tree.content, yaml::Content::Map(keys) if keys.contains_key("services") || keys.contains_key("include"))
-    {
+    if !matches!(&*tree.content, yaml::Content::Map(keys) if OWN_KEYS.iter().any(|key| keys.contains_key(*key))) {
         return Ok(None);
     }
     let path = std::path::absolute(path).unwrap_or_default();

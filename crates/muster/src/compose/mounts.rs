@@ -104,7 +104,10 @@ fn host_file(project: &mut Project<'_>, field: &Field<'_>, mount: &Mount, app: &
     }
     let path = project.path(source);
     let Some(metadata) = path.metadata().ok().filter(|it| it.is_file()) else {
-        return Err(field.problem(format!("mounts the host's {source}, which is a folder or missing; use a named volume (`data:{target}`), single files, or an image with the files")));
+        return Err(field.problem(format!(
+            "mounts the host's {source}, which is a folder or missing; \
+             use a named volume (`data:{target}`), single files, or an image with the files"
+        )));
     };
     if !mount.read_only {
         project.note(field, "is copied at every start, so what the service writes to this file is lost");

@@ -7,6 +7,8 @@ use super::field::{Field, Problem, Result};
 use super::keys::Keys;
 use super::manifest::Manifest;
 
+const CONDITIONS: [&str; 3] = ["service_started", "service_healthy", "service_completed_successfully"];
+
 pub(super) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 pub(super) struct Project<'a> {
@@ -86,6 +88,11 @@ impl<'a> Project<'a> {
     pub fn dependencies(&self, service: &Field<'_>) -> Result<Vec<String>> {
         let mut names = Vec::new();
         for (name, field) in service.named_at("depends_on")? {
+            if let Some(condition) = field.get("condition")
+                && !CONDITIONS.contains(&condition.text()?.as_str())
+            {
+                return Err(condition.problem(format!("must be one of {}", CONDITIONS.join(", "))));
+            }
             if self.is_active(&self.declared("services", &name, &field)?)? {
                 names.push(name);
             } else if field.flag_at("required", true)? {

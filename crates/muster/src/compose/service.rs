@@ -40,7 +40,10 @@ pub(super) fn translate(project: &mut Project<'_>, name: &str, service: &Field<'
 fn image(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
     if let Some(build) = service.get("build") {
         if service.get("image").is_none() {
-            return Err(build.problem("is not possible: build the image yourself, push it or run `muster image import`, and name it under `image`"));
+            return Err(build.problem(
+                "is not possible: build the image yourself, push it or \
+                 run `muster image import`, and name it under `image`",
+            ));
         }
         project.note(&build, "is not run; the `image` is used as it is");
     }
@@ -178,8 +181,9 @@ fn deployment(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -
 fn resources(_: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
     let mib = |field: &Field<'_>| {
         let text = field.text()?;
-        let bytes =
-            text.parse().ok().or(rpc::parse_size(&text)).ok_or_else(|| field.problem("must be a size such as 512m"))?;
+        // Docker has the same minimum, and takes 0 for no limit.
+        let bytes = text.parse().ok().or(rpc::parse_size(&text)).filter(|bytes| !(1..6 << 20).contains(bytes));
+        let bytes = bytes.ok_or_else(|| field.problem("must be a size such as 512m, and at least 6m"))?;
         Ok(bytes.div_ceil(1 << 20) + KERNEL_MIB)
     };
     let limit = service.get("deploy.resources.limits.memory").or(service.get("mem_limit"));

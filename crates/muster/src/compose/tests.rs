@@ -117,4 +117,8 @@ fn all_refusals_name_their_key_and_line() {
         &["depend on each other"],
     );
     assert_in_order(&translate("services: {a_b: {image: x}, a-b: {image: x}}", &[]), &["rename one"]);
+    assert_in_order(&translate("services: {a: {image: x, mem_limit: 96}}", &[]), &["at least 6m"]);
+    assert_in_order(&translate("service: {a: {image: x}}", &[]), &["`services`"]);
+    let misspelled = "services: {a: {image: x}, b: {image: x, depends_on: {a: {condition: healthy}}}}";
+    assert_in_order(&translate(misspelled, &[]), &["must be one of service_started"]);
 }

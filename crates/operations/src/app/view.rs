@@ -28,7 +28,7 @@ pub struct AppView {
     pub updated: u32,
     publish: Vec<String>,
     host: Vec<String>,
-    /// Why the last roll-out failed, or why a replica cannot be created; may be empty.
+    /// Why the last roll-out failed, or why a replica is missing; may be empty.
     pub reason: String,
     age_ms: u64,
     pub vms: Vec<ReplicaView>,
@@ -79,7 +79,13 @@ impl AppView {
         };
         let reason = match app.failed.zip(app.failure()) {
             Some((revision, failure)) => format!("revision {revision} failed: {}", failure.reason),
-            None if updated < app.count => metadata.replica_obstacle(app).unwrap_or_default(),
+            None if updated < app.count => {
+                let troubled = vms.iter().find(|vm| !vm.reason.is_empty() && app.stable == Some(app.target));
+                metadata
+                    .replica_obstacle(app)
+                    .or(troubled.map(|vm| format!("{}: {}", vm.name, vm.reason)))
+                    .unwrap_or_default()
+            }
             None => String::new(),
         };
         let spec = app.spec();
@@ -110,7 +116,12 @@ impl AppView {
 
     pub(super) fn rollout_text(self) -> String {
         let replicas = count(self.replicas as usize, "replica");
-        format!("app {} is rolling out revision {} with {replicas}", human::one_line(&self.name), self.revision)
+        let created = if self.revision == 1 { "created, and " } else { "" };
+        format!(
+            "app {} is {created}rolling out revision {} with {replicas}",
+            human::one_line(&self.name),
+            self.revision
+        )
     }
 }
 

@@ -54,7 +54,8 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::streaming("app.wait", "Wait until all replicas of an app are ready", route, run)
         .docs(
             "Returns each change until then. If the last roll-out has failed, it returns the last output of the \
-             failed replica, and ends with an error. It also fails if no node can open one of the ports, or a host gets no certificate.",
+             failed replica, and ends with an error. It also fails if no node can open one of the ports, \
+             or a host gets no certificate.",
         )
         .examples(&[Example { command: "muster app wait web", says: "follow a roll-out" }])
         .positional_names(&["name"])

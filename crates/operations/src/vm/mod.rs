@@ -171,6 +171,9 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VmRecor
 /// There is no such VM.
 pub(crate) fn missing(metadata: &Metadata, name: &str) -> OpError {
     let error = OpError::not_found(format!("there is no VM {name:?}"));
+    if metadata.apps.contains_key(name) {
+        return error.hint(format!("it is an app; `muster app inspect {name}` lists its VMs"));
+    }
     error.hint("`muster vm list` shows all VMs").suggest(name, metadata.vm_names.keys().map(String::as_str))
 }
 

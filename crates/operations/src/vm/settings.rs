@@ -59,7 +59,8 @@ pub(crate) struct Settings {
     /// `preferred` (the default) or `required`.
     #[schemars(length(min = 1, max = 63))]
     spread: Option<String>,
-    /// Ports of its node (for an app, of every node) that lead to the guest, each `[ADDRESS:]PORT:GUEST_PORT[/udp]`; by default on 127.0.0.1.
+    /// Ports of its node (for an app, of every node) that lead to the guest, each `[ADDRESS:]PORT:GUEST_PORT[/udp]`;
+    /// by default on 127.0.0.1.
     publish: Option<Vec<String>>,
     /// What it may connect to: `all` (the default), `none`, or a list of destinations.
     egress: Option<Vec<String>>,

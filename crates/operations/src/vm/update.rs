@@ -1,5 +1,7 @@
 //! `vm.update`: changes the image or settings of a virtual machine.
 
+use std::path::Path;
+
 use base::{ClusterVersion, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
@@ -120,7 +122,9 @@ pub(crate) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
     let (name, key) = setting.split_once(':').map_or((setting, None), |(name, key)| (name, Some(key)));
     match (name.replace('_', "-").as_str(), key) {
         ("env", _) => program.env.retain(|variable| key.is_some_and(|key| key != variable_name(variable))),
-        ("file" | "files", _) => program.files.retain(|file| key.is_some_and(|key| key != file.path)),
+        ("file" | "files", _) => program
+            .files
+            .retain(|file| key.is_some_and(|key| key.is_empty() || !Path::new(&file.path).starts_with(key))),
         ("secret", None) => program.secrets = None,
         ("secret", Some(name)) => program.secrets.iter_mut().for_each(|all| all.retain(|secret| secret.name != name)),
         ("command", None) => program.command.clear(),

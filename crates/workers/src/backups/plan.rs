@@ -135,9 +135,11 @@ impl<'a> Planner<'a> {
             match self.settings(plan, "app", &app.stable_spec().vm, name, name) {
                 Ok(vm) => {
                     plan.apps.push((name.clone(), AppSpec { vm, ..app.stable_spec().clone() }));
-                    plan.notes.push(format!(
+                    if app.count > 0 {
+                        plan.notes.push(format!(
                         "app {name} is stopped; run `muster app scale {name} {count}` once its original no longer runs"
                     ));
+                    }
                 }
                 Err(failure) => plan.notes.push(failure.message),
             }
