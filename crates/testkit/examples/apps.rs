@@ -1,4 +1,4 @@
-//! `make bench-apps`: what the clients of an app notice, and what it costs. The replicas run nginx. Takes about eight minutes.
+//! `make bench-apps`: what the clients of an app notice, and what it costs. The replicas run nginx. Takes about ten minutes.
 //!
 //! `cargo run -p testkit --example apps -- [idle] [throughput] [updates] [kill]`
 
@@ -12,10 +12,11 @@ use testkit::{Cluster, Folder, Node, Shell, cpu_time, free_port, guest_image};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const HOST: &str = "shop.test";
+const SERVER: &str = "--image nginx --memory-mib 128 --wait -- nginx -p / -c nginx.conf";
 const UPDATES: usize = 20;
 const DRAINS: usize = 5;
 const ROUNDS: usize = 5;
-const IDLE: Duration = Duration::from_secs(30);
+const IDLE: Duration = Duration::from_secs(12);
 
 struct Bench {
     cluster: Cluster,
@@ -69,10 +70,8 @@ impl Bench {
     }
 
     fn deploy(&self, replicas: usize) -> Result<()> {
-        let flags = format!("--replicas {replicas} --memory-mib 128 --host {HOST} -p {}:80", self.published);
-        self.shell
-            .run(&format!("muster app deploy web --image nginx {flags} --wait -- nginx -p / -c nginx.conf"))
-            .map(drop)
+        let flags = format!("--replicas {replicas} --host {HOST} -p {}:80", self.published);
+        self.shell.run(&format!("muster app deploy web {flags} {SERVER}")).map(drop)
     }
 
     /// Of one core, for all daemons together.
@@ -111,10 +110,23 @@ fn report(what: &str, tally: &Tally) {
     tally.failures.iter().take(3).for_each(|(_, reason)| println!("  {reason}"));
 }
 
+/// The cases take turns, because a machine's speed drifts by more than they differ.
 fn idle(bench: &mut Bench) -> Result<()> {
-    let without = bench.idle_percent()?;
-    bench.deploy(3)?;
-    println!("three idle daemons: {without:.1} % of a core, and {:.1} % with three replicas", bench.idle_percent()?);
+    let [mut empty, mut vms, mut app] = [const { Vec::new() }; 3];
+    let for_vms = |script: &str| bench.shell.run(&format!("for vm in a b c; do {script}; done"));
+    for _ in 0..ROUNDS {
+        for_vms(&format!("muster vm create $vm {SERVER}"))?;
+        vms.push(bench.idle_percent()?);
+        for_vms("muster vm delete $vm; muster vm wait $vm --until gone; muster topic delete vm.$vm.console")?;
+        empty.push(bench.idle_percent()?);
+        bench.deploy(3)?;
+        app.push(bench.idle_percent()?);
+        bench.shell.run("muster app delete web --wait")?;
+    }
+    for (what, mut percents) in [("nothing", empty), ("three VMs", vms), ("three replicas", app)] {
+        percents.sort_by(f64::total_cmp);
+        println!("three idle daemons with {what}, in % of a core: {percents:.1?}");
+    }
     Ok(())
 }
 

@@ -18,8 +18,7 @@ pub(super) fn credentials(parts: &Parts) -> Result<Credentials, OpError> {
         tls: connection.tls.is_some(),
         certificate: connection.certificate.clone(),
         forwarded: headers.keys().any(is_added_by_proxies),
-        foreign_origin: origin::is_foreign(headers)
-            || (connection.guest.is_some() && origin::names_foreign_host(headers)),
+        foreign_origin: origin::is_foreign(headers),
         token: text_header(headers, header::AUTHORIZATION.as_str())?,
         cookie: SESSION.read(headers, is_https(connection.tls.is_some(), headers)),
         user_agent: text_header(headers, header::USER_AGENT.as_str()).unwrap_or_default(),

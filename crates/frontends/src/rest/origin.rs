@@ -32,13 +32,6 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
         || text(headers, "sec-fetch-site").is_some_and(|site| !matches!(site, "same-origin" | "none"))
 }
 
-/// Whether a guest's request is for a public name, which a web page can rebind to the cluster's address.
-pub(super) fn names_foreign_host(headers: &HeaderMap) -> bool {
-    let host = text(headers, "host").and_then(|host| host.split(':').next()).unwrap_or_default();
-    let domain = host.trim_end_matches('.').rsplit_once('.').map(|(_, domain)| domain);
-    domain.is_some_and(|domain| !domain.eq_ignore_ascii_case("muster")) && host.parse::<std::net::Ipv4Addr>().is_err()
-}
-
 /// Browsers open WebSockets for any page, without a preflight request.
 pub(super) fn check_upgrade(headers: &HeaderMap) -> Result<(), OpError> {
     if headers.contains_key(header::UPGRADE) && is_foreign(headers) {

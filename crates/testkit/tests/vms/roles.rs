@@ -66,7 +66,7 @@ fn a_guest_has_its_roles_and_acls_and_nothing_more() {
         shell.fails(to_bank, "authorization failed")?;
         shell.says("guest 'curl -s $MUSTER_API/v1/kv/bank'", "permission_denied")?;
         shell.says("guest 'curl -s -H X-Forwarded-For:192.0.2.1 api.muster/v1/whoami'", "unauthenticated")?;
-        shell.says("guest 'curl -s -H Host:rebound.test api.muster/v1/whoami'", "unauthenticated")?;
+        shell.says("guest 'curl -s -H Host:rebound.test api.muster/v1/whoami'", "permission_denied")?;
         shell.soon_says("muster audit | grep Metadata | grep bank", "vm:shop-a")?;
         shell.run("muster acl add vm:shop-a --operation write --topic bank")?;
         shell.soon_says(to_bank, "")?;
