@@ -119,6 +119,41 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_vm_from_before_version_4_gets_neither_the_images_check_nor_its_files() {
+        let check = compute::HealthCheck {
+            command: "true".into(),
+            interval_ms: 1,
+            timeout_ms: 1,
+            retries: 1,
+            start_period_ms: 0,
+        };
+        let config = ImageConfig { health: Some(Box::new(check)), ..ImageConfig::default() };
+        let image = compute::ImageRef { digest: String::new(), kind: ImageKind::Container, bytes: 1, config };
+        let mut options = VmOptions { image: Some(image), ..VmOptions::default() };
+        options.disks.volumes.push(compute::VolumeMount {
+            name: "a".into(),
+            id: 1,
+            path: "/a".into(),
+            read_only: false,
+        });
+        let start = StartVm {
+            id: base::VmId(1),
+            name: "web".into(),
+            epoch: base::VmEpoch(1),
+            incarnation: base::VmIncarnation(1),
+            cpus: 1,
+            memory_mib: 128,
+            image: "box".into(),
+            options: None,
+            lease: compute::VmLease::Unlimited,
+        };
+        for conventions in [None, Some(compute::Conventions::Docker)] {
+            let setup = plan(&start, &VmOptions { conventions, ..options.clone() }, "node1").unwrap();
+            assert_eq!([setup.health.is_some(), setup.volumes[0].seeded.is_some()], [conventions.is_some(); 2]);
+        }
+    }
+
+    #[test]
     fn settings_override_the_images_entrypoint_and_command() {
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let image = ImageConfig { entrypoint: words("init"), command: words("serve"), ..ImageConfig::default() };
