@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - A request is repeated only if none of it was sent, or if it is idempotent and its body is at hand.
-//! - Every request is framed anew, so a replica never sees a length that the entrance did not use itself.
+//! - The entrance writes the length of each request itself, so a replica cannot read another one.
 //! - Forwarding headers are always the entrance's own.
 //! - A replica that leaves the routes keeps only the connections of running requests, so it can be drained.
 

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::limits::{ENTRANCE_SILENCE_MAX, duration};
 
-/// What the entrance needs from its node.
+/// The services of a node that the entrance uses.
 #[async_trait]
 pub trait Cluster: Send + Sync {
     async fn dial(&self, endpoint: Endpoint) -> Result<Connection, DialError>;

@@ -70,7 +70,7 @@ impl crate::VmSpec {
     }
 }
 
-/// What a guest can take for granted beyond the behaviour of release 0.2.0.
+/// The rules that a guest follows in addition to those of release 0.2.0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Conventions {
