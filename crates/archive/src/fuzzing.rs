@@ -6,14 +6,19 @@ use wire::{Entry, EntryKind};
 
 use crate::segment::{Builder, HEAD_BYTES, Parsed, RECORD_HEAD_BYTES, crc, parse, parse_index, parse_state, seed};
 
-/// The records of a small segment.
+/// The records of a small segment, and of an indexed one.
 #[must_use]
 pub fn examples() -> Vec<Vec<u8>> {
     let kinds = [EntryKind::Noop, EntryKind::Membership, EntryKind::Command, EntryKind::Batch];
     let entry = |(index, kind)| Entry { index, term: 1, kind, data: Bytes::from_static(b"payload") };
     let entries: Vec<Entry> = (1..).zip(kinds).map(entry).collect();
-    let (_, parts) = Builder::new(GroupId(1), ReplicaId(1), (1, 0), Bytes::from_static(b"state")).add(&entries, true);
-    vec![parts.concat().split_off(HEAD_BYTES as usize)]
+    let builder = || Builder::new(GroupId(1), ReplicaId(1), (1, 0), Bytes::from_static(b"state"));
+    let mut indexed =
+        builder().indexed(vec![journal::Extent { segment: 1, offset: 8_192, bytes: 51, continues: false }]);
+    indexed.add_outline(&crate::Outline::of(&entries[0]));
+    [builder().add(&entries, true), indexed.add(&[], true)]
+        .map(|(_, parts)| parts.concat().split_off(HEAD_BYTES as usize))
+        .into()
 }
 
 /// Whether these are a segment's records once their checksums are corrected, which lets mutations reach the rest.
@@ -38,7 +43,7 @@ pub fn read(input: &[u8]) -> bool {
 
 fn is_whole(seed: u32, mut rest: Bytes) -> bool {
     loop {
-        match parse(seed, &rest) {
+        match parse(seed, &rest, false) {
             (taken, Parsed::Entry(_)) => rest = rest.slice(taken..),
             (taken, Parsed::Index) => {
                 let slots = rest.get(..taken).and_then(|index| parse_index(seed, index));

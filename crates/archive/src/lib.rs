@@ -5,6 +5,9 @@
 //! partition has stands in its checkpoint, not here: a file that no checkpoint names is left over from an attempt, and is
 //! removed at the next start. Entries leave the log only once a checkpoint that names their segment is durable.
 //!
+//! An *indexed* segment holds only an index and a state. Its entries stay where the log wrote them, in *kept* segments of the
+//! log, which several partitions may share.
+//!
 //! Like the journal, it does no I/O: calls put work in, [`Archive::poll`] gives [`Output`]s, among them disk operations. Their
 //! numbers begin at [`FIRST_OP`], so that both can share the disk's threads and one channel of completions.
 //!
@@ -14,6 +17,8 @@
 mod draft;
 #[doc(hidden)]
 pub mod fuzzing;
+mod kept;
+mod outline;
 mod read;
 mod segment;
 
@@ -22,15 +27,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::simulation::{Plant, planted};
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
-use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId, OpId};
+use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, Extent, FileId, OpId};
 use wire::Entry;
 
 pub use draft::Cuts;
 use draft::Draft;
+pub use outline::Outline;
 use read::{Damage, Reading, Reads};
 pub use read::{LostRecords, Range};
 use segment::{Builder, parse_state, seed};
-pub use segment::{FORMAT, Segment};
+pub use segment::{FORMAT, Segment, Share};
 
 /// Operations of the journal have lower numbers.
 pub const FIRST_OP: u64 = 1 << 63;
@@ -49,7 +55,12 @@ pub enum Output {
     /// The draft of a group is durable, or was given up: see [`Archive::draft_is_durable`].
     Drafted(GroupId),
     /// Answer to [`Archive::read`]: consecutive entries of one segment, at least one.
-    Read { token: u64, entries: Vec<Entry> },
+    /// Unless they are `verified`, a batch among them may be damaged.
+    Read { token: u64, entries: Vec<Entry>, verified: bool },
+    /// A kept segment goes back to the log: see [`journal::Journal::free_kept`].
+    Unused(u64),
+    /// A kept segment cannot be trimmed.
+    IndexDamaged { group: GroupId, reason: String },
     /// Answer to [`Archive::read_state`].
     State { token: u64, state: Bytes },
     /// The same, of entries that are deleted.
@@ -69,6 +80,8 @@ pub(crate) enum Purpose {
     /// A step of a draft.
     Draft(GroupId, FileId),
     Remove(FileId),
+    /// A step of trimming a kept segment.
+    Trim,
     Read(Box<Reading>),
     ReadState {
         token: u64,
@@ -118,6 +131,7 @@ pub struct Archive {
     /// Files that were there at the start, until somebody says which of them count.
     found: BTreeMap<FileId, u64>,
     writing: Option<Writing>,
+    kept: kept::Kept,
     drafts: BTreeMap<GroupId, Draft>,
     /// The highest number that a compacted segment has.
     last_number: u64,
@@ -177,6 +191,7 @@ impl Archive {
                 {
                     self.found.insert(file, bytes);
                 }
+                FileId::Kept(_) => drop(self.found.insert(file, bytes)),
                 FileId::Archive { .. } | FileId::ArchiveTemporary { .. } | FileId::Compacted { .. } => {
                     self.doomed.insert(file, false);
                 }
@@ -192,13 +207,18 @@ impl Archive {
         let mut damaged = Vec::new();
         for segment in &segments {
             let name = segment.file(group, replica);
-            let reason = match self.found.remove(&name) {
-                Some(bytes) if bytes >= segment.bytes => continue,
-                Some(bytes) => format!("{} has {bytes} bytes instead of {}", name.name(), segment.bytes),
-                None => format!("{} is missing", name.name()),
-            };
-            let (first, next) = (segment.base_offset, segment.next_offset);
-            damaged.push((reason, LostRecords { first, next, segment_end: next }));
+            let own = (name, self.found.remove(&name), segment.bytes);
+            let kept = segment.shares().iter().map(|share| {
+                let file = FileId::Kept(share.segment);
+                (file, self.found.get(&file).copied(), share.end)
+            });
+            let reason = [own].into_iter().chain(kept).find_map(|(file, found, needed)| match found {
+                Some(bytes) if bytes >= needed => None,
+                Some(bytes) => Some(format!("{} has {bytes} bytes instead of {needed}", file.name())),
+                None => Some(format!("{} is missing", file.name())),
+            });
+            damaged.extend(reason.map(|reason| (reason, LostRecords::all_of(segment))));
+            self.kept.claim(group, replica, segment);
         }
         self.doom_found(group);
         self.replicas.insert(group, ReplicaSegments { replica, segments });
@@ -208,6 +228,7 @@ impl Archive {
 
     /// Nobody needs the files of a group that were found at the start and not adopted.
     fn doom_found(&mut self, group: GroupId) {
+        self.kept.unloaded.remove(&group);
         for file in files_of(&self.found, group).collect::<Vec<_>>() {
             self.found.remove(&file);
             self.doomed.insert(file, false);
@@ -223,7 +244,7 @@ impl Archive {
     /// Bytes of all segments.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.replicas.values().flat_map(|stored| &stored.segments).map(|segment| segment.bytes).sum()
+        self.replicas.values().flat_map(|stored| &stored.segments).map(Segment::stored_bytes).sum()
     }
 
     /// Begins a segment whose first entry is `first`. Before it, the partition's next record has `offset`, and the partition
@@ -237,6 +258,31 @@ impl Archive {
         let writing = Writing { group, replica, builder, step: Step::Creating, abandoned: false };
         self.issue(DiskOpKind::Create { file: writing.temporary(), len: 0 }, Purpose::Write);
         self.writing = Some(writing);
+    }
+
+    /// Like [`Archive::begin`], for an indexed segment of the entries at these extents. Their segments must be kept, and not yet
+    /// retired.
+    pub fn begin_indexed(
+        &mut self,
+        group: GroupId,
+        replica: ReplicaId,
+        begins: (u64, i64),
+        state: Bytes,
+        extents: Vec<Extent>,
+    ) {
+        self.begin(group, replica, begins, state);
+        self.writing = self.writing.take().map(|it| Writing { builder: it.builder.indexed(extents), ..it });
+    }
+
+    /// Adds the next entries to an indexed segment. Wait for [`Output::Stored`] after the last one, otherwise for
+    /// [`Output::Written`].
+    pub fn add_outlines(&mut self, outlines: &[Outline]) {
+        let builder = &mut self.writing.as_mut().expect("a segment was begun").builder;
+        if outlines.iter().any(|outline| builder.add_outline(outline)) {
+            self.add(&[], true);
+        } else {
+            self.outputs.push_back(Output::Written);
+        }
     }
 
     /// Whether a segment that begins with `first` can be begun: none is being written, and what an earlier attempt left behind
@@ -357,6 +403,7 @@ impl Archive {
         let purpose = self.in_flight.remove(&op).unwrap_or_else(|| panic!("{op:?} is not under way"));
         match (purpose, result) {
             (Purpose::Draft(group, file), result) => self.draft_step_done(group, file, result.err()),
+            (Purpose::Trim, result) => self.trim_step_done(result),
             (Purpose::Write, Ok(_)) => self.step_done(),
             (Purpose::Write, Err(DiskError::Full)) => {
                 self.give_up();
@@ -364,12 +411,17 @@ impl Archive {
             }
             (Purpose::Remove(file), Ok(_)) => {
                 self.doomed.remove(&file);
+                self.kept.release(file);
                 if let Some(group) = group_of(file) {
                     self.report_removed(group);
                 }
                 self.advance();
             }
             (Purpose::Read(reading), Ok(DiskDone::Data(data))) => self.was_read(*reading, &data),
+            (Purpose::Read(mut reading), Ok(DiskDone::Records { data, verified })) => {
+                reading.verified &= verified;
+                self.was_read(*reading, &data);
+            }
             (Purpose::ReadState { token, file, seed }, result) => {
                 self.reads.release(file);
                 let state = match &result {
@@ -423,6 +475,7 @@ impl Archive {
                 }
                 let stored = self.replicas.entry(group).or_insert(ReplicaSegments { replica, segments: Vec::new() });
                 stored.segments.push(segment.clone());
+                self.kept.claim(group, replica, &segment);
                 self.outputs.push_back(Output::Stored(segment));
             }
             Step::Open => unreachable!("nothing is under way"),
@@ -438,17 +491,21 @@ impl Archive {
                 let stored = self.replicas.get(&range.group);
                 match stored.and_then(|it| Reading::plan(reading.token, range, it.replica, &it.segments)) {
                     Some(next) => self.go_on_reading(next),
-                    None => self.outputs.push_back(Output::Read { token: reading.token, entries }),
+                    None => self.outputs.push_back(Output::Read {
+                        token: reading.token,
+                        entries,
+                        verified: reading.verified,
+                    }),
                 }
             }
             Ok(Some(entries)) => {
-                self.outputs.push_back(Output::Read { token: reading.token, entries });
+                self.outputs.push_back(Output::Read { token: reading.token, entries, verified: reading.verified });
                 self.advance();
             }
             Ok(None) => self.go_on_reading(reading),
-            Err(Damage { at, reason, lost }) => {
+            Err(Damage { file, at, reason, lost }) => {
                 self.advance();
-                let reason = format!("{} is damaged at byte {at}: {reason}", reading.file.name());
+                let reason = format!("{} is damaged at byte {at}: {reason}", file.name());
                 let (token, group) = (reading.token, reading.range.group);
                 self.outputs.push_back(Output::Unreadable { token, group, reason, lost: Some(lost) });
             }

@@ -1,6 +1,9 @@
 //! Reading entries back. The index of a segment is read first, and kept while there is room.
 
+mod indexed;
+
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use base::simulation::{Plant, planted};
 use base::{GroupId, ReplicaId};
@@ -10,10 +13,12 @@ use minicbor::{Decode, Encode};
 use stream::{BatchHeader, Seek};
 use wire::{Entry, EntryKind};
 
-use crate::segment::{Parsed, SLOT_BYTES, Segment, Slot, parse, parse_index, seed};
+use crate::segment::{HEAD_BYTES, Index, Parsed, SLOT_BYTES, Segment, Slot, check, parse, parse_index, seed};
 
-/// Indexes of segments that are kept in memory, about 30 KiB each.
+/// Indexes of segments that are kept in memory, ...
 const INDEXES_MAX: usize = 256;
+/// ... and their slots together, of up to 48 bytes each.
+const SLOTS_MAX: usize = 256 << 10;
 
 /// Entries to be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,8 +41,13 @@ pub(crate) struct Reading {
     pub file: FileId,
     seed: u32,
     pub segment: Segment,
-    /// Where the read that is under way begins, and its length; before that, the index is being read.
+    /// Until it is known, the index is being read.
+    index: Option<Arc<Index>>,
+    /// Where the read of a segment's own records begins, and its length.
     data: Option<(u64, usize)>,
+    progress: indexed::Progress,
+    /// All records so far were verified where they were read.
+    pub verified: bool,
 }
 
 impl Reading {
@@ -60,13 +70,23 @@ impl Reading {
         };
         let segment = segments.get(at).filter(begins).filter(|it| it.first <= range.high || it.is_compacted())?.clone();
         let (file, seed) = (segment.file(range.group, replica), seed(range.group, replica, segment.identity()));
-        Some(Reading { token, range, file, seed, segment, data: None })
+        Some(Reading {
+            token,
+            range,
+            file,
+            seed,
+            segment,
+            data: None,
+            index: None,
+            progress: indexed::Progress::default(),
+            verified: true,
+        })
     }
 
     /// Whether the entry lies before what is wanted.
     fn passes(&self, entry: &Entry) -> bool {
         let Some(seek) = self.range.seek else { return entry.index < self.range.low };
-        let header = (entry.kind == EntryKind::Batch).then(|| BatchHeader::read(&entry.data).ok()).flatten();
+        let header = crate::outline::header_of(entry);
         match (seek, header) {
             (_, None) => true,
             (Seek::Offset(offset), Some(header)) => {
@@ -78,9 +98,9 @@ impl Reading {
         }
     }
 
-    /// Where to begin, by the index.
-    fn begin(&self, slots: &[Slot]) -> u64 {
-        let slot = match self.range.seek {
+    /// The slot to begin with.
+    fn begin<Place>(&self, slots: &[Slot<Place>]) -> usize {
+        match self.range.seek {
             None => slots.partition_point(|slot| slot.index <= self.range.low).saturating_sub(1),
             Some(Seek::Offset(offset)) => slots.partition_point(|slot| slot.base_offset <= offset).saturating_sub(1),
             Some(Seek::Timestamp(time, offset)) => {
@@ -88,13 +108,13 @@ impl Reading {
                 let late = slots.iter().skip(first).position(|slot| slot.max_timestamp >= time);
                 first + late.unwrap_or(0)
             }
-        };
-        slots.get(slot).map_or(crate::segment::HEAD_BYTES, |slot| slot.at)
+        }
     }
 }
 
 /// What cannot be read.
 pub(crate) struct Damage {
+    pub file: FileId,
     /// Place in the file.
     pub at: u64,
     pub reason: &'static str,
@@ -116,11 +136,17 @@ pub struct LostRecords {
     pub segment_end: i64,
 }
 
+impl LostRecords {
+    pub(crate) fn all_of(segment: &Segment) -> LostRecords {
+        LostRecords { first: segment.base_offset, next: segment.next_offset, segment_end: segment.next_offset }
+    }
+}
+
 /// Which files are read, and their indexes.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     under_way: BTreeMap<FileId, usize>,
-    indexes: BTreeMap<FileId, Vec<Slot>>,
+    indexes: BTreeMap<FileId, Arc<Index>>,
     /// The one that was read longest ago comes first.
     order: VecDeque<FileId>,
 }
@@ -139,15 +165,20 @@ impl Reads {
     pub(crate) fn next(&mut self, reading: &mut Reading) -> DiskOpKind {
         let file = reading.file;
         self.hold(file);
-        let segment = &reading.segment;
-        if reading.data.is_none()
-            && let Some(slots) = self.indexes.get(&file)
-        {
-            let at = reading.begin(slots);
-            reading.data = Some((at, bounded(segment, at, reading.range.bytes_max + SLOT_BYTES as usize)));
+        reading.index = reading.index.take().or_else(|| self.indexes.get(&file).cloned());
+        match reading.index.clone().as_deref() {
+            None => {
+                let (offset, len) = reading.segment.index_range();
+                DiskOpKind::Read { file, offset, len }
+            }
+            Some(Index::Extents(slots)) => reading.next_stretch(slots),
+            Some(Index::Places(slots)) => {
+                let at = slots.get(reading.begin(slots)).map_or(HEAD_BYTES, |slot| slot.at);
+                let len = bounded(&reading.segment, at, reading.range.bytes_max + SLOT_BYTES as usize);
+                let (offset, len) = *reading.data.get_or_insert((at, len));
+                DiskOpKind::ReadRecords { file, offset, len, check: check(reading.seed, len) }
+            }
         }
-        let (offset, len) = reading.data.unwrap_or((segment.index_at, (segment.state_at - segment.index_at) as usize));
-        DiskOpKind::Read { file, offset, len }
     }
 
     /// Takes what was read. `None`: more is needed.
@@ -156,33 +187,45 @@ impl Reads {
     /// If it is not what was written.
     pub(crate) fn take(&mut self, reading: &mut Reading, data: &Bytes) -> Result<Option<Vec<Entry>>, Damage> {
         self.release(reading.file);
+        match reading.index.clone().as_deref() {
+            Some(Index::Extents(slots)) => reading.take_stretch(slots, data),
+            Some(Index::Places(slots)) => Reads::take_records(reading, slots, data),
+            None => {
+                let (file, segment) = (reading.file, &reading.segment);
+                let Some(index) = parse_index(reading.seed, data).map(Arc::new) else {
+                    return Err(Damage {
+                        file,
+                        at: segment.index_at,
+                        reason: "the index has a wrong checksum",
+                        lost: LostRecords::all_of(segment),
+                    });
+                };
+                reading.index = Some(index.clone());
+                self.keep(file, index);
+                Ok(None)
+            }
+        }
+    }
+
+    fn take_records(reading: &mut Reading, slots: &[Slot], data: &Bytes) -> Result<Option<Vec<Entry>>, Damage> {
         let segment = &reading.segment;
-        let Some((at, len)) = reading.data else {
-            let Some(slots) = parse_index(reading.seed, data) else {
-                let (first, next) = (segment.base_offset, segment.next_offset);
-                let lost = LostRecords { first, next, segment_end: next };
-                return Err(Damage { at: segment.index_at, reason: "the index has a wrong checksum", lost });
-            };
-            self.keep(reading.file, slots);
-            return Ok(None);
-        };
+        let (at, len) = reading.data.expect("records were read");
         let (mut rest, mut entries, mut bytes) = (data.clone(), Vec::new(), 0);
         // Offset after the last record that is sound.
         let (mut position, mut sound) = (at, segment.base_offset);
         let damaged = |at, sound, reason| {
-            let slots = self.indexes.get(&reading.file).map_or(&[][..], Vec::as_slice);
             let next = slots.get(slots.partition_point(|slot| slot.at <= at));
             let begins =
                 slots.iter().rev().find(|slot| slot.at <= at).map_or(sound, |slot| slot.base_offset.max(sound));
             let segment_end = segment.next_offset;
             let next = next.map_or(segment_end, |slot| slot.base_offset);
-            Err(Damage { at, reason, lost: LostRecords { first: begins, next, segment_end } })
+            Err(Damage { file: reading.file, at, reason, lost: LostRecords { first: begins, next, segment_end } })
         };
         if data.len() < len {
             return damaged(at + data.len() as u64, sound, "the file ends before its length");
         }
         while position < reading.segment.index_at {
-            let (taken, parsed) = parse(reading.seed, &rest);
+            let (taken, parsed) = parse(reading.seed, &rest, reading.verified);
             if let Parsed::Entry(entry) = &parsed
                 && entry.kind == EntryKind::Batch
                 && let Ok(header) = BatchHeader::read(&entry.data)
@@ -234,11 +277,11 @@ impl Reads {
         }
     }
 
-    fn keep(&mut self, file: FileId, slots: Vec<Slot>) {
-        if self.indexes.insert(file, slots).is_none() {
+    fn keep(&mut self, file: FileId, index: Arc<Index>) {
+        if self.indexes.insert(file, index).is_none() {
             self.order.push_back(file);
         }
-        while self.order.len() > INDEXES_MAX
+        while (self.order.len() > INDEXES_MAX || self.indexes.values().map(|it| it.len()).sum::<usize>() > SLOTS_MAX)
             && let Some(oldest) = self.order.pop_front()
         {
             self.indexes.remove(&oldest);

@@ -12,16 +12,22 @@
 //! A compacted segment has only batches, with gaps between their indexes and offsets, and an empty state. In its head, its
 //! number with the highest bit set stands for the first index.
 //!
+//! An indexed segment has no records for its entries: they lie in kept segments of the log, as the journal wrote them. A slot
+//! then stands for records without a gap between them, and has an extent instead of a place: segment u64, offset u32, bytes
+//! u32, and a byte that is 1 if it continues a run.
+//!
 //! Numbers are little-endian, checksums CRC-32C. Those of records begin with the checksum of the head, so that no record of
 //! another file is taken for one of this.
 
 use base::{GroupId, ReplicaId};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc32c::{crc32c, crc32c_append};
-use journal::FileId;
+use journal::{Extent, FileId, RecordCheck, RecordFormat, record_crc};
 use minicbor::{Decode, Encode};
 use stream::BatchHeader;
 use wire::{Entry, EntryKind};
+
+use crate::outline::{Outline, header_of};
 
 const MAGIC: [u8; 8] = *b"musterAR";
 /// The format that this version writes and reads.
@@ -32,6 +38,9 @@ pub(crate) const RECORD_HEAD_BYTES: usize = 32;
 pub(crate) const SLOT_BYTES: u64 = 64 << 10;
 const INDEX_KIND: u8 = 255;
 const STATE_KIND: u8 = 254;
+const EXTENTS_KIND: u8 = 253;
+/// The bytes of a slot with a place, and with an extent.
+const SLOT_SIZES: (usize, usize) = (32, 41);
 /// Larger payloads are handed to the disk as they are.
 const COPY_BYTES_MAX: usize = 4_096;
 
@@ -70,6 +79,23 @@ pub struct Segment {
     /// Of a compacted one, the number of its file. Its first indexes and offsets may be missing in it; the last ones never are.
     #[n(10)]
     pub number: Option<u64>,
+    /// Of an indexed one, the kept segments of the log that hold its entries.
+    #[n(11)]
+    pub kept: Option<Vec<Share>>,
+}
+
+/// The part that a [`Segment`] has in a kept segment of the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Share {
+    /// The number of the kept segment.
+    #[n(0)]
+    pub segment: u64,
+    /// The bytes of its records there.
+    #[n(1)]
+    pub bytes: u64,
+    /// The offset behind the last of them.
+    #[n(2)]
+    pub end: u64,
 }
 
 impl Segment {
@@ -77,6 +103,23 @@ impl Segment {
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         self.number.is_some()
+    }
+
+    /// Its parts of kept segments; none unless it is indexed.
+    #[must_use]
+    pub fn shares(&self) -> &[Share] {
+        self.kept.as_deref().unwrap_or_default()
+    }
+
+    /// The bytes of its file and of its shares.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        self.bytes + self.shares().iter().map(|share| share.bytes).sum::<u64>()
+    }
+
+    /// The offset and length of its index.
+    pub(crate) fn index_range(&self) -> (u64, usize) {
+        (self.index_at, (self.state_at - self.index_at) as usize)
     }
 
     /// Its file.
@@ -96,11 +139,45 @@ impl Segment {
 
 /// One place in a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Slot {
+pub(crate) struct Slot<Place = u64> {
     pub index: u64,
     pub base_offset: i64,
     pub max_timestamp: i64,
-    pub at: u64,
+    pub at: Place,
+}
+
+/// The slots of a segment.
+#[derive(Debug)]
+pub(crate) enum Index {
+    Places(Vec<Slot>),
+    Extents(Vec<Slot<Extent>>),
+}
+
+impl Index {
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Index::Places(slots) => slots.len(),
+            Index::Extents(slots) => slots.len(),
+        }
+    }
+}
+
+impl<Place> Slot<Place> {
+    fn read(bytes: &[u8], at: Place) -> Self {
+        Slot {
+            index: u64_at(bytes, 0),
+            base_offset: u64_at(bytes, 8) as i64,
+            max_timestamp: u64_at(bytes, 16) as i64,
+            at,
+        }
+    }
+
+    /// Writes all but its place.
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(self.index);
+        out.put_i64_le(self.base_offset);
+        out.put_i64_le(self.max_timestamp);
+    }
 }
 
 /// The head of a file.
@@ -153,7 +230,13 @@ fn record_head(seed: u32, (index, term, kind): (u64, u64, u8), payload: &[u8]) -
 }
 
 pub(crate) fn crc(seed: u32, head: &[u8], payload: &[u8]) -> u32 {
-    crc32c_append(crc32c_append(crc32c_append(seed, &head[..4]), &head[8..RECORD_HEAD_BYTES]), payload)
+    record_crc(seed, &head[..RECORD_HEAD_BYTES], payload)
+}
+
+/// The check for a read of `len` bytes that begins with a record.
+pub(crate) fn check(seed: u32, len: usize) -> RecordCheck {
+    let format = RecordFormat { head_bytes: RECORD_HEAD_BYTES, kind_at: 24, batch_kind: code(EntryKind::Batch) };
+    RecordCheck { format, seed, spans: std::iter::once(0..len).collect() }
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
@@ -171,15 +254,15 @@ pub(crate) enum Parsed {
 }
 
 /// Reads the record at the start of `bytes`; returns how many it takes.
-pub(crate) fn parse(seed: u32, bytes: &Bytes) -> (usize, Parsed) {
+pub(crate) fn parse(seed: u32, bytes: &Bytes, verified: bool) -> (usize, Parsed) {
     let Some(head) = bytes.get(..RECORD_HEAD_BYTES) else { return (0, Parsed::Short(RECORD_HEAD_BYTES)) };
     let length = u32::from_le_bytes(head[..4].try_into().expect("four bytes")) as usize;
     let end = RECORD_HEAD_BYTES + length;
-    if head[24] == INDEX_KIND {
+    if matches!(head[24], INDEX_KIND | EXTENTS_KIND) {
         return (end, Parsed::Index);
     }
     let Some(payload) = bytes.get(RECORD_HEAD_BYTES..end) else { return (0, Parsed::Short(end)) };
-    if crc(seed, head, payload).to_le_bytes() != head[4..8] {
+    if !verified && crc(seed, head, payload).to_le_bytes() != head[4..8] {
         return (0, Parsed::Damaged);
     }
     let Some(kind) = kind(head[24]) else { return (0, Parsed::Damaged) };
@@ -188,16 +271,20 @@ pub(crate) fn parse(seed: u32, bytes: &Bytes) -> (usize, Parsed) {
 }
 
 /// Reads an index record; `None` if it is damaged.
-pub(crate) fn parse_index(seed: u32, bytes: &[u8]) -> Option<Vec<Slot>> {
+pub(crate) fn parse_index(seed: u32, bytes: &[u8]) -> Option<Index> {
     let (head, payload) = bytes.split_at_checked(RECORD_HEAD_BYTES)?;
-    let sound = crc(seed, head, payload).to_le_bytes() == head[4..8] && head[24] == INDEX_KIND;
-    let slot = |it: &[u8]| Slot {
-        index: u64_at(it, 0),
-        base_offset: u64_at(it, 8) as i64,
-        max_timestamp: u64_at(it, 16) as i64,
-        at: u64_at(it, 24),
+    let sound = crc(seed, head, payload).to_le_bytes() == head[4..8];
+    let place = |slot: &[u8]| Slot::read(slot, u64_at(slot, 24));
+    let extent = |slot: &[u8]| {
+        let mut rest = &slot[24..];
+        let (segment, offset, bytes) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
+        Slot::read(slot, Extent { segment, offset, bytes, continues: rest.get_u8() == 1 })
     };
-    sound.then(|| payload.chunks_exact(32).map(slot).collect())
+    match head[24] {
+        INDEX_KIND if sound => Some(Index::Places(payload.chunks_exact(SLOT_SIZES.0).map(place).collect())),
+        EXTENTS_KIND if sound => Some(Index::Extents(payload.chunks_exact(SLOT_SIZES.1).map(extent).collect())),
+        _ => None,
+    }
 }
 
 /// Reads a state record; `None` if it is damaged.
@@ -215,6 +302,9 @@ pub(crate) struct Builder {
     seed: u32,
     pub segment: Segment,
     slots: Vec<Slot>,
+    /// Of an indexed segment: the extent of each entry, and the slots so far.
+    extents: Vec<Extent>,
+    extent_slots: Vec<Slot<Extent>>,
 }
 
 impl Builder {
@@ -231,9 +321,41 @@ impl Builder {
             batch_bytes: 0,
             first_timestamp: i64::MIN,
             number: None,
+            kept: None,
         };
         let (head, seed) = (head(group, replica, first), seed(group, replica, first));
-        Builder { state, head, seed, segment, slots: Vec::new() }
+        Builder { state, head, seed, segment, slots: Vec::new(), extents: Vec::new(), extent_slots: Vec::new() }
+    }
+
+    /// Makes it an indexed segment of the entries at these extents.
+    pub(crate) fn indexed(mut self, extents: Vec<Extent>) -> Builder {
+        let share = |extents: &[Extent]| Share {
+            segment: extents[0].segment,
+            bytes: extents.iter().map(|it| u64::from(it.bytes)).sum(),
+            end: extents[extents.len() - 1].range().end,
+        };
+        self.segment.kept = Some(extents.chunk_by(|one, next| one.segment == next.segment).map(share).collect());
+        Builder { extents, ..self }
+    }
+
+    /// Adds the next entry to an indexed segment. Returns whether that was the last.
+    pub(crate) fn add_outline(&mut self, outline: &Outline) -> bool {
+        assert_eq!(outline.index(), self.segment.last + 1, "an index has no gaps");
+        self.segment.last += 1;
+        let position = (self.segment.last - self.segment.first) as usize;
+        let (at, base_offset) = (self.extents[position], self.segment.next_offset);
+        let max_timestamp = self.count(outline.header());
+        let takes = |last: Extent| {
+            last.segment == at.segment && last.range().end == at.range().start && u64::from(last.bytes) < SLOT_BYTES
+        };
+        match self.extent_slots.last_mut().filter(|slot| takes(slot.at)) {
+            Some(slot) => {
+                slot.at.bytes += at.bytes;
+                slot.max_timestamp = slot.max_timestamp.max(max_timestamp);
+            }
+            None => self.extent_slots.push(Slot { index: outline.index(), base_offset, max_timestamp, at }),
+        }
+        position + 1 == self.extents.len()
     }
 
     pub(crate) fn compacted(group: GroupId, replica: ReplicaId, begins: (u64, i64), number: u64) -> Builder {
@@ -282,29 +404,38 @@ impl Builder {
             let (index, base_offset, at) = (entry.index, segment.next_offset, segment.bytes);
             self.slots.push(Slot { index, base_offset, max_timestamp: i64::MIN, at });
         }
-        if entry.kind == EntryKind::Batch
-            && let Ok(header) = BatchHeader::read(&entry.data)
-        {
-            if segment.batch_bytes == 0 {
-                segment.first_timestamp = header.max_timestamp;
-            }
-            segment.next_offset = header.last_offset() + 1;
-            segment.batch_bytes += entry.data.len() as u64;
-            segment.max_timestamp = segment.max_timestamp.max(header.max_timestamp);
-            if let Some(slot) = self.slots.last_mut() {
-                slot.max_timestamp = slot.max_timestamp.max(header.max_timestamp);
-            }
+        let max_timestamp = self.count(header_of(entry));
+        if let Some(slot) = self.slots.last_mut() {
+            slot.max_timestamp = slot.max_timestamp.max(max_timestamp);
         }
     }
 
+    /// Counts the next entry if it is a batch. Returns its greatest timestamp.
+    fn count(&mut self, header: Option<BatchHeader>) -> i64 {
+        let (segment, Some(header)) = (&mut self.segment, header) else { return i64::MIN };
+        if segment.batch_bytes == 0 {
+            segment.first_timestamp = header.max_timestamp;
+        }
+        segment.next_offset = header.last_offset() + 1;
+        segment.batch_bytes += header.bytes as u64;
+        segment.max_timestamp = segment.max_timestamp.max(header.max_timestamp);
+        header.max_timestamp
+    }
+
     fn index(&self) -> Vec<u8> {
-        let mut payload = Vec::with_capacity(self.slots.len() * 32);
+        let mut payload = Vec::new();
         for slot in &self.slots {
-            payload.put_u64_le(slot.index);
-            payload.put_i64_le(slot.base_offset);
-            payload.put_i64_le(slot.max_timestamp);
+            slot.put(&mut payload);
             payload.put_u64_le(slot.at);
         }
-        [&record_head(self.seed, (0, 0, INDEX_KIND), &payload)[..], &payload].concat()
+        for slot in &self.extent_slots {
+            slot.put(&mut payload);
+            payload.put_u64_le(slot.at.segment);
+            payload.put_u32_le(slot.at.offset);
+            payload.put_u32_le(slot.at.bytes);
+            payload.put_u8(slot.at.continues.into());
+        }
+        let kind = if self.segment.kept.is_some() { EXTENTS_KIND } else { INDEX_KIND };
+        [&record_head(self.seed, (0, 0, kind), &payload)[..], &payload].concat()
     }
 }

@@ -2,6 +2,8 @@
 
 #[path = "../../journal/tests/support/mod.rs"]
 mod support;
+#[path = "archive/kept.rs"]
+mod kept;
 
 use archive::{Archive, Output, Range, Segment};
 use base::{GroupId, ReplicaId, SplitMix64};
@@ -61,7 +63,7 @@ impl Host {
     fn read(&mut self, (low, high): (u64, u64), seek: Option<Seek>, bytes_max: usize) -> Result<Vec<Entry>, String> {
         self.archive.read(5, Range { group: GROUP, low, high, seek, bytes_max });
         match self.run().pop() {
-            Some(Output::Read { token: 5, entries }) => Ok(entries),
+            Some(Output::Read { token: 5, entries, .. }) => Ok(entries),
             Some(Output::Unreadable { reason, .. }) => Err(reason),
             Some(Output::Deleted { token: 5, .. }) => Err("deleted".into()),
             other => panic!("{other:?}"),

@@ -98,7 +98,7 @@ pub const LARGE_BATCH_BYTES_MAX: usize = 16 << 20;
 /// Producer ids from 0 up to this one are muster's own; clients may not write under them.
 pub const PRODUCER_ID_RESERVED_MAX: i64 = 1_000;
 /// Bytes of recent batches that one partition keeps in memory for consumers.
-pub const PARTITION_TAIL_BYTES: usize = 1 << 20;
+pub const PARTITION_TAIL_BYTES: usize = 32 << 20;
 /// Records of one partition that are being written at the same time; clients are told to retry the rest.
 pub const PARTITION_INFLIGHT_BYTES_MAX: usize = 32 << 20;
 /// Idempotent producers that a partition remembers. Beyond that, it forgets the one that wrote longest ago.

@@ -20,7 +20,10 @@ pub const ENVELOPE_FORMAT: u8 = 1;
 /// version that brings it is active, so that until then the older release can be started again.
 ///
 /// Format 2 has the same layout. It says that partitions have checkpoints and archives, which older releases would overlook.
-pub const SEGMENT_FORMAT: u32 = 2;
+/// So has format 3, which says that the archive may have its entries in kept segments of the log.
+pub const SEGMENT_FORMAT: u32 = 3;
+/// The format of [`ClusterVersion::V3`].
+pub const SEGMENT_FORMAT_ARCHIVED: u32 = 2;
 /// The oldest that is still read, and written as long as the cluster version is below [`ClusterVersion::V3`].
 pub const SEGMENT_FORMAT_MIN: u32 = 1;
 /// What host and guest agent speak.

@@ -34,6 +34,8 @@ pub struct CoreConfig {
     pub seed: u64,
     /// Bytes of one journal segment.
     pub segment_bytes: u64,
+    /// Which segments are kept instead of copied.
+    pub density: crate::Density,
     /// Least election timeout; see [`base::limits::ELECTION_TIMEOUT_MIN`].
     pub election_timeout: base::Millis,
     pub heartbeat_interval: base::Millis,

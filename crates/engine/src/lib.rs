@@ -42,4 +42,5 @@ pub use core::NodeCore;
 pub use engines::{EngineId, Engines, Mail};
 pub use producer_ids::{ProducerIdFrom, producer_id};
 pub use quorum::{Quorum, QuorumMember};
+pub use replicas::Density;
 pub use work::{Piece, UnreadableState, Work, Worked};

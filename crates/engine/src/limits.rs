@@ -16,6 +16,10 @@ pub const EARLY_VOTES_MAX: usize = 1_024;
 pub const ARCHIVE_BACKLOG_SEGMENTS_MAX: u64 = 2;
 /// ... each by this long at most.
 pub const PRODUCE_DELAY_MAX: Millis = Millis(500);
+/// Bytes that the scrubber reads at once, ...
+pub const SCRUB_PIECE_BYTES: usize = 1 << 20;
+/// ... and its pause after each piece.
+pub const SCRUB_PAUSE: Millis = Millis(250);
 /// Bytes that compaction reads at once, ...
 pub const COMPACTION_PIECE_BYTES: u64 = 1 << 20;
 /// ... and per millisecond, at most. It writes no more than it reads.
@@ -60,8 +64,8 @@ pub const GOSSIP_LEADERS_MAX: usize = 4_096;
 
 // ---- Kafka and streams ----
 
-/// The same for all partitions of a node together, in segments of the log.
-pub const CACHED_SEGMENTS_MAX: u64 = 2;
+/// The recent entries that all partitions of an engine keep in memory together, in segments of the log.
+pub const CACHED_SEGMENTS_MAX: u64 = 1;
 /// Idempotent producers that wrote nothing for this long are forgotten, up to a day later (Kafka's
 /// `producer.id.expiration.ms`).
 pub const PRODUCER_IDLE_MAX: Millis = Millis(24 * 3_600_000);

@@ -1,9 +1,13 @@
 //! What goes into the journal and what comes out of it. See the crate's documentation for the order of things.
 
+use std::ops::Range;
+
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
 pub use wire::GroupAppend;
 use wire::{Entry, HardState, SnapshotMeta};
+
+use crate::check::RecordCheck;
 
 /// Names one disk operation until its completion.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -26,6 +30,8 @@ pub enum FileId {
     ArchiveTemporary { group: GroupId, replica: ReplicaId, first: u64 },
     /// What compaction has left of old entries; the archive's as well.
     Compacted { group: GroupId, replica: ReplicaId, number: u64 },
+    /// The second name of a full segment whose entries the archive has indexed. It outlasts the first.
+    Kept(u64),
     /// See [`FileId::WITNESS`].
     Witness(u64),
 }
@@ -39,6 +45,7 @@ impl FileId {
     pub fn name(&self) -> String {
         match self {
             FileId::Wal(sequence) => format!("wal-{sequence:020}"),
+            FileId::Kept(sequence) => format!("kept-{sequence:020}"),
             FileId::Witness(number) => format!("end-{number}"),
             FileId::Spare(number) => format!("spare-{number:020}"),
             FileId::Checkpoint { group, index } => format!("checkpoint-{group}-{index}"),
@@ -55,6 +62,7 @@ impl FileId {
         let (kind, rest) = name.split_once('-')?;
         let file = match kind {
             "wal" => FileId::Wal(rest.parse().ok()?),
+            "kept" => FileId::Kept(rest.parse().ok()?),
             "end" => FileId::Witness(rest.parse().ok()?),
             "spare" => FileId::Spare(rest.parse().ok()?),
             "checkpoint" => {
@@ -103,15 +111,53 @@ pub enum DiskOpKind {
     List,
     /// Makes the file with `len` zero bytes really written (not sparse), durable with its name; replaces an old one.
     Create { file: FileId, len: u64 },
+    /// Like `Create`, but only reserves the space. The first write to each block then takes longer.
+    Allocate { file: FileId, len: u64 },
     /// Reads up to `len` bytes; fewer at the end of the file.
     Read { file: FileId, offset: u64, len: usize },
+    /// Like `Read`, and answers with [`RecordCheck::run`] of the bytes.
+    ReadRecords { file: FileId, offset: u64, len: usize, check: RecordCheck },
     /// Writes `data` (in order, one after the other) at `offset` of an existing file, making it longer if need be.
     /// With `sync` it is durable on completion.
     Write { file: FileId, offset: u64, data: Vec<Bytes>, sync: bool },
     /// Renames, replacing; durable on completion.
     Rename { from: FileId, to: FileId },
+    /// Gives a file that no longer changes a second name; durable on completion.
+    Link { from: FileId, to: FileId },
+    /// Turns these ranges into zeros and frees their space; durable on completion. Other bytes may be read meanwhile.
+    Punch { file: FileId, holes: Vec<Range<u64>> },
     /// Removes; durable on completion. A missing file is not an error.
     Remove { file: FileId },
+}
+
+impl DiskOpKind {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn only_reads(&self) -> bool {
+        matches!(self, DiskOpKind::List | DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. })
+    }
+}
+
+impl std::fmt::Display for DiskOpKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            DiskOpKind::List => write!(f, "listing the journal folder"),
+            DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
+                write!(f, "creating {} with {len} bytes", file.name())
+            }
+            DiskOpKind::Read { file, offset, len } | DiskOpKind::ReadRecords { file, offset, len, .. } => {
+                write!(f, "reading {len} bytes of {} at {offset}", file.name())
+            }
+            DiskOpKind::Write { file, offset, data, .. } => {
+                let len: usize = data.iter().map(Bytes::len).sum();
+                write!(f, "writing {len} bytes of {} at {offset}", file.name())
+            }
+            DiskOpKind::Rename { from, to } => write!(f, "renaming {} to {}", from.name(), to.name()),
+            DiskOpKind::Link { from, to } => write!(f, "linking {} to {}", from.name(), to.name()),
+            DiskOpKind::Punch { file, .. } => write!(f, "trimming {}", file.name()),
+            DiskOpKind::Remove { file } => write!(f, "removing {}", file.name()),
+        }
+    }
 }
 
 /// How an operation ended.
@@ -119,7 +165,12 @@ pub enum DiskOpKind {
 pub enum DiskDone {
     Listed(Vec<(FileId, u64)>),
     Data(Bytes),
-    /// Create, Write, Rename, Remove.
+    /// With `verified`, the checksums of all records and of their batches are right.
+    Records {
+        data: Bytes,
+        verified: bool,
+    },
+    /// Any operation that changes something.
     Done,
 }
 
@@ -211,7 +262,10 @@ pub enum Output {
     /// Every round up to this number is durable.
     Persisted { round: u64 },
     /// Answer to [`crate::Journal::read`]: consecutive entries from the first index asked for, at least one.
-    Read { token: u64, result: Result<Vec<Entry>, ReadError> },
+    /// Unless they are `verified`, a batch among them may be damaged.
+    Read { token: u64, result: Result<Vec<Entry>, ReadError>, verified: bool },
+    /// The log is done with a kept segment of that size. Its file stays until [`crate::Journal::free_kept`].
+    Retired { segment: u64, bytes: u64 },
     /// The checkpoint is durable, and the log before it may be forgotten.
     CheckpointDone { group: GroupId, index: u64 },
     /// Answer to [`crate::Journal::read_checkpoint`]: `data` starts at the offset asked for; `total` and `crc`

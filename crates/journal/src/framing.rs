@@ -11,12 +11,14 @@
 
 use base::GroupId;
 use base::simulation::{Plant, planted};
-use bytes::{BufMut, Bytes, BytesMut};
-use crc32c::{crc32c, crc32c_append, crc32c_combine};
-use wire::EntryKind;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use crc32c::{crc32c, crc32c_append};
+use wire::{Entry, EntryKind};
+
+use crate::check::{RecordCheck, RecordFormat, crc_with_sound_batch, record_crc, u32_at};
 
 /// Frames start at multiples of this.
-pub(crate) const BLOCK_BYTES: u64 = 4096;
+pub const BLOCK_BYTES: u64 = 4096;
 /// Bytes of a record before its payload.
 pub(crate) const RECORD_HEAD_BYTES: usize = 44;
 const ROUND_PAYLOAD_BYTES: usize = 32;
@@ -89,10 +91,6 @@ pub(crate) fn seed(sequence: u64) -> u32 {
     crc32c(&sequence.to_le_bytes())
 }
 
-fn record_crc(seed: u32, length: &[u8], head: &[u8], payload: &[u8]) -> u32 {
-    crc32c_append(crc32c_append(crc32c_append(seed, length), head), payload)
-}
-
 /// The fields of a record's head that name what it is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct About {
@@ -112,13 +110,9 @@ fn encode_head(seed: u32, lsn: u64, about: About, payload: &[u8]) -> ([u8; RECOR
     head[24..32].copy_from_slice(&about.index.to_le_bytes());
     head[32..40].copy_from_slice(&about.term.to_le_bytes());
     head[40] = about.kind.code();
-    let crc = record_crc(seed, &head[..4], &head[8..], payload);
+    let crc = record_crc(seed, &head, payload);
     head[4..8].copy_from_slice(&crc.to_le_bytes());
     (head, crc)
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
@@ -144,18 +138,26 @@ pub(crate) enum Accept {
     Sound,
     /// Also record batches that are damaged within. Only for what is known to have been durable: a torn write looks the same.
     DamagedBatches,
+    /// Any, because a [`RecordCheck`] has verified them.
+    Verified,
 }
 
-/// Where a record batch has the CRC-32C of all that follows in it, big-endian (KIP-98).
-const BATCH_CRC: std::ops::Range<usize> = 17..21;
+/// The check for a read of these spans of a segment, under either of its names.
+#[must_use]
+pub fn segment_check(sequence: u64, spans: Vec<std::ops::Range<usize>>) -> RecordCheck {
+    let format =
+        RecordFormat { head_bytes: RECORD_HEAD_BYTES, kind_at: 40, batch_kind: Kind::Entry(EntryKind::Batch).code() };
+    RecordCheck { format, seed: seed(sequence), spans }
+}
 
-/// The checksum that a record would have if its batch were what the batch's own checksum says. If that is the stored one, the
-/// record's head and the batch's offset are sound, and the damage lies behind them.
-fn crc_with_sound_batch(seed: u32, head: &[u8], payload: &[u8]) -> Option<u32> {
-    let of_body = u32::from_be_bytes(payload.get(BATCH_CRC)?.try_into().ok()?);
-    let before = record_crc(seed, &head[..4], &head[8..], &payload[..BATCH_CRC.end]);
-    let is_batch = head[40] == Kind::Entry(EntryKind::Batch).code();
-    is_batch.then(|| crc32c_combine(before, of_body, payload.len() - BATCH_CRC.end))
+/// Takes the first record off a span of a segment, if it is that entry of that group. Unless the span is `verified`, the entry
+/// may be a damaged batch.
+pub fn take_entry(span: &mut Bytes, sequence: u64, (group, index): (GroupId, u64), verified: bool) -> Option<Entry> {
+    let accept = if verified { Accept::Verified } else { Accept::DamagedBatches };
+    let record = parse_record(span, 0, seed(sequence), accept).filter(|it| it.group == group && it.index == index)?;
+    let Kind::Entry(kind) = Kind::from_code(record.kind)? else { return None };
+    span.advance(RECORD_HEAD_BYTES + record.payload.len());
+    Some(Entry { index, term: record.term, kind, data: record.payload })
 }
 
 /// The record at `at`, if there is an acceptable one.
@@ -165,8 +167,10 @@ pub(crate) fn parse_record(bytes: &Bytes, at: usize, seed: u32, accept: Accept) 
     let end = payload_at.checked_add(u32_at(head, 0) as usize)?;
     let payload = bytes.get(payload_at..end)?;
     let crc = u32_at(head, 4);
-    let passes = record_crc(seed, &head[..4], &head[8..], payload) == crc
-        || accept == Accept::DamagedBatches && crc_with_sound_batch(seed, head, payload) == Some(crc);
+    let is_batch = head[40] == Kind::Entry(EntryKind::Batch).code();
+    let passes = accept == Accept::Verified
+        || record_crc(seed, head, payload) == crc
+        || accept == Accept::DamagedBatches && is_batch && crc_with_sound_batch(seed, head, payload) == Some(crc);
     if !passes && !planted(Plant::TornFramesAccepted) {
         return None;
     }
@@ -204,7 +208,7 @@ pub(crate) fn parse_frame_head(block: &[u8], seed: u32) -> Option<FrameHead> {
         return None;
     }
     let payload = &head[RECORD_HEAD_BYTES..];
-    if record_crc(seed, &head[..4], &head[8..RECORD_HEAD_BYTES], payload) != u32_at(head, 4) {
+    if record_crc(seed, &head[..RECORD_HEAD_BYTES], payload) != u32_at(head, 4) {
         return None;
     }
     Some(FrameHead {

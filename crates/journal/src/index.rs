@@ -111,6 +111,11 @@ impl Log {
     /// The first index that lies neither in that segment nor in the `further` ones behind it.
     pub(crate) fn beyond_oldest_segment(&self, further: u64) -> u64 {
         let last = self.oldest_segment().unwrap_or(0).saturating_add(further);
+        self.beyond_segment(last)
+    }
+
+    /// The first index that lies in a later segment than `last`.
+    pub(crate) fn beyond_segment(&self, last: u64) -> u64 {
         self.start + self.places.partition_point(|place| place.segment <= last) as u64
     }
 

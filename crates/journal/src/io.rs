@@ -15,12 +15,16 @@ pub(crate) enum Purpose {
     Recovery(crate::recovery::DiskRequest),
     /// Frame number.
     Frame(u64),
-    /// A spare becomes the next segment.
+    /// A spare gets the name of the next segment.
     SegmentRename,
     /// The next segment gets its header and states.
     SegmentOpen,
     /// A file of the log is removed.
     SegmentRemove,
+    /// A segment gets its second name.
+    SegmentLink(u64),
+    /// A kept segment loses its first name.
+    SegmentRetire(u64),
     /// The witness is made or written.
     Witness,
     /// A new spare is made.
@@ -90,7 +94,7 @@ impl Io {
     ) -> Result<Option<(Purpose, DiskDone)>, JournalError> {
         let op = self.in_flight.remove(&id);
         let mut op = op.unwrap_or_else(|| panic!("{id:?} is not under way: completed twice, or never issued"));
-        let failed = |reason: String| JournalError::Disk { operation: describe(&op.kind), reason };
+        let failed = |reason: String| JournalError::Disk { operation: op.kind.to_string(), reason };
         match result {
             Ok(done) if answers(&op.kind, &done) => {
                 self.show_full();
@@ -146,7 +150,12 @@ impl Io {
     }
 
     pub(crate) fn lacks_space_for(&self, purpose: &Purpose) -> bool {
-        self.waiting.iter().chain(self.in_flight.values()).any(|op| op.starved && op.purpose == *purpose)
+        self.starved().any(|starved| starved == purpose)
+    }
+
+    /// The purposes of the operations that have found the disk full.
+    pub(crate) fn starved(&self) -> impl Iterator<Item = &Purpose> {
+        self.waiting.iter().chain(self.in_flight.values()).filter(|op| op.starved).map(|op| &op.purpose)
     }
 
     /// Whether nothing is under way.
@@ -168,21 +177,8 @@ fn answers(kind: &DiskOpKind, done: &DiskDone) -> bool {
     match kind {
         DiskOpKind::List => matches!(done, DiskDone::Listed(_)),
         DiskOpKind::Read { .. } => matches!(done, DiskDone::Data(_)),
+        DiskOpKind::ReadRecords { .. } => matches!(done, DiskDone::Records { .. }),
         _ => matches!(done, DiskDone::Done),
-    }
-}
-
-fn describe(kind: &DiskOpKind) -> String {
-    match kind {
-        DiskOpKind::List => "listing the journal folder".into(),
-        DiskOpKind::Create { file, len } => format!("creating {} with {len} bytes", file.name()),
-        DiskOpKind::Read { file, offset, len } => format!("reading {len} bytes of {} at {offset}", file.name()),
-        DiskOpKind::Write { file, offset, data, .. } => {
-            let len: usize = data.iter().map(bytes::Bytes::len).sum();
-            format!("writing {len} bytes of {} at {offset}", file.name())
-        }
-        DiskOpKind::Rename { from, to } => format!("renaming {} to {}", from.name(), to.name()),
-        DiskOpKind::Remove { file } => format!("removing {}", file.name()),
     }
 }
 

@@ -45,13 +45,19 @@
 //!
 //! Old entries of large partitions move to files of their own, which the `archive` crate writes into the same directory
 //! ([`Journal::large_log`] says whose). Then their partition gets a checkpoint, and the journal forgets them.
+//!
+//! Or they stay where they are, and the archive writes only an index. Their segment first gets a second name
+//! ([`Journal::keep`]). The log never recycles such a segment: it removes the first name, and reports [`Output::Retired`].
 
 mod api;
+mod check;
 mod contents;
 mod files;
 mod framing;
 mod index;
 mod io;
+mod keeping;
+mod layout;
 pub mod limits;
 mod pool;
 mod queue;
@@ -67,13 +73,15 @@ mod witness;
 mod writer;
 
 pub use api::*;
+pub use check::{RecordCheck, RecordFormat, record_crc};
 pub use contents::{Found, LogRecord, RecordContent, SegmentSummary, read_segment};
+pub use framing::{BLOCK_BYTES, segment_check, take_entry};
+pub use layout::{Extent, Occupancy};
 pub use witness::LogEnd;
 
 use base::{GroupId, Mono};
 use wire::SnapshotMeta;
 
-use crate::framing::BLOCK_BYTES;
 use crate::io::{Io, Purpose};
 use crate::reader::{Range, Reads};
 use crate::recovery::Recovery;
@@ -215,6 +223,12 @@ impl Journal {
 
     /// The next output, if any. Call until `None` after every other call.
     pub fn poll(&mut self) -> Option<Output> {
+        if let Phase::Running(running) = &mut self.phase
+            && let Some(error) = running.failure.take()
+        {
+            self.io.fail(error);
+            self.phase = Phase::Failed;
+        }
         self.io.poll()
     }
 
@@ -228,6 +242,18 @@ impl Journal {
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.running().map_or(0, |running| running.pool.bytes())
+    }
+
+    /// Whether the log has so many segments that old entries should leave it.
+    #[must_use]
+    pub fn is_long(&self) -> bool {
+        self.running().is_some_and(|running| running.pool.is_long())
+    }
+
+    /// Whether the disk has room for no more than the next spare and one file of the archive.
+    #[must_use]
+    pub fn is_short_of_space(&self) -> bool {
+        self.io.is_full() || self.running().is_some_and(|running| running.pool.slack() == 0)
     }
 
     /// Bytes that can still be appended if the disk has no space for another segment.

@@ -5,6 +5,11 @@ use base::Millis;
 /// Recycled segments that a long log keeps; a short one keeps what it will grow by.
 /// The archiver frees two at a time while one is waiting.
 pub const WAL_SPARE_SEGMENTS_MAX: usize = 3;
+/// Of the segments that retention frees, the log keeps as many as it has filled in this time. Retention comes more often.
+pub const WAL_DEMAND_WINDOW: Millis = Millis(15_000);
+/// While frames have so many bytes on average, new segments are not filled with zeros. Each frame then also writes about
+/// 8 KiB of the file system's own.
+pub const WAL_UNZEROED_FRAME_BYTES_MIN: u64 = 16 << 10;
 /// Bytes that recovery reads at once.
 pub const WAL_RECOVERY_READ_BYTES: usize = 1 << 20;
 /// Records of other groups that one read of the log skips over rather than being split in two.

@@ -4,15 +4,17 @@
 //! the open segment still has room for votes and terms.
 //!
 //! A recycled file keeps its old bytes until they are overwritten. While the files are renewed, none is recycled.
+//!
+//! A kept segment has two names. The log removes only its own, and gets the file back when the archive is done with it.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use base::limits;
-use base::simulation::{Mark, mark, mark_if};
+use base::simulation::{Mark, Plant, mark, mark_if, planted};
+use base::{Mono, limits};
 
-use crate::api::{DiskOpKind, FileId};
+use crate::api::{DiskOpKind, FileId, Output};
 use crate::io::{Io, Purpose};
-use crate::limits::WAL_SPARE_SEGMENTS_MAX;
+use crate::limits::{WAL_DEMAND_WINDOW, WAL_SPARE_SEGMENTS_MAX};
 
 /// Files of a log just before the archiver frees some: those it waits for, one that is opened meanwhile, and the spare.
 const CYCLE_SEGMENTS: usize = limits::ARCHIVE_AFTER_SEGMENTS as usize + 2;
@@ -22,6 +24,16 @@ struct Live {
     bytes: u64,
     /// Reads under way.
     readers: usize,
+    /// It is getting its second name.
+    linking: bool,
+}
+
+/// The spare that becomes the next segment.
+#[derive(Clone, Copy, Debug)]
+struct Next {
+    spare: u64,
+    /// It has that segment's name.
+    named: bool,
 }
 
 /// All segment files.
@@ -30,6 +42,15 @@ pub(crate) struct Pool {
     pub segment_bytes: u64,
     live: BTreeMap<u64, Live>,
     spares: VecDeque<u64>,
+    next: Option<Next>,
+    /// The segments that have a second name, with their sizes.
+    kept: BTreeMap<u64, u64>,
+    /// Files that wait for their removal.
+    surplus: VecDeque<FileId>,
+    /// The times at which the latest segments were begun.
+    begun: VecDeque<Mono>,
+    /// New spares are not filled with zeros.
+    pub skips_zeros: bool,
     creating: Option<u64>,
     /// The spare that was made last, and holds only zeros.
     blank: Option<u64>,
@@ -49,8 +70,64 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(segment_bytes: u64, live: &BTreeMap<u64, u64>, spares: VecDeque<u64>, next_spare: u64) -> Self {
-        let live = live.iter().map(|(sequence, bytes)| (*sequence, Live { bytes: *bytes, readers: 0 })).collect();
+        let live = live
+            .iter()
+            .map(|(sequence, bytes)| (*sequence, Live { bytes: *bytes, readers: 0, linking: false }))
+            .collect();
         Pool { segment_bytes, live, spares, next_spare, free_bytes: u64::MAX, ..Pool::default() }
+    }
+
+    /// Takes note of the kept segments among the files that were there at the start.
+    pub(crate) fn found(&mut self, files: &[(FileId, u64)], io: &mut Io) {
+        for &(file, bytes) in files {
+            let FileId::Kept(segment) = file else { continue };
+            self.kept.insert(segment, bytes);
+            if !self.live.contains_key(&segment) {
+                self.retired(segment, io);
+            }
+        }
+    }
+
+    /// See [`crate::Journal::keep`].
+    pub(crate) fn keep(&mut self, segment: u64, io: &mut Io) -> bool {
+        let kept = self.kept.contains_key(&segment);
+        let live = self.live.get_mut(&segment).expect("only a segment of the log is kept");
+        if !kept && !std::mem::replace(&mut live.linking, true) {
+            io.issue(
+                DiskOpKind::Link { from: FileId::Wal(segment), to: FileId::Kept(segment) },
+                Purpose::SegmentLink(segment),
+            );
+        }
+        kept
+    }
+
+    /// The segment's second name is durable.
+    pub(crate) fn linked(&mut self, segment: u64) {
+        let live = self.live.get_mut(&segment).expect("it stays while it is linked");
+        live.linking = false;
+        self.kept.insert(segment, live.bytes);
+    }
+
+    /// The segment has only its second name.
+    pub(crate) fn retired(&self, segment: u64, io: &mut Io) {
+        io.output(Output::Retired { segment, bytes: self.kept[&segment] });
+    }
+
+    /// See [`crate::Journal::free_kept`].
+    pub(crate) fn free_kept(&mut self, segment: u64, io: &mut Io) {
+        assert!(!self.live.contains_key(&segment), "segment {segment} is still in the log");
+        let bytes = self.kept.remove(&segment).expect("a kept segment is freed once");
+        if !self.recycle(FileId::Kept(segment), bytes, self.spares_wanted().max(self.begun.len()), io) {
+            self.surplus.push_back(FileId::Kept(segment));
+        }
+        self.advance(io);
+    }
+
+    /// Only one spare counts, unless the disk has no room for the log to grow into the others.
+    pub(crate) fn is_long(&self) -> bool {
+        let spares = self.spare_bytes();
+        let ignored = if self.slack() > 0 { spares.saturating_sub(self.segment_bytes) } else { 0 };
+        self.bytes() - ignored >= limits::ARCHIVE_AFTER_SEGMENTS * self.segment_bytes
     }
 
     /// Bytes of all of them.
@@ -66,32 +143,47 @@ impl Pool {
 
     /// Bytes of the spares.
     pub(crate) fn spare_bytes(&self) -> u64 {
-        self.spares.len() as u64 * self.segment_bytes
+        (self.spares.len() as u64 + u64::from(self.next.is_some())) * self.segment_bytes
     }
 
-    /// Removes a spare if there is more than one.
-    pub(crate) fn drop_spare(&mut self, io: &mut Io) {
-        if self.spares.len() > 1
-            && let Some(spare) = self.spares.pop_back()
-        {
-            let file = FileId::Spare(spare);
-            io.issue(DiskOpKind::Remove { file }, Purpose::RemoveFile(file));
-        }
+    /// Gives up the spares that the log will not need soon. An `idle` log needs one.
+    pub(crate) fn drop_spares(&mut self, idle: bool, now: Mono) {
+        self.begun.retain(|at| now.since(*at) < WAL_DEMAND_WINDOW);
+        let demand = self.slack().min(self.begun.len() as u64) as usize;
+        let wanted =
+            if idle { usize::from(self.next.is_none() || self.is_renewing()) } else { demand.max(CYCLE_SEGMENTS) };
+        self.surplus.extend(self.spares.drain(wanted.min(self.spares.len())..).map(FileId::Spare));
     }
 
     /// Whether a next segment could be opened at once.
     pub(crate) fn has_spare(&self) -> bool {
-        !self.spares.is_empty()
+        !self.spares.is_empty() || self.next.is_some()
     }
 
-    /// Takes a spare for segment `next`, if there is one.
-    pub(crate) fn take_spare(&mut self, next: u64) -> Option<u64> {
-        mark_if(Mark::LogWaitedForSpare, || self.spares.is_empty());
-        let spare = self.spares.pop_front()?;
+    /// Gives a spare the name of segment `next`, unless one has it. Recovery removes such a file if it was never opened.
+    pub(crate) fn name_next(&mut self, next: u64, io: &mut Io) {
+        if self.next.is_none()
+            && let Some(spare) = self.spares.pop_front()
+        {
+            self.next = Some(Next { spare, named: false });
+            io.issue(DiskOpKind::Rename { from: FileId::Spare(spare), to: FileId::Wal(next) }, Purpose::SegmentRename);
+        }
+    }
+
+    pub(crate) fn named(&mut self) {
+        self.next.as_mut().expect("it was being renamed").named = true;
+    }
+
+    /// Takes the file of segment `next`. Returns whether it is ready.
+    pub(crate) fn take_next(&mut self, next: u64, io: &mut Io) -> bool {
+        mark_if(Mark::LogWaitedForSpare, || !self.has_spare());
+        self.name_next(next, io);
+        let Some(Next { spare, .. }) = self.next.take_if(|it| it.named) else { return false };
         if self.blank != Some(spare) {
             self.stale_through = self.stale_through.and(Some(next));
         }
-        Some(spare)
+        self.begun.push_back(io.now);
+        true
     }
 
     /// Begins to replace the segments up to `latest`, and all spares that were segments.
@@ -109,7 +201,8 @@ impl Pool {
     }
 
     fn has_blank(&self) -> bool {
-        self.blank.is_some_and(|blank| self.spares.front() == Some(&blank))
+        self.blank
+            .is_some_and(|blank| self.spares.front() == Some(&blank) || self.next.is_some_and(|it| it.spare == blank))
     }
 
     /// Whether the `open` segment is to be replaced, and a blank file is there for that.
@@ -119,7 +212,7 @@ impl Pool {
 
     /// Removes the spares that were segments, one at a time, and ends the renewal when no stale file is left.
     fn remove_stale_spares(&mut self, io: &mut Io) {
-        if !self.renews_now(io) || !self.has_blank() || self.removing {
+        if !self.renews_now(io) || !self.has_blank() || self.removing || self.next.is_some() {
             return;
         }
         if let Some(spare) = self.spares.remove(1) {
@@ -132,7 +225,7 @@ impl Pool {
 
     /// The segment is open.
     pub(crate) fn opened(&mut self, sequence: u64) {
-        self.live.insert(sequence, Live { bytes: self.segment_bytes, readers: 0 });
+        self.live.insert(sequence, Live { bytes: self.segment_bytes, readers: 0, linking: false });
     }
 
     /// A read of the segment begins: the file stays what it is until [`Pool::release`].
@@ -194,34 +287,62 @@ impl Pool {
         CYCLE_SEGMENTS.saturating_sub(needed).max(WAL_SPARE_SEGMENTS_MAX)
     }
 
+    /// Makes a spare of the file, if there are fewer than `wanted`. Returns whether it does.
+    fn recycle(&mut self, file: FileId, bytes: u64, wanted: usize, io: &mut Io) -> bool {
+        let spares = self.spares.len() + usize::from(self.next.is_some()) + self.recycling;
+        let recycles =
+            bytes == self.segment_bytes && spares < wanted && spares as u64 <= self.slack() && !self.renews_now(io);
+        if recycles {
+            self.recycling += 1;
+            let spare = self.new_spare();
+            io.issue(DiskOpKind::Rename { from: file, to: FileId::Spare(spare) }, Purpose::SpareRecycle(spare));
+        }
+        recycles
+    }
+
+    /// Removes the file, unless another is being removed. Returns whether it does.
+    fn remove(&mut self, file: FileId, io: &mut Io) -> bool {
+        let removes = !std::mem::replace(&mut self.removing, true);
+        if removes {
+            mark(Mark::SegmentRemoved);
+            io.issue(DiskOpKind::Remove { file }, Purpose::SegmentRemove);
+        }
+        removes
+    }
+
+    /// Takes the segments out of the log that it no longer needs.
+    fn free_segments(&mut self, io: &mut Io) {
+        let mut free = Vec::new();
+        for (segment, live) in self.live.range_mut(..self.oldest) {
+            live.linking = live.linking && !io.cancel_waiting(&Purpose::SegmentLink(*segment));
+            free.extend((live.readers == 0 && !live.linking).then_some((*segment, live.bytes)));
+        }
+        for (segment, bytes) in free {
+            let file = FileId::Wal(segment);
+            if self.kept.contains_key(&segment) && !planted(Plant::KeptSegmentRecycled) {
+                io.issue(DiskOpKind::Remove { file }, Purpose::SegmentRetire(segment));
+            } else if !self.recycle(file, bytes, self.spares_wanted(), io) && !self.remove(file, io) {
+                continue;
+            }
+            self.live.remove(&segment);
+        }
+    }
+
     /// Reuses or removes what is no longer needed and keeps a spare ahead.
     pub(crate) fn advance(&mut self, io: &mut Io) {
-        let free = |(sequence, live): (&u64, &Live)| (live.readers == 0).then_some((*sequence, live.bytes));
-        let free: Vec<_> = self.live.range(..self.oldest).filter_map(free).collect();
-        for (sequence, bytes) in free {
-            let file = FileId::Wal(sequence);
-            let kept = self.spares.len() + self.recycling;
-            let kept_max = self.slack().min(self.spares_wanted() as u64 - 1) as usize + 1;
-            if bytes == self.segment_bytes && kept < kept_max && !self.renews_now(io) {
-                self.live.remove(&sequence);
-                self.recycling += 1;
-                let spare = self.new_spare();
-                let to = FileId::Spare(spare);
-                io.issue(DiskOpKind::Rename { from: file, to }, Purpose::SpareRecycle(spare));
-            } else if !self.removing {
-                self.live.remove(&sequence);
-                self.removing = true;
-                mark(Mark::SegmentRemoved);
-                io.issue(DiskOpKind::Remove { file }, Purpose::SegmentRemove);
-            }
-        }
+        self.free_segments(io);
         self.remove_stale_spares(io);
-        let lacks_spare = self.spares.is_empty() && self.recycling == 0 || self.renews_now(io) && !self.has_blank();
+        if self.surplus.front().copied().is_some_and(|file| self.remove(file, io)) {
+            self.surplus.pop_front();
+        }
+        let lacks_spare = !self.has_spare() && self.recycling == 0 || self.renews_now(io) && !self.has_blank();
         if lacks_spare && self.creating.is_none() {
             let spare = self.new_spare();
             self.creating = Some(spare);
-            let file = FileId::Spare(spare);
-            io.issue(DiskOpKind::Create { file, len: self.segment_bytes }, Purpose::SpareCreate(spare));
+            let (file, len) = (FileId::Spare(spare), self.segment_bytes);
+            let create =
+                if self.skips_zeros { DiskOpKind::Allocate { file, len } } else { DiskOpKind::Create { file, len } };
+            io.issue(create, Purpose::SpareCreate(spare));
         }
     }
 }
@@ -229,7 +350,7 @@ impl Pool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{DiskDone, Output};
+    use crate::api::DiskDone;
 
     /// A pool of full-sized segments on a disk that does everything at once.
     struct Log {
@@ -257,6 +378,9 @@ mod tests {
                         self.pool.created(spare);
                     }
                     Purpose::SpareRecycle(spare) => self.pool.recycled(spare, &mut self.io),
+                    Purpose::SegmentRename => self.pool.named(),
+                    Purpose::SegmentLink(segment) => self.pool.linked(segment),
+                    Purpose::SegmentRetire(_) => {}
                     _ => {
                         self.removed += 1;
                         self.pool.removed();
@@ -269,7 +393,9 @@ mod tests {
         /// It grows to so many segments, and then all but the open one are freed.
         fn cycle(&mut self, segments: usize) {
             while self.pool.live.len() < segments {
-                self.pool.take_spare(self.open + 1).expect("one is kept ahead");
+                self.pool.name_next(self.open + 1, &mut self.io);
+                self.settle();
+                assert!(self.pool.take_next(self.open + 1, &mut self.io), "one is kept ahead");
                 self.open += 1;
                 self.pool.opened(self.open);
                 self.settle();
@@ -287,6 +413,26 @@ mod tests {
             (0..10).for_each(|_| log.cycle(segments));
             assert_eq!((log.made, log.removed), (segments + 1, 0));
         }
+    }
+
+    #[test]
+    fn a_log_at_its_retention_limit_neither_makes_nor_removes_files() {
+        let mut log = Log::new();
+        log.cycle(1);
+        for _ in 0..5 {
+            let kept = log.open..log.open + 20;
+            for segment in kept.clone() {
+                log.pool.keep(segment, &mut log.io);
+                log.cycle(2);
+            }
+            assert_eq!(log.pool.spares.len(), 1, "kept segments are not recycled");
+            kept.for_each(|segment| log.pool.free_kept(segment, &mut log.io));
+            log.settle();
+        }
+        assert_eq!((log.made, log.removed), (22, 0));
+        log.pool.drop_spares(false, Mono(0).plus(WAL_DEMAND_WINDOW));
+        log.settle();
+        assert_eq!((log.pool.spares.len(), log.removed), (CYCLE_SEGMENTS, 21 - CYCLE_SEGMENTS));
     }
 
     #[test]

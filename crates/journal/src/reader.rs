@@ -9,7 +9,7 @@ use crc32c::crc32c;
 use wire::Entry;
 
 use crate::api::{CheckpointPart, DiskOpKind, FileId, JournalError, Output, ReadError, corrupt};
-use crate::framing::{Accept, COPY_BYTES_MAX, Kind, parse_record, seed};
+use crate::framing::{COPY_BYTES_MAX, segment_check, take_entry};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
 use crate::limits::{WAL_READ_GAP_BYTES, WAL_READ_STRETCHES_MAX};
@@ -59,6 +59,8 @@ struct Job {
     slots: Vec<Option<Entry>>,
     /// Disk reads under way.
     left: usize,
+    /// All that they have brought so far was verified.
+    verified: bool,
 }
 
 /// Reads under way.
@@ -84,6 +86,12 @@ impl Stretch {
         Stretch { job, segment, offset, len, wanted: vec![(slot, index, place)] }
     }
 
+    /// The bytes of the read that a record takes.
+    fn span(&self, place: Place) -> std::ops::Range<usize> {
+        let start = (u64::from(place.offset) - self.offset) as usize;
+        start..start + place.record_bytes()
+    }
+
     /// Takes the place in if it lies close behind.
     fn extend(&mut self, slot: usize, index: u64, place: Place) -> bool {
         let (end, offset) = (self.offset + self.len as u64, u64::from(place.offset));
@@ -101,7 +109,7 @@ impl Reader {
     pub(crate) fn read(&mut self, range: Range, view: Option<&View>, table: &Table, io: &mut Io) -> Vec<u64> {
         let answer = |result, io: &mut Io| {
             if let Reads::Caller(token) = range.by {
-                io.output(Output::Read { token, result });
+                io.output(Output::Read { token, result, verified: false });
             }
         };
         let refuse = |error: ReadError, io: &mut Io| answer(Err(error), io);
@@ -123,12 +131,15 @@ impl Reader {
             answer(Ok(slots.into_iter().flatten().collect()), io);
             return Vec::new();
         }
-        self.jobs.insert(self.next, Job { by: range.by, group: range.group, slots, left: stretches.len() });
+        self.jobs
+            .insert(self.next, Job { by: range.by, group: range.group, slots, left: stretches.len(), verified: true });
         self.next += 1;
         let segments = stretches.iter().map(|stretch| stretch.segment).collect();
         for stretch in stretches {
             let (file, offset, len) = (FileId::Wal(stretch.segment), stretch.offset, stretch.len);
-            io.issue(DiskOpKind::Read { file, offset, len }, Purpose::Entries(stretch));
+            let check =
+                segment_check(stretch.segment, stretch.wanted.iter().map(|(.., place)| stretch.span(*place)).collect());
+            io.issue(DiskOpKind::ReadRecords { file, offset, len, check }, Purpose::Entries(stretch));
         }
         segments
     }
@@ -176,24 +187,21 @@ impl Reader {
         &mut self,
         stretch: Stretch,
         data: &Bytes,
+        verified: bool,
         io: &mut Io,
     ) -> Result<Option<Vec<Entry>>, JournalError> {
         let job = self.jobs.get_mut(&stretch.job).expect("a stretch belongs to a job");
-        let seed = seed(stretch.segment);
-        for (slot, index, place) in &stretch.wanted {
-            let offset = u64::from(place.offset);
-            let record = parse_record(data, (offset - stretch.offset) as usize, seed, Accept::DamagedBatches)
-                .filter(|record| record.group == job.group && record.index == *index);
-            let Some(record) = record else {
-                return Err(corrupt(FileId::Wal(stretch.segment), offset, "an entry cannot be read back"));
-            };
-            let Some(Kind::Entry(kind)) = Kind::from_code(record.kind) else {
-                return Err(corrupt(FileId::Wal(stretch.segment), offset, "an entry has changed on disk"));
+        job.verified &= verified;
+        for &(slot, index, place) in &stretch.wanted {
+            let mut span = data.slice_ref(data.get(stretch.span(place)).unwrap_or_default());
+            let Some(mut entry) = take_entry(&mut span, stretch.segment, (job.group, index), verified) else {
+                return Err(corrupt(FileId::Wal(stretch.segment), place.offset.into(), "an entry cannot be read back"));
             };
             // A small entry that is kept must not keep the whole stretch in memory.
-            let small = record.payload.len() <= COPY_BYTES_MAX;
-            let data = if small { Bytes::copy_from_slice(&record.payload) } else { record.payload };
-            job.slots[*slot] = Some(Entry { index: *index, term: record.term, kind, data });
+            if entry.data.len() <= COPY_BYTES_MAX {
+                entry.data = Bytes::copy_from_slice(&entry.data);
+            }
+            job.slots[slot] = Some(entry);
         }
         job.left -= 1;
         if job.left > 0 {
@@ -203,7 +211,7 @@ impl Reader {
         let entries = job.slots.into_iter().flatten().collect();
         match job.by {
             Reads::Relocation => return Ok(Some(entries)),
-            Reads::Caller(token) => io.output(Output::Read { token, result: Ok(entries) }),
+            Reads::Caller(token) => io.output(Output::Read { token, result: Ok(entries), verified: job.verified }),
         }
         Ok(None)
     }

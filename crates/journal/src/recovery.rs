@@ -177,9 +177,10 @@ impl Recovery {
                     mark(Mark::HalfWrittenCheckpointFound);
                     self.remove.push(file);
                 }
-                FileId::Archive { .. } | FileId::ArchiveTemporary { .. } | FileId::Compacted { .. } => {
-                    self.archive.push((file, bytes))
-                }
+                FileId::Archive { .. }
+                | FileId::ArchiveTemporary { .. }
+                | FileId::Compacted { .. }
+                | FileId::Kept(_) => self.archive.push((file, bytes)),
             }
         }
         self.left += self.segments.len();

@@ -41,6 +41,8 @@ pub(crate) struct Running {
     pending: VecDeque<(u64, Mono)>,
     last_round: u64,
     durable_round: u64,
+    /// The reason why the next segment could not be begun.
+    pub failure: Option<JournalError>,
 }
 
 impl Running {
@@ -49,6 +51,7 @@ impl Running {
         let Recovered { table, end, segments, spares, next_spare, oldest, archive, has_witness } = found;
         let mut pool = Pool::new(config.segment_bytes, &segments, spares, next_spare);
         pool.forget_below(oldest);
+        pool.found(&archive, io);
         let mut running = Running {
             views: Views::of(&table),
             table,
@@ -63,6 +66,7 @@ impl Running {
             pending: VecDeque::new(),
             last_round: 0,
             durable_round: 0,
+            failure: None,
         };
         running.advance(io);
         running
@@ -188,17 +192,16 @@ impl Running {
         self.relocation.choose(&self.table, self.writer.sequence(), io.now);
         self.relocate(io);
         self.advance(io);
-        if self.writer.is_idle(SPARE_KEPT, io.now) {
-            self.pool.drop_spare(io);
-        }
+        self.pool.drop_spares(self.writer.is_idle(SPARE_KEPT, io.now), io.now);
         self.writer.write_mark(&self.table, io);
         self.advance(io);
     }
 
     pub(crate) fn complete(&mut self, purpose: Purpose, done: DiskDone, io: &mut Io) -> Result<(), JournalError> {
-        let data = match done {
-            DiskDone::Data(data) => data,
-            DiskDone::Done | DiskDone::Listed(_) => Bytes::new(),
+        let (data, verified) = match done {
+            DiskDone::Data(data) => (data, false),
+            DiskDone::Records { data, verified } => (data, verified),
+            DiskDone::Done | DiskDone::Listed(_) => (Bytes::new(), false),
         };
         match purpose {
             Purpose::Recovery(_) => unreachable!("recovery waits for everything it asked for"),
@@ -206,9 +209,12 @@ impl Running {
                 let effects = self.writer.frame_done(number, io.now);
                 self.take_effect(effects, io);
             }
-            Purpose::SegmentRename => self.writer.segment_renamed(&self.table, io)?,
+            Purpose::SegmentRename => self.pool.named(),
+            Purpose::SegmentLink(segment) => self.pool.linked(segment),
+            Purpose::SegmentRetire(segment) => self.pool.retired(segment, io),
             Purpose::SegmentOpen => {
                 self.pool.opened(self.writer.segment_opened(io.now));
+                self.table.layout.forget_below(self.writer.oldest_marked());
                 self.relocation.segment_opened(self.pool.segment_bytes, self.pool.bytes());
             }
             Purpose::Witness => self.witness.done(),
@@ -229,7 +235,7 @@ impl Running {
             Purpose::RemoveFile(file) => self.files.removed(file),
             Purpose::Entries(stretch) => {
                 self.pool.release(stretch.segment);
-                if let Some(entries) = self.reader.entries_done(stretch, &data, io)? {
+                if let Some(entries) = self.reader.entries_done(stretch, &data, verified, io)? {
                     self.relocation.read(entries);
                     self.relocate(io);
                 }
@@ -261,15 +267,22 @@ impl Running {
         if self.pool.can_replace(self.writer.sequence(), io) {
             self.writer.close_segment();
         }
-        if self.writer.wants_segment()
-            && let Some(spare) = self.pool.take_spare(self.writer.sequence() + 1)
-        {
-            self.writer.begin_segment(spare, io);
-        }
+        self.change_segments(io);
         self.pool.advance(io);
         // A checkpoint file without a log would look like a log that was lost.
         if self.writer.has_segment() {
             self.files.advance(io);
+        }
+    }
+
+    /// Begins the next segment if it is needed. Its file gets its name ahead, so that rounds do not wait for that.
+    fn change_segments(&mut self, io: &mut Io) {
+        let next = self.writer.sequence() + 1;
+        if self.failure.is_none() && self.writer.wants_segment() && self.pool.take_next(next, io) {
+            self.pool.skips_zeros = self.writer.has_large_frames();
+            self.failure = self.writer.begin_segment(&self.table, io).err();
+        } else if self.writer.is_nearly_full() && !self.pool.is_renewing() {
+            self.pool.name_next(next, io);
         }
     }
 

@@ -9,6 +9,7 @@ use wire::{HardState, SnapshotMeta};
 
 use crate::api::{FileId, RecoveredGroup};
 use crate::index::{Log, Place};
+use crate::layout::Layout;
 
 /// Why a record cannot be: a defect of the log, or of whoever appended it.
 pub(crate) type Reason = &'static str;
@@ -83,6 +84,7 @@ pub(crate) struct Table {
     groups: BTreeMap<GroupId, Group>,
     /// How many groups' logs begin in each segment.
     pins: BTreeMap<u64, usize>,
+    pub layout: Layout,
 }
 
 impl Table {
@@ -146,6 +148,7 @@ impl Table {
         }
         let before = group.log.oldest_segment();
         group.log.append(index, term, place)?;
+        self.layout.add(id, index, place);
         let after = group.log.oldest_segment();
         self.pin(before, after);
         Ok(())

@@ -41,6 +41,10 @@ impl View {
         self.next
     }
 
+    pub(crate) fn first_undurable(&self) -> u64 {
+        self.tail.front().map_or(self.next, |undurable| undurable.entry.index)
+    }
+
     /// Entry `index`, which must lie in `first..next`. `None`: it is on the disk.
     pub(crate) fn in_memory(&self, index: u64) -> Option<&Entry> {
         let start = self.tail.front()?.entry.index;

@@ -16,11 +16,15 @@ use crate::api::{DiskOpKind, FileId, JournalError};
 use crate::framing::{About, BLOCK_BYTES, FRAME_HEAD_BYTES, Frame, FrameBuilder, Kind, RECORD_HEAD_BYTES};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
+use crate::limits::WAL_UNZEROED_FRAME_BYTES_MIN;
 use crate::queue::{CheckpointDraft, Draft, Item, Queue};
 use crate::relocation::{self, MovingLog};
 use crate::segment::Header;
 use crate::table::Table;
 use crate::witness::LogEnd;
+
+/// The number of frames over which their size is averaged.
+const RECENT_FRAMES: u64 = 32;
 
 /// What a record brings about when its frame is durable.
 #[derive(Debug)]
@@ -104,8 +108,7 @@ impl Open {
 enum Segment {
     /// A new one is needed.
     Closed,
-    /// A spare gets its name.
-    Renaming,
+
     /// It gets its header and states.
     Opening {
         end: u64,
@@ -145,6 +148,8 @@ pub(crate) struct Writer {
     data_lsn: u64,
     in_flight: VecDeque<InFlightFrame>,
     next_frame: u64,
+    /// About the bytes of the last [`RECENT_FRAMES`] frames.
+    recent_bytes: u64,
     /// When a frame last became durable.
     idle_since: Mono,
     /// What frames said of the oldest segment needed, until they are themselves marked durable.
@@ -169,6 +174,7 @@ impl Writer {
             data_lsn: end.last_lsn,
             in_flight: VecDeque::new(),
             next_frame: 0,
+            recent_bytes: 0,
             idle_since: Mono(0),
             oldest_said: VecDeque::new(),
             oldest_marked: oldest,
@@ -201,7 +207,7 @@ impl Writer {
 
     /// The last durable record that is more than a mark.
     pub(crate) fn durable_end(&self) -> LogEnd {
-        let is_opening = matches!(self.segment, Segment::Renaming | Segment::Opening { .. });
+        let is_opening = matches!(self.segment, Segment::Opening { .. });
         LogEnd { segment: self.sequence - u64::from(is_opening), lsn: self.data_lsn }
     }
 
@@ -220,7 +226,7 @@ impl Writer {
         match &self.segment {
             Segment::Open(open) => open.bytes - open.offset,
             Segment::Opening { end, .. } => self.segment_bytes - end,
-            Segment::Renaming => self.segment_bytes,
+
             Segment::Closed => 0,
         }
     }
@@ -235,20 +241,23 @@ impl Writer {
         self.sequence
     }
 
-    /// Begins the next segment with a spare.
-    pub(crate) fn begin_segment(&mut self, spare: u64, io: &mut Io) {
-        assert!(self.in_flight.is_empty(), "a segment begins only when every frame before it is durable");
-        self.sequence += 1;
-        self.segment = Segment::Renaming;
-        let (from, to) = (FileId::Spare(spare), FileId::Wal(self.sequence));
-        io.issue(DiskOpKind::Rename { from, to }, Purpose::SegmentRename);
+    /// Whether the next segment will be needed soon.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        matches!(self.segment, Segment::Open(open) if open.offset >= open.bytes / 4 * 3)
     }
 
-    /// The next segment has its name: header and states follow.
+    /// Whether the latest frames were so large that filling a segment with zeros would cost more than it saves.
+    pub(crate) fn has_large_frames(&self) -> bool {
+        self.recent_bytes / RECENT_FRAMES >= WAL_UNZEROED_FRAME_BYTES_MIN.min(self.segment_bytes / 8)
+    }
+
+    /// Writes the header and the states of the next segment, whose file is there.
     ///
     /// # Errors
     /// If the segment is too small for them.
-    pub(crate) fn segment_renamed(&mut self, table: &Table, io: &mut Io) -> Result<(), JournalError> {
+    pub(crate) fn begin_segment(&mut self, table: &Table, io: &mut Io) -> Result<(), JournalError> {
+        assert!(self.in_flight.is_empty(), "a segment begins only when every frame before it is durable");
+        self.sequence += 1;
         self.format = self.next_format;
         let (format, sequence) = (self.format, self.sequence);
         let header = Header { format, sequence, first_lsn: self.next_lsn, bytes: self.segment_bytes };
@@ -417,6 +426,7 @@ impl Writer {
         self.segment = Segment::Open(Open { offset: open.offset + bytes, fresh: false, ..open });
         let number = self.next_frame;
         self.next_frame += 1;
+        self.recent_bytes = self.recent_bytes - self.recent_bytes / RECENT_FRAMES + bytes;
         let durable_lsn = self.durable_lsn;
         mark_if(Mark::FramesInFlight, || !self.in_flight.is_empty());
         self.in_flight.push_back(InFlightFrame { number, done: false, durable_lsn, last_lsn, oldest, effects });

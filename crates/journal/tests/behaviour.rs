@@ -75,7 +75,7 @@ fn entries_are_read_from_memory_until_they_are_durable_and_a_conflicting_suffix_
     let expected = [run_of(2, 3, 10), vec![entry(4, 2, b"new")]].concat();
     host.journal.read(1, GroupId(1), 2, 9, usize::MAX);
     host.collect();
-    assert_eq!(host.outputs.pop_back(), Some(Output::Read { token: 1, result: Ok(expected.clone()) }));
+    assert_eq!(host.outputs.pop_back(), Some(Output::Read { token: 1, result: Ok(expected.clone()), verified: false }));
     host.settle();
     assert_eq!(host.read(1, 2, 9), Ok(expected.clone()));
     let (mut host, groups) = host.restart();

@@ -329,7 +329,7 @@ impl World {
                     group.checkpoints.retain(|mark| *mark >= marks);
                     group.durable = group.durable.max(step);
                 }
-                Output::Read { token, result } => self.check_read(token, result),
+                Output::Read { token, result, .. } => self.check_read(token, result),
                 Output::DiskFull(_) => {}
                 other => panic!("{other:?}"),
             }

@@ -25,7 +25,7 @@ use crate::api::{
 };
 use crate::convert;
 use crate::init::raft_config;
-use crate::limits::RAFT_MESSAGE_BYTES_MAX;
+use crate::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_RESIDENT_BYTES_MAX};
 use crate::log::GroupLog;
 
 /// Messages of one replica that wait for its disk; beyond it the oldest are dropped, as a network may do.
@@ -360,7 +360,9 @@ impl Group {
         assert!(index <= self.surfaced_index, "group {}: applied {index}, which was never handed out", self.id);
         let last = log.last_index();
         self.raw.advance_apply_to(index);
-        self.raw.mut_store().applied(index);
+        let bytes_max =
+            if self.id == GroupId::META { RAFT_RESIDENT_BYTES_MAX } else { base::limits::PARTITION_TAIL_BYTES };
+        self.raw.mut_store().applied(index, bytes_max);
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader && raft.raft_log.last_index() > last {
             // The crate appended the end of a joint change, and does not send it by itself.

@@ -12,5 +12,6 @@ pub const RAFT_INFLIGHT_MAX: usize = 64;
 pub const RAFT_LEARNER_INFLIGHT_MAX: usize = 4;
 /// Bytes proposed and not yet committed in one group; above it proposals answer "busy".
 pub const RAFT_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
-/// Bytes of applied entries that one group keeps in memory for followers that lag a little.
+/// Bytes of applied entries that `__meta` keeps in memory for followers that lag a little. A partition keeps
+/// [`base::limits::PARTITION_TAIL_BYTES`].
 pub const RAFT_RESIDENT_BYTES_MAX: usize = 1 << 20;

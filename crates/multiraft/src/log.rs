@@ -14,7 +14,6 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use wire::SnapshotMeta;
 
 use crate::convert;
-use crate::limits::RAFT_RESIDENT_BYTES_MAX;
 
 /// Log reads of one group waiting for the disk; beyond it a follower waits for its next heartbeat.
 const READS_MAX: usize = 16;
@@ -144,11 +143,11 @@ impl GroupLog {
         }
     }
 
-    /// Entries up to `index` may leave the memory.
-    pub(crate) fn applied(&mut self, index: u64) {
+    /// Entries up to `index` leave the memory while it holds more than `bytes_max`.
+    pub(crate) fn applied(&mut self, index: u64, bytes_max: usize) {
         assert!(index <= self.last, "only entries of the log are applied");
         self.applied = self.applied.max(index);
-        while self.resident_bytes > RAFT_RESIDENT_BYTES_MAX {
+        while self.resident_bytes > bytes_max {
             let Some(entry) = self.resident.front().filter(|entry| entry.index <= self.applied) else { break };
             self.resident_bytes -= convert::entry_bytes(entry);
             self.resident.pop_front();
@@ -339,6 +338,7 @@ impl Storage for GroupLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::RAFT_RESIDENT_BYTES_MAX;
 
     fn entry(index: u64, term: u64, len: usize) -> Entry {
         Entry { index, term, data: vec![0; len].into(), context: vec![3].into(), ..Default::default() }
@@ -374,9 +374,9 @@ mod tests {
         let mut log = log();
         let size = RAFT_RESIDENT_BYTES_MAX / 2;
         log.append((2..10).map(|index| entry(index, 1, size)).collect());
-        log.applied(1);
+        log.applied(1, RAFT_RESIDENT_BYTES_MAX);
         assert_eq!(read(&log, 2, 10, false).map(|e| e.len()), Ok(8), "nothing applied, nothing evicted");
-        log.applied(7);
+        log.applied(7, RAFT_RESIDENT_BYTES_MAX);
         let unavailable = Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable));
         assert_eq!(read(&log, 2, 10, true), unavailable);
         assert_eq!(read(&log, 2, 10, true), unavailable);
@@ -396,7 +396,7 @@ mod tests {
     fn an_answer_that_is_not_this_logs_counts_as_none() {
         let mut log = log();
         log.append((2..10).map(|index| entry(index, 1, RAFT_RESIDENT_BYTES_MAX)).collect());
-        log.applied(9);
+        log.applied(9, RAFT_RESIDENT_BYTES_MAX);
         for wrong in [vec![], vec![entry(3, 1, 1)], vec![entry(2, 9, 1)], vec![entry(2, 1, 1), entry(4, 1, 1)]] {
             let _ = read(&log, 2, 10, true);
             let token = log.take_reads()[0].0;
@@ -412,7 +412,7 @@ mod tests {
     fn first_last_and_terms_are_right_after_a_checkpoint_and_after_an_install() {
         let mut log = log();
         log.append(vec![entry(2, 1, 1), entry(3, 2, 1), entry(4, 2, 1), entry(5, 3, 1)]);
-        log.applied(4);
+        log.applied(4, RAFT_RESIDENT_BYTES_MAX);
         log.checkpointed(SnapshotMeta { index: 4, term: 2, ..Default::default() }, 4);
         assert_eq!((log.first(), log.last), (4, 5));
         assert_eq!(terms(&log), [None, None, None, Some(2), Some(2), Some(3), None]);
@@ -429,7 +429,7 @@ mod tests {
     fn the_term_of_an_entry_that_is_not_there_is_unknown_and_never_0() {
         let mut log = log();
         log.append(vec![entry(2, 3, 1), entry(3, 3, 1)]);
-        log.applied(3);
+        log.applied(3, RAFT_RESIDENT_BYTES_MAX);
         log.checkpointed(SnapshotMeta { index: 3, term: 3, ..Default::default() }, 3);
         let missing = |why| -> raft::Result<u64> { Err(raft::Error::Store(why)) };
         let terms: Vec<raft::Result<u64>> = (1..5).map(|index| log.term(index)).collect();

@@ -19,7 +19,7 @@ mod audit;
 mod background;
 mod config;
 mod data_dir;
-mod direct_io;
+
 mod disk;
 mod doctor;
 mod driver;

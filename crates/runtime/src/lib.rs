@@ -13,6 +13,7 @@
 //!
 //! Invariant: this crate has no domain knowledge. It never speaks of groups, topics or machines.
 
+mod block_buffer;
 mod clock;
 mod error_chain;
 mod exposition;
@@ -26,6 +27,7 @@ mod sys;
 mod thread;
 mod ticker;
 
+pub use block_buffer::BlockBuffer;
 pub use clock::Clock;
 pub use error_chain::error_chain;
 pub use exposition::{Exposition, Family, Kind, Labels};

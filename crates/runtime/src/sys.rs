@@ -55,6 +55,17 @@ pub fn clock_is_synchronized() -> io::Result<bool> {
     }
 }
 
+/// Asks for huge pages behind page-aligned memory, and clears it so that it gets them when it is next touched. Where the
+/// system has none, it keeps small pages.
+pub fn use_huge_pages(memory: &mut [u8]) {
+    const PAGE_BYTES_MAX: usize = 64 << 10;
+    assert!(memory.len().is_multiple_of(PAGE_BYTES_MAX), "the advice must not reach beyond the memory");
+    for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
+        // SAFETY: the range is borrowed exclusively and ends with a page. At most, its bytes become zeros.
+        unsafe { libc::madvise(memory.as_mut_ptr().cast(), memory.len(), advice) };
+    }
+}
+
 /// How the scheduler chooses a thread.
 #[cfg(test)]
 pub fn policy(thread: Pid) -> Policy {

@@ -29,14 +29,14 @@ fn tagged(number: u64, engine: EngineId) -> u64 {
     number | (engine.0 as u64) << ENGINE_BITS
 }
 
-fn untagged(number: u64) -> (u64, EngineId) {
+pub(crate) fn untagged(number: u64) -> (u64, EngineId) {
     let engine = number >> ENGINE_BITS & 0xf;
     (number & !(0xf << ENGINE_BITS), EngineId(engine as usize))
 }
 
 /// A file of an engine as the disk calls it. Those of groups have one engine anyway.
 fn on_disk(file: &mut FileId, engine: EngineId) {
-    if let FileId::Wal(number) | FileId::Spare(number) | FileId::Witness(number) = file {
+    if let FileId::Wal(number) | FileId::Kept(number) | FileId::Spare(number) | FileId::Witness(number) = file {
         *number = tagged(*number, engine);
     }
 }
@@ -46,10 +46,10 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
     match &mut kind {
         DiskOpKind::List => {}
         DiskOpKind::Create { file, .. }
-        | DiskOpKind::Read { file, .. }
+        | DiskOpKind::Allocate { file, .. } | DiskOpKind::Read { file, .. } | DiskOpKind::ReadRecords { file, .. } | DiskOpKind::Punch { file, .. }
         | DiskOpKind::Write { file, .. }
         | DiskOpKind::Remove { file } => on_disk(file, engine),
-        DiskOpKind::Rename { from, to } => [from, to].into_iter().for_each(|file| on_disk(file, engine)),
+        DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => [from, to].into_iter().for_each(|file| on_disk(file, engine)),
     }
     kind
 }
@@ -58,7 +58,7 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
 pub fn for_engine(done: DiskDone, engines: Engines, engine: EngineId) -> DiskDone {
     let DiskDone::Listed(mut files) = done else { return done };
     files.retain_mut(|(file, _)| match file {
-        FileId::Wal(number) | FileId::Spare(number) | FileId::Witness(number) => {
+        FileId::Wal(number) | FileId::Kept(number) | FileId::Spare(number) | FileId::Witness(number) => {
             let (own, owner) = untagged(*number);
             *number = own;
             owner == engine

@@ -238,10 +238,33 @@ impl Partition {
         let header = match kind {
             EntryKind::Noop | EntryKind::Membership => return Ok(None),
             EntryKind::Command => return self.state.command(index, data).map(|()| None),
-            EntryKind::Batch => self.state.check(index, term, data)?,
+            EntryKind::Batch => BatchHeader::parse(data).map_err(|source| ApplyError::Batch { index, source })?,
         };
         let marker = header.is_control().then(|| marker::read(&header, data)).transpose();
         let marker = marker.map_err(|source| ApplyError::Batch { index, source })?;
+        self.apply_batch(index, term, header, marker)?;
+        let BatchHeader { base_offset, max_timestamp, leader_epoch, .. } = header;
+        let last_offset = header.last_offset();
+        Ok(Some(CommittedBatch { index, base_offset, last_offset, max_timestamp, leader_epoch, data: data.clone() }))
+    }
+
+    /// Applies a committed batch of records, of which the header is all that counts.
+    ///
+    /// # Errors
+    /// As [`Partition::apply`].
+    pub fn apply_header(&mut self, index: u64, term: u64, header: BatchHeader) -> Result<(), ApplyError> {
+        assert!(!header.is_control(), "the end of a transaction is applied whole");
+        self.apply_batch(index, term, header, None)
+    }
+
+    fn apply_batch(
+        &mut self,
+        index: u64,
+        term: u64,
+        header: BatchHeader,
+        marker: Option<Marker>,
+    ) -> Result<(), ApplyError> {
+        self.state.check(index, term, &header)?;
         if let Some(leader) = &mut self.leader {
             leader.settle(index, term, &header)?;
         }
@@ -252,6 +275,7 @@ impl Partition {
             self.state.remember_producer(&header);
             self.retries.settled(&header);
         }
-        Ok(Some(self.state.append(index, term, &header, data)))
+        self.state.append(index, term, &header);
+        Ok(())
     }
 }

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use coordinator::{Groups, GroupsSnapshot, Marker, Transactions, TransactionsSnapshot};
 use minicbor::{Decode, Encode};
 
+use crate::PartitionCommand;
 use crate::batch::{BatchError, BatchHeader};
 use crate::producer::{ProducerState, ProducerTable};
 use crate::transactions::{TransactionTable, TransactionTableSnapshot};
-use crate::{CommittedBatch, PartitionCommand};
 
 /// Dates that a partition keeps. The records of an older one count as written at the next.
 const DATES_MAX: usize = 64;
@@ -159,8 +159,7 @@ impl PartitionState {
     }
 
     /// The header of a committed batch, if it continues the partition. Changes nothing.
-    pub(crate) fn check(&self, index: u64, term: u64, data: &Bytes) -> Result<BatchHeader, ApplyError> {
-        let header = BatchHeader::parse(data).map_err(|source| ApplyError::Batch { index, source })?;
+    pub(crate) fn check(&self, index: u64, term: u64, header: &BatchHeader) -> Result<(), ApplyError> {
         if header.base_offset != self.next_offset || header.last_offset_delta < 0 {
             return Err(ApplyError::Offset { index, found: header.base_offset, expected: self.next_offset });
         }
@@ -168,24 +167,16 @@ impl PartitionState {
         if i64::from(header.leader_epoch) != expected {
             return Err(ApplyError::Epoch { index, term, found: header.leader_epoch, expected });
         }
-        Ok(header)
+        Ok(())
     }
 
     /// Adds a batch that [`PartitionState::check`] has accepted.
-    pub(crate) fn append(&mut self, index: u64, term: u64, header: &BatchHeader, data: &Bytes) -> CommittedBatch {
+    pub(crate) fn append(&mut self, index: u64, term: u64, header: &BatchHeader) {
         assert_eq!(header.base_offset, self.next_offset, "offsets are contiguous");
         assert!(header.last_offset_delta >= 0, "every batch advances the high watermark");
         self.next_offset = header.last_offset() + 1;
         let base_offset = header.base_offset;
         self.log_digest = hash64(&[self.log_digest, index, term, base_offset as u64, u64::from(header.crc)]);
-        CommittedBatch {
-            index,
-            base_offset,
-            last_offset: header.last_offset(),
-            max_timestamp: header.max_timestamp,
-            leader_epoch: header.leader_epoch,
-            data: data.clone(),
-        }
     }
 
     /// Carries out a command.

@@ -3,13 +3,15 @@
 use std::io::Write;
 
 use base::SplitMix64;
-use base::limits::PARTITION_TAIL_BYTES;
+
 use bytes::Bytes;
 use stream::limits::FETCH_BATCHES_MAX;
 use stream::{
     BatchError, BatchHeader, CommittedBatch, FetchPlan, Isolation, ListOffset, ListQuery, Reader, Record, Update,
     UpdateError, batch, check_records, encode_batch,
 };
+
+const TAIL_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
 struct Model {
@@ -98,7 +100,7 @@ fn update(model: &Model, epoch: Option<i32>, committed: Vec<CommittedBatch>) -> 
 
 fn check_against_model(seed: u64, batches: u64, value_bytes: u64) {
     let mut random = SplitMix64::new(seed);
-    let (mut model, mut reader) = (Model::default(), Reader::new());
+    let (mut model, mut reader) = (Model::default(), Reader::with_tail(TAIL_BYTES));
     let mut epoch = 1;
     while (model.batches.len() as u64) < batches {
         epoch += i32::from(random.chance(50_000));
@@ -137,7 +139,7 @@ fn fetches_and_lookups_match_the_model() {
 #[test]
 fn they_match_beyond_the_tail_and_over_many_chunks() {
     check_against_model(1, 3_000, 1_500);
-    check_against_model(2, 60, (PARTITION_TAIL_BYTES / 4) as u64);
+    check_against_model(2, 60, (TAIL_BYTES / 4) as u64);
 }
 
 #[test]

@@ -210,6 +210,14 @@ super::table! {
             "The disk was full, and a segment of the archive was given up.",
         ArchivingReplicaRemoved "archiving-replica-removed"
             "A replica was removed while its entries moved to the archive.",
+        EntriesIndexed "entries-indexed"
+            "Entries moved to the archive without being copied.",
+        KeptSegmentRead "kept-segment-read"
+            "Entries were read from a kept segment.",
+        KeptSegmentTrimmed "kept-segment-trimmed"
+            "The bytes that no index names were removed from a kept segment.",
+        KeptSegmentFreed "kept-segment-freed"
+            "A kept segment was no longer named, and went back to the log.",
         ArchiveRead "archive-read"
             "Entries were read from the archive.",
         ArchiveReplayed "archive-replayed"

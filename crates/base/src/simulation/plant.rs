@@ -65,6 +65,16 @@ super::table! {
             "An entry is missing in a segment of the archive.",
         ArchiveNotSynced "archive-not-synced"
             "The log forgets entries before their segment in the archive is synced.",
+        KeptSegmentRecycled "kept-segment-recycled"
+            "The log recycles a segment although the archive has it under a second name.",
+        IndexedBeforeLinked "indexed-before-linked"
+            "A checkpoint names a segment of the log before that has its second name.",
+        KeptFreedBeforeLoaded "kept-freed-before-loaded"
+            "A starting node frees kept segments before it has loaded the checkpoints that name them.",
+        TrimForgetsOwner "trim-forgets-owner"
+            "A kept segment is trimmed to the entries of only one of its partitions.",
+        DamagedReadPassed "damaged-read-passed"
+            "The check beside the core calls everything sound that the disk returns.",
         ArchiveForgetsSegment "archive-forgets-segment"
             "A partition's checkpoint does not name the newest segment in its archive.",
         CompactionDropsQuietKeys "compaction-drops-quiet-keys"

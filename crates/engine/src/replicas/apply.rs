@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::simulation::{Mark, Plant, mark, planted};
-use base::{ErrorCode, GroupId, Now};
+use base::{ClusterVersion, ErrorCode, GroupId, Now};
 use metadata::{CommandEnvelope, CommandResult};
 use multiraft::Role;
 use wire::{Entry, EntryKind, MembershipChange};
@@ -32,16 +32,17 @@ impl Replicas {
         match &mut replica.machine {
             Machine::Partition(partition) => {
                 match partition.apply(entry.index, entry.term, entry.kind, &entry.data) {
-                    Ok(Some(batch)) => {
-                        self.cache.add(group, batch.data.len());
-                        replica.committed(batch);
-                    }
+                    Ok(Some(batch)) => replica.committed(batch),
                     Ok(None) if entry.kind == EntryKind::Command => {
                         self.archiver.deleted(group);
                         self.erasure.wanted |= replica.start_offset() > replica.swept_below;
                     }
                     Ok(None) => {}
                     Err(error) => return self.fatal(format!("group {group}: {error}")),
+                }
+                self.cache.add(group, entry.index, entry.data.len());
+                if self.metadata.cluster_version >= ClusterVersion::V4 {
+                    replica.outlines.push(&entry, self.config.density.outlined_bytes);
                 }
                 self.unpublished.insert(group);
             }

@@ -5,6 +5,7 @@
 //!          | segment   | origin | segment | segment | archived | entries ...
 //! ```
 
+use archive::Outline;
 use base::simulation::{Plant, planted};
 use bytes::Bytes;
 use journal::RecoveredGroup;
@@ -105,12 +106,27 @@ impl Archived {
             }
         }
         self.partition.apply(entry.index, entry.term, entry.kind, &entry.data)?;
-        (self.meta.index, self.meta.term) = (entry.index, entry.term);
-        let continues = |(_, term): &(u64, u64)| *term == entry.term || planted(Plant::ArchiveForgetsTerms);
-        if !self.terms.last().is_some_and(continues) {
-            self.terms.push((entry.index, entry.term));
+        self.applied(entry.index, entry.term);
+        Ok(())
+    }
+
+    /// The same by its outline.
+    pub fn apply_outline(&mut self, outline: &Outline) -> Result<(), EntryError> {
+        match *outline {
+            Outline::Whole(ref entry) => self.apply(entry)?,
+            Outline::Records { index, term, header } => {
+                self.partition.apply_header(index, term, header)?;
+                self.applied(index, term);
+            }
         }
         Ok(())
+    }
+
+    fn applied(&mut self, index: u64, term: u64) {
+        (self.meta.index, self.meta.term) = (index, term);
+        if !self.terms.last().is_some_and(|(_, last)| *last == term || planted(Plant::ArchiveForgetsTerms)) {
+            self.terms.push((index, term));
+        }
     }
 
     /// The partition at this point, for replicas that begin with it.

@@ -2,24 +2,27 @@
 //!
 //! One partition at a time, from its oldest entry on: read, applied to a state of their own, written into a segment unless they
 //! are deleted. Then the partition gets a checkpoint with that state, and the log forgets the entries. The checkpoint names the
-//! segments, so that files and log change in one moment.
+//! segments, so that files and log change in one moment. Dense entries get only an index ([`super::density`]).
 //!
 //! Raft still sees one log, from the oldest entry that is kept on. A replica that lacks older ones begins with the state before
 //! that entry, which stands in its segment.
 
+mod job;
+
 use std::collections::BTreeSet;
 
 use archive::LostRecords;
-use base::limits::{ARCHIVE_AFTER_SEGMENTS, LOG_READ_BYTES_MAX};
-use base::simulation::{Mark, Plant, mark, mark_if, planted};
-use base::version::SEGMENT_FORMAT;
-use base::{ClusterVersion, GroupId, Millis, Mono, ReplicaId};
-use bytes::Bytes;
-use journal::{Checkpoint, ReadError};
-use stream::topic::Retention;
-use stream::{ArchivedRange, BatchHeader, Seek};
-use wire::{Entry, EntryKind, SnapshotMeta, WireError};
 
+use base::simulation::{Mark, Plant, mark, mark_if, planted};
+use base::version::{SEGMENT_FORMAT, SEGMENT_FORMAT_ARCHIVED};
+use base::{ClusterVersion, GroupId, Millis, Mono};
+use bytes::Bytes;
+use journal::ReadError;
+use stream::topic::Retention;
+use stream::{ArchivedRange, Seek};
+use wire::{SnapshotMeta, WireError};
+
+use self::job::{Job, Stage};
 use super::archived::Archived;
 use super::group::{GroupStage, Machine};
 use super::journal_io::ReadFor;
@@ -34,33 +37,6 @@ const HALVED_MAX: u32 = 4;
 
 /// Deleted records are taken out of the log by themselves when they have so many bytes. Fewer go with the next ones.
 const DELETED_BYTES_MIN: u64 = 1 << 20;
-
-/// A partition whose entries leave the log.
-struct Job {
-    group: GroupId,
-    replica: ReplicaId,
-    /// The last entry that may leave it.
-    target: u64,
-    /// Records below this offset are deleted.
-    start: i64,
-    /// The next entries are deleted as well: none before them is kept.
-    deletes: bool,
-    /// Nothing but deleted ones has to leave.
-    only_deletes: bool,
-    /// Segments that end before this entry are deleted.
-    keep_from: u64,
-    archived: Archived,
-    /// Its segment becomes no larger than this and one read of the log.
-    segment_bytes: u64,
-    /// Token of what is being read.
-    reading: Option<u64>,
-    /// They wait for their segment.
-    entries: Vec<Entry>,
-    /// Its segment was begun.
-    stores: bool,
-    /// Its checkpoint is being written.
-    checkpointing: bool,
-}
 
 /// What is under way.
 #[derive(Default)]
@@ -129,15 +105,20 @@ impl Replicas {
         if self.metadata.cluster_version < ClusterVersion::V3 {
             return;
         }
-        self.journal.use_format(SEGMENT_FORMAT);
-        let long = self.journal.log_bytes() >= ARCHIVE_AFTER_SEGMENTS * self.config.segment_bytes
-            || self.journal.is_renewing();
+        self.drive_scrubber(now);
+        if self.archiver.job.as_ref().is_some_and(|job| job.stage == Stage::Linking) {
+            return self.begin_segment();
+        }
+        let format =
+            if self.metadata.cluster_version >= ClusterVersion::V4 { SEGMENT_FORMAT } else { SEGMENT_FORMAT_ARCHIVED };
+        self.journal.use_format(format);
+        let long = self.journal.is_long() || self.journal.is_renewing();
         let is_wanted = long || !self.archiver.wanted.is_empty() || !self.erasure.partitions.is_empty();
-        if is_wanted && self.journal.format() < SEGMENT_FORMAT {
+        if is_wanted && self.journal.format() < format {
             self.journal.close_outdated_segment();
         }
         // Until a segment of that format is open, an older release could be started again, and would overlook the archive.
-        let waits = self.archiver.waits(now) || self.journal.format() < SEGMENT_FORMAT;
+        let waits = self.archiver.waits(now) || self.journal.format() < SEGMENT_FORMAT_ARCHIVED;
         if waits || self.archiver.job.is_some() {
             return;
         }
@@ -218,8 +199,8 @@ impl Replicas {
                 .and_then(|topic| Retention::of(&self.metadata.topic_config(topic)).segment_bytes)
                 .unwrap_or(u64::MAX),
             reading: None,
-            entries: Vec::new(),
-            stores: false,
+            stage: Stage::Beginning,
+            may_index: self.journal.format() >= SEGMENT_FORMAT,
             checkpointing: false,
         };
         self.begin_job(job, kept.filter(|_| deleted > 0).cloned());
@@ -255,7 +236,18 @@ impl Replicas {
         let Some(output) = self.archive.poll() else { return false };
         match output {
             archive::Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
-            archive::Output::Written => self.archive_more(),
+            archive::Output::Written if self.archiver.job.is_some() => self.read_next(),
+            archive::Output::Written => self.archive.abandon(),
+            archive::Output::Unused(segment) => {
+                // It may become a spare with all its old bytes.
+                self.erasure.wanted = true;
+                self.journal.free_kept(segment);
+            }
+            archive::Output::IndexDamaged { group, reason } => {
+                if !self.found_damage(group, &reason, None) {
+                    self.warn(reason);
+                }
+            }
             archive::Output::Stored(_) => self.checkpoint_partition(),
             archive::Output::Drafted(group) => self.drafted(group, now),
             archive::Output::NoRoom => {
@@ -266,8 +258,8 @@ impl Replicas {
                 self.archiver.retry_at = Some(now.plus(RETRY));
                 self.archiver.without_room = self.archiver.without_room.saturating_add(1).min(HALVED_MAX);
             }
-            archive::Output::Read { token, entries } => self.log_was_read(token, Ok(entries)),
-            archive::Output::Deleted { token, low } => self.log_was_read(token, Err(ReadError::Compacted(low))),
+            archive::Output::Read { token, entries, verified } => self.log_was_read(token, Ok(entries), verified),
+            archive::Output::Deleted { token, low } => self.log_was_read(token, Err(ReadError::Compacted(low)), false),
             archive::Output::State { token, state } => self.state_was_read(token, state),
             archive::Output::Removed(group) => self.removed(group),
             archive::Output::Unreadable { token, group, reason, lost } => {
@@ -309,127 +301,12 @@ impl Replicas {
         self.read_next();
     }
 
-    fn read_next(&mut self) {
-        let Some(job) = &mut self.archiver.job else { return };
-        let (group, next, target) = (job.group, job.archived.meta.index + 1, job.target);
-        let token = self.reads.begin(ReadFor::Archive);
-        job.reading = Some(token);
-        // Something has to leave the log with each checkpoint. On a full disk, one entry will do.
-        let one = job.only_deletes && self.archiver.without_room > 0;
-        self.journal.read(token, group, next, target, if one { 1 } else { LOG_READ_BYTES_MAX });
-    }
-
-    /// Entries that are to leave the log were read.
-    pub(super) fn archive_entries(&mut self, token: u64, entries: Vec<Entry>) {
-        // Otherwise its replica was removed meanwhile.
-        let job = self.archiver.job.as_ref().filter(|job| job.reading == Some(token));
-        let Some(group) = job.map(|job| job.group) else { return };
-        if !self.may_archive(group, &entries) {
-            return self.stop_archiving(group);
-        }
-        self.pacing.archived(&entries);
-        let Some(job) = &mut self.archiver.job else { return };
-        job.entries = entries;
-        if job.deletes { self.delete_entries() } else { self.store_entries() }
-    }
-
-    /// Passes over what is deleted, and stores the entries that are left.
-    fn delete_entries(&mut self) {
-        let Some(job) = &mut self.archiver.job else { return };
-        let start = job.start;
-        let deleted = |entry: &Entry| {
-            entry.kind != EntryKind::Batch
-                || BatchHeader::read(&entry.data).is_ok_and(|header| header.last_offset() < start)
-        };
-        let count = job.entries.iter().take_while(|entry| deleted(entry)).count();
-        let applied = job.entries.drain(..count).try_for_each(|entry| job.archived.apply(&entry));
-        if let Err(reason) = applied {
-            let group = job.group;
-            return self.fatal(format!("group {group}: {reason}"));
-        }
-        job.keep_from = job.archived.meta.index + 1;
-        job.deletes = job.entries.is_empty();
-        let ended = job.archived.meta.index == job.target;
-        if job.deletes && !ended {
-            return self.read_next();
-        }
-        // What is kept begins here.
-        let state = job.archived.snapshot();
-        if let Err(reason) = job.archived.begin_with(state) {
-            return self.fatal(reason.to_string());
-        }
-        mark(Mark::EntriesDeleted);
-        let journal = self.journal.first_index(job.group).unwrap_or(0);
-        if ended || job.only_deletes && job.keep_from > journal {
-            return self.checkpoint_partition();
-        }
-        self.store_entries();
-    }
-
-    /// Hands the entries to their segment, which is begun with the first of them.
-    fn store_entries(&mut self) {
-        let Some(job) = &mut self.archiver.job else { return };
-        if job.stores {
-            return self.archive_more();
-        }
-        let (group, replica, first) = (job.group, job.replica, job.archived.meta.index + 1);
-        if !self.archive.can_begin(group, replica, first) {
-            self.archiver.deleted.insert(group);
-            self.archiver.job = None;
-            return;
-        }
-        job.stores = true;
-        self.archive.begin(group, replica, (first, job.archived.partition.next_offset()), job.archived.snapshot());
-    }
-
-    /// The segment takes the next entries.
-    fn archive_more(&mut self) {
-        let Some(job) = &mut self.archiver.job else { return self.archive.abandon() };
-        let mut entries = std::mem::take(&mut job.entries);
-        if entries.is_empty() {
-            return self.read_next();
-        }
-        for entry in &entries {
-            if let Err(reason) = job.archived.apply(entry) {
-                let group = job.group;
-                return self.fatal(format!("group {group}: {reason}"));
-            }
-        }
-        if planted(Plant::ArchiveLosesEntry) && entries.len() > 1 {
-            entries.pop();
-        }
-        let bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
-        let segment_bytes = job.segment_bytes.min(self.config.segment_bytes >> self.archiver.without_room);
-        let one = job.only_deletes && self.archiver.without_room > 0;
-        let full = one || self.archive.written() + bytes as u64 >= segment_bytes;
-        self.archive.add(&entries, full || job.archived.meta.index == job.target);
-    }
-
-    /// What has left the log is deleted, or durable elsewhere: the log may forget it.
-    fn checkpoint_partition(&mut self) {
-        let Some(job) = &mut self.archiver.job else { return };
-        job.checkpointing = true;
-        let segments = self.archive.segments(job.group).iter().filter(|segment| segment.last >= job.keep_from);
-        let mut segments: Vec<_> = segments.cloned().collect();
-        if planted(Plant::ArchiveForgetsSegment) {
-            segments.pop();
-        }
-        self.journal.checkpoint(Checkpoint {
-            group: job.group,
-            replica: job.replica,
-            meta: job.archived.meta.clone(),
-            state: job.archived.checkpoint(segments),
-            install: false,
-            keep_from: job.archived.meta.index + 1,
-            hard_state: None,
-        });
-    }
-
     /// A partition's checkpoint is durable.
     pub(super) fn partition_checkpointed(&mut self, group: GroupId, index: u64) {
         let done = |job: &mut Job| job.group == group && job.checkpointing && job.archived.meta.index == index;
         let Some(job) = self.archiver.job.take_if(done) else { return };
-        mark_if(Mark::EntriesArchived, || job.stores);
+        mark_if(Mark::EntriesArchived, || job.stage == Stage::Copying);
+        mark_if(Mark::EntriesIndexed, || job.stage == Stage::Indexing);
         self.archiver.without_room = self.archiver.without_room.saturating_sub(1);
         self.archive.remove_before(group, job.keep_from);
         self.archive.remove_replaced(group);
@@ -457,15 +334,17 @@ impl Replicas {
             last: segment.last,
             next_offset: segment.next_offset,
             max_timestamp: segment.max_timestamp,
-            bytes: segment.bytes,
+            bytes: segment.stored_bytes(),
             compacted: segment.is_compacted(),
         };
         let segments = self.archive.segments(group);
         let begins = archived.origin.meta.index + 1;
         let first = segments.iter().find(|segment| !segment.is_compacted());
         debug_assert!(first.is_none_or(|first| first.first == begins), "entries {begins} on are missing");
+        self.scrubber.waiting.extend(segments.iter().any(|segment| segment.kept.is_some()).then_some(group));
         let ranges = segments.iter().map(range).collect();
         let Some(entry) = self.groups.get_mut(&group) else { return };
+        entry.outlines.forget_through(archived.meta.index);
         entry.spans.forget_below(archived.partition.next_offset());
         let begins = entry.start_offset();
         entry.lost.retain(|_, lost| lost.next > begins);

@@ -1,36 +1,38 @@
-//! Recent batches stay in memory, for consumers and for followers that lag a little. Each partition has a bound for them; this is
-//! the bound for all partitions together.
+//! Recent entries stay in memory, for consumers and for followers that lag a little. Each partition has a bound for them; this is
+//! the bound for all partitions together. The oldest entries go first.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use base::GroupId;
-use base::limits::PARTITION_TAIL_BYTES;
 
-/// How much each partition may have in memory by now.
+/// The memory that Raft and the reader take for an entry, besides its data.
+const ENTRY_BYTES: u64 = 384;
+
 #[derive(Default)]
 pub(super) struct CacheBudget {
-    bytes: BTreeMap<GroupId, u64>,
-    /// The one that began to cache longest ago comes first.
-    order: VecDeque<GroupId>,
+    /// The group, index and bytes of each entry, in the order in which they were applied.
+    entries: VecDeque<(GroupId, u64, u64)>,
     total: u64,
 }
 
 impl CacheBudget {
-    pub fn add(&mut self, group: GroupId, bytes: usize) {
-        let cached = self.bytes.entry(group).or_insert_with(|| {
-            self.order.push_back(group);
-            0
-        });
-        let more = (bytes as u64).min(PARTITION_TAIL_BYTES as u64 - *cached);
-        *cached += more;
-        self.total += more;
+    pub fn add(&mut self, group: GroupId, index: u64, bytes: usize) {
+        let bytes = bytes as u64 + ENTRY_BYTES;
+        self.entries.push_back((group, index, bytes));
+        self.total += bytes;
     }
 
-    /// The next partition that has to give up what it has, while all have more than `bytes_max`.
-    pub fn next_evicted(&mut self, bytes_max: u64) -> Option<GroupId> {
-        let group = (self.total > bytes_max).then(|| self.order.pop_front())??;
-        self.total -= self.bytes.remove(&group).unwrap_or(0);
-        Some(group)
+    /// The last entry that each partition has to give up. They give up some more than `bytes_max` demands, so that this is rare.
+    pub fn evict(&mut self, bytes_max: u64) -> BTreeMap<GroupId, u64> {
+        let mut evicted = BTreeMap::new();
+        let left = if self.total > bytes_max { bytes_max - bytes_max / 128 } else { bytes_max };
+        while self.total > left
+            && let Some((group, index, bytes)) = self.entries.pop_front()
+        {
+            self.total -= bytes;
+            evicted.insert(group, index);
+        }
+        evicted
     }
 }
 
@@ -39,11 +41,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_partitions_evict_the_oldest_and_a_busy_one_none() {
-        let (mut budget, bytes_max) = (CacheBudget::default(), 2 * PARTITION_TAIL_BYTES as u64);
-        [2, 1, 1, 1].into_iter().for_each(|group| budget.add(GroupId(group), PARTITION_TAIL_BYTES));
-        assert_eq!(budget.next_evicted(bytes_max), None);
-        budget.add(GroupId(3), 1);
-        assert_eq!((budget.next_evicted(bytes_max), budget.next_evicted(bytes_max)), (Some(GroupId(2)), None));
+    fn the_oldest_entries_go_whichever_partition_has_them() {
+        let mut budget = CacheBudget::default();
+        for (group, index) in [(1, 1), (2, 1), (1, 2), (1, 3), (2, 2)] {
+            budget.add(GroupId(group), index, 1_000 - ENTRY_BYTES as usize);
+        }
+        assert!(budget.evict(5_000).is_empty());
+        assert_eq!(budget.evict(2_500), [(GroupId(1), 2), (GroupId(2), 1)].into());
     }
 }

@@ -75,7 +75,7 @@ impl Replicas {
     /// A read has met damage.
     pub(super) fn read_failed(&mut self, token: u64, group: GroupId, reason: String, lost: Option<LostRecords>) {
         if !self.found_damage(group, &reason, lost) {
-            return self.log_was_read(token, Err(ReadError::Damaged(reason)));
+            return self.log_was_read(token, Err(ReadError::Damaged(reason)), false);
         }
         match self.reads.end(token) {
             Some(ReadFor::Raft { group, token }) => self.raft.entries_fetched(group, token, None),

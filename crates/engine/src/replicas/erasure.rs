@@ -1,7 +1,7 @@
 //! Deleted data leaves the files of the log within a bounded time, however little is written.
 //!
 //! A sweep first takes the deleted entries out of the logs of their groups, with checkpoints. Then the journal moves what is
-//! left into new files, and removes the old ones.
+//! left into new files, and removes the old ones. Kept segments are trimmed instead.
 
 use std::collections::BTreeSet;
 
@@ -60,10 +60,11 @@ impl Group {
 impl Replicas {
     /// Takes the next step, if one is due. Its times are multiples of `check`, the interval of retention.
     pub fn drive_erasure(&mut self, check: Millis, now: Mono) {
+        let delay = Millis(check.0 * ERASURE_DELAY_CHECKS);
+        self.archive.tend_kept(now, delay, self.journal.is_short_of_space());
         match self.erasure.step {
             Step::Idle if self.erasure.wanted && self.metadata.cluster_version >= ClusterVersion::V3 => {
-                let due = now.plus(Millis(check.0 * ERASURE_DELAY_CHECKS));
-                self.erasure.step = Step::Waiting(due.max(self.erasure.not_before));
+                self.erasure.step = Step::Waiting(now.plus(delay).max(self.erasure.not_before));
             }
             Step::Waiting(due) if due <= now && !self.disk_full => {
                 self.erasure.not_before = now.plus(Millis(check.0 * ERASURE_PAUSE_CHECKS));

@@ -11,6 +11,7 @@ use wire::{Entry, Membership, SnapshotMeta};
 
 use super::archived::Archived;
 use super::cleaner::Delays;
+use super::outlines::Outlines;
 use super::spans::{Span, Spans};
 use super::stats::GroupStats;
 use crate::machines::coordinators::Coordinating;
@@ -104,6 +105,9 @@ pub(crate) struct Group {
     pub archived: Option<Box<Archived>>,
     /// The records in the log.
     pub spans: Spans,
+    pub outlines: Outlines,
+    /// The scrubber has verified the indexed records below this offset.
+    pub scrubbed_below: i64,
     /// The records below this offset are in no file of the log once the last sweep has ended.
     pub swept_below: i64,
     /// The delays of the partition's compaction.
@@ -140,6 +144,8 @@ impl Group {
             stats: GroupStats::default(),
             archived: None,
             spans: Spans::default(),
+            outlines: Outlines::default(),
+            scrubbed_below: 0,
             swept_below: 0,
             delays: Delays::default(),
             damaged: false,

@@ -18,19 +18,33 @@ pub(crate) enum ReadFor {
     /// Recovery of a replica.
     Replay(GroupId),
     /// Raft, for a follower that lags.
-    Raft { group: GroupId, token: u64 },
+    Raft {
+        group: GroupId,
+        token: u64,
+    },
     /// The archiver.
     Archive,
+    Scrubber(GroupId),
     /// Compaction.
     Cleaner(GroupId),
     /// Our compacted records, for a replica that lacks them.
-    ServeRecords { to: NodeId, pull: RecordsPull },
+    ServeRecords {
+        to: NodeId,
+        pull: RecordsPull,
+    },
     /// A consumer.
     Consumer(Origin, GroupId),
     /// Our own checkpoint, at recovery.
-    Load { group: GroupId, loaded: Vec<u8> },
+    Load {
+        group: GroupId,
+        loaded: Vec<u8>,
+    },
     /// Our checkpoint, for a joiner.
-    Serve { to: NodeId, group: GroupId, index: u64 },
+    Serve {
+        to: NodeId,
+        group: GroupId,
+        index: u64,
+    },
 }
 
 impl ReadFor {
@@ -62,6 +76,10 @@ impl Reads {
     pub fn begin_for_others(&mut self, what: ReadFor) -> Option<u64> {
         debug_assert!(what.is_for_others());
         (self.for_others < LOG_READS_FOR_OTHERS_MAX).then(|| self.begin(what))
+    }
+
+    pub fn is_under_way(&self, token: u64) -> bool {
+        self.under_way.contains_key(&token)
     }
 
     /// How many there are.
@@ -104,10 +122,12 @@ impl Replicas {
                 let replica = |group: GroupId| self.recovered.get(&group).map(|found| found.replica);
                 self.archive.start(files, |group, of| replica(group) == Some(of));
                 let meta = self.recovered.remove(&GroupId::META);
+                self.archive.await_groups(self.recovered.keys().copied());
                 self.tell(News::Recovered(meta));
             }
             Output::Persisted { round } => self.persisted(round, now),
-            Output::Read { token, result } => self.log_was_read(token, result),
+            Output::Read { token, result, verified } => self.log_was_read(token, result, verified),
+            Output::Retired { segment, bytes } => self.archive.retired(segment, bytes),
             Output::CheckpointDone { group, index } => self.checkpoint_done(group, index, now),
             Output::CheckpointRead { token, result } => self.checkpoint_was_read(token, result, now),
             Output::Removed { group } => self.archive.remove(group),
@@ -147,10 +167,15 @@ impl Replicas {
         }
     }
 
-    pub(super) fn log_was_read(&mut self, token: u64, mut result: Result<Vec<Entry>, ReadError>) {
-        if let Some(&(ReadFor::Consumer(_, group) | ReadFor::Cleaner(group) | ReadFor::Raft { group, .. })) =
-            self.reads.under_way.get(&token)
+    pub(super) fn log_was_read(&mut self, token: u64, mut result: Result<Vec<Entry>, ReadError>, verified: bool) {
+        if let Some(
+            &(ReadFor::Consumer(_, group)
+            | ReadFor::Cleaner(group)
+            | ReadFor::Scrubber(group)
+            | ReadFor::Raft { group, .. }),
+        ) = self.reads.under_way.get(&token)
             && let Ok(entries) = &mut result
+            && !verified
             && !self.keep_sound(token, group, entries)
         {
             return;
@@ -163,7 +188,8 @@ impl Replicas {
             (Some(ReadFor::Raft { group, token }), result) => {
                 self.raft.entries_fetched(group, token, result.ok());
             }
-            (Some(ReadFor::Archive), Ok(entries)) => self.archive_entries(token, entries),
+            (Some(ReadFor::Archive), Ok(entries)) => self.archive_entries(token, entries, verified),
+            (Some(ReadFor::Scrubber(group)), Ok(entries)) => self.scrubbed(group, &entries),
             (Some(ReadFor::Cleaner(_)), result) => self.piece_was_read(token, result.ok()),
             (Some(ReadFor::ServeRecords { to, pull }), Ok(batches)) => self.serve_records(to, pull, batches),
             (Some(ReadFor::Consumer(origin, _)), result) => self.consumer_read(origin, result),

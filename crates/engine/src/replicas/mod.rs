@@ -12,16 +12,19 @@ mod cleaner;
 mod compacted;
 mod coordinating;
 mod damage;
+mod density;
 mod erasure;
 mod group;
 mod journal_io;
 mod lifecycle;
+mod outlines;
 mod pacing;
 mod produce;
 mod pulls;
 mod raft_io;
 mod replay;
 mod retention;
+mod scrubber;
 mod spans;
 mod stats;
 
@@ -41,6 +44,7 @@ use self::cache::CacheBudget;
 use self::checkpoints::Checkpoints;
 use self::cleaner::Cleaner;
 pub(crate) use self::damage::DamagedBatch;
+pub use self::density::Density;
 use self::erasure::Erasure;
 pub(crate) use self::group::{Group, GroupStage, Machine};
 use self::journal_io::Reads;
@@ -49,6 +53,7 @@ pub(crate) use self::produce::NotTaken;
 use self::pulls::Pulls;
 use self::raft_io::Step;
 use self::retention::RetentionClock;
+use self::scrubber::Scrubber;
 pub(crate) use self::stats::Stats;
 use crate::limits::CACHED_SEGMENTS_MAX;
 pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
@@ -142,6 +147,7 @@ pub(crate) struct Replicas {
     archiver: Archiver,
     cleaner: Cleaner,
     erasure: Erasure,
+    scrubber: Scrubber,
     pub raft: MultiRaft,
     next_round: u64,
     /// Groups with entries that are not durable yet.
@@ -190,6 +196,7 @@ impl Replicas {
             archiver: Archiver::default(),
             cleaner: Cleaner::default(),
             erasure: Erasure::default(),
+            scrubber: Scrubber::default(),
             raft,
             next_round: 1,
             appending: BTreeSet::new(),
@@ -264,10 +271,10 @@ impl Replicas {
 
     /// What the readers of partitions have to learn.
     pub fn take_updates(&mut self) -> Vec<(GroupId, stream::Update)> {
-        while let Some(group) = self.cache.next_evicted(CACHED_SEGMENTS_MAX * self.config.segment_bytes) {
+        for (group, index) in self.cache.evict(CACHED_SEGMENTS_MAX * self.config.segment_bytes) {
             let Some(entry) = self.groups.get_mut(&group) else { continue };
-            entry.evict(entry.applied);
-            self.raft.evict(group, entry.applied);
+            entry.evict(index);
+            self.raft.evict(group, index);
             self.unpublished.insert(group);
         }
         let groups = std::mem::take(&mut self.unpublished);

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use archive::Outline;
 use base::Mono;
 use base::limits::ARCHIVE_AFTER_SEGMENTS;
 use wire::{Entry, EntryKind};
@@ -47,6 +48,12 @@ impl Pacing {
 
     pub(super) fn archived(&mut self, entries: &[Entry]) {
         self.backlog = self.backlog.saturating_sub(batch_bytes(entries));
+    }
+
+    /// These entries leave the log without being copied.
+    pub(super) fn passed(&mut self, outlines: &[Outline]) {
+        let bytes = outlines.iter().filter_map(Outline::header).map(|header| header.bytes as u64).sum();
+        self.backlog = self.backlog.saturating_sub(bytes);
     }
 
     /// Returns the answer unless it has to wait.

@@ -80,7 +80,7 @@ impl FakeDisk {
                 let entry = |(name, file): (&FileId, &u64)| (*name, self.files[file].visible.len() as u64);
                 Ok(DiskDone::Listed(self.visible.iter().map(entry).collect()))
             }
-            DiskOpKind::Create { file, len } => {
+            DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
                 self.delete(*file);
                 if !self.room(*len as usize) {
                     let rest = self.space.unwrap_or(0).saturating_sub(self.used());
@@ -96,7 +96,22 @@ impl FakeDisk {
                 let to = content.len().min(from + len);
                 Ok(DiskDone::Data(Bytes::copy_from_slice(&content[from..to])))
             }
-            DiskOpKind::Write { file, offset, data, sync } => {
+            DiskOpKind::ReadRecords { file, offset, len, check } => {
+match self.run(&DiskOpKind::Read { file: *file, offset: *offset, len: *len }, random)? {
+DiskDone::Data(data) => Ok(check.run(data)),
+other => Ok(other),
+}
+}
+DiskOpKind::Link { from, to } => {
+self.visible.insert(*to, *self.visible.get(from).ok_or_else(|| missing(from))?);
+self.durable = self.visible.clone();
+Ok(DiskDone::Done)
+}
+DiskOpKind::Punch { file, holes } => holes.iter().try_fold(DiskDone::Done, |_, hole| {
+let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
+self.run(&DiskOpKind::Write { file: *file, offset: hole.start, data, sync: true }, random)
+}),
+DiskOpKind::Write { file, offset, data, sync } => {
                 let id = *self.visible.get(file).ok_or_else(|| missing(file))?;
                 let data = data.concat();
                 let end = *offset as usize + data.len();
@@ -127,8 +142,11 @@ impl FakeDisk {
     /// The process dies while `op` is under way: it is done, in part or not, and nothing of it is durable yet.
     fn abandon(&mut self, op: &DiskOpKind, random: &mut SplitMix64) {
         match op {
-            DiskOpKind::List | DiskOpKind::Read { .. } => {}
-            DiskOpKind::Create { file, len } => {
+            DiskOpKind::List | DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => {}
+DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } => {
+if random.chance(500_000) { let _ = self.run(op, random); }
+}
+            DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
                 if random.chance(500_000) {
                     let durable = self.durable.clone();
                     self.put(*file, vec![0; random.below(*len + 1) as usize]);

@@ -423,6 +423,7 @@ fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfi
         incarnation: record.incarnation,
         seed: record.seed,
         segment_bytes: WAL_SEGMENT_BYTES,
+        density: engine::Density::of(WAL_SEGMENT_BYTES),
         election_timeout: config.election_timeout,
         heartbeat_interval: config.heartbeat_interval,
         checkpoint_entries: META_CHECKPOINT_ENTRIES,

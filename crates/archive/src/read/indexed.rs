@@ -1,0 +1,114 @@
+//! Reads the entries of an indexed segment from the kept segments of the log, one stretch of slots after the other.
+
+use std::ops::Range;
+
+use base::simulation::{Mark, mark};
+use bytes::Bytes;
+use journal::limits::WAL_READ_GAP_BYTES;
+use journal::{DiskOpKind, Extent, FileId, segment_check, take_entry};
+use stream::Seek;
+use wire::Entry;
+
+use super::{Damage, LostRecords, Reading};
+use crate::outline::header_of;
+use crate::segment::Slot;
+
+/// How far a read has come.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// The slots that are being read; none before the first read.
+    stretch: Range<usize>,
+    entries: Vec<Entry>,
+    /// The bytes of their data.
+    bytes: usize,
+}
+
+/// The bytes that each slot takes in a read that begins with the first.
+fn spans(slots: &[Slot<Extent>]) -> impl Iterator<Item = Range<usize>> {
+    slots.iter().map(|slot| {
+        let start = (slot.at.offset - slots[0].at.offset) as usize;
+        start..start + slot.at.bytes as usize
+    })
+}
+
+impl Reading {
+    /// Whether all of a slot is wanted, behind `planned` bytes that have yet to be read.
+    fn has_room_for(&self, slot: &Slot<Extent>, planned: usize) -> bool {
+        slot.index <= self.range.high && self.progress.bytes + planned + slot.at.bytes as usize <= self.range.bytes_max
+    }
+
+    /// The read of the next slot, and of those that lie close behind it.
+    pub(super) fn next_stretch(&mut self, slots: &[Slot<Extent>]) -> DiskOpKind {
+        mark(Mark::KeptSegmentRead);
+        let first = if self.progress.stretch.is_empty() { self.begin(slots) } else { self.progress.stretch.end };
+        let (segment, mut bytes) = (slots[first].at.segment, slots[first].at.range());
+        let (mut end, mut planned) = (first + 1, slots[first].at.bytes as usize);
+        while let Some(slot) = slots.get(end)
+            && slot.at.segment == segment
+            && slot.at.range().start - bytes.end <= WAL_READ_GAP_BYTES
+            && self.has_room_for(slot, planned)
+        {
+            bytes.end = slot.at.range().end;
+            planned += slot.at.bytes as usize;
+            end += 1;
+        }
+        self.progress.stretch = first..end;
+        let check = segment_check(segment, spans(&slots[first..end]).collect());
+        DiskOpKind::ReadRecords {
+            file: FileId::Kept(segment),
+            offset: bytes.start,
+            len: (bytes.end - bytes.start) as usize,
+            check,
+        }
+    }
+
+    /// Takes what was read. `None`: more is needed.
+    pub(super) fn take_stretch(&mut self, slots: &[Slot<Extent>], data: &Bytes) -> Result<Option<Vec<Entry>>, Damage> {
+        let stretch = self.progress.stretch.clone();
+        for (at, span) in stretch.clone().zip(spans(&slots[stretch.clone()])) {
+            let next = slots.get(at + 1).map_or(self.segment.next_offset, |next| next.base_offset);
+            match self.take_slot(&slots[at], next, data.slice_ref(data.get(span).unwrap_or_default())) {
+                Ok(true) => {}
+                Err(damage) if self.progress.entries.is_empty() => return Err(damage),
+                // The entries before any damage are good.
+                Ok(false) | Err(_) => return self.finish(),
+            }
+        }
+        let goes_on = |next| self.progress.entries.is_empty() || self.has_room_for(next, 0);
+        if slots.get(stretch.end).is_some_and(goes_on) { Ok(None) } else { self.finish() }
+    }
+
+    /// Takes the wanted entries of a slot whose records end before offset `next`. Returns whether more are wanted.
+    fn take_slot(&mut self, slot: &Slot<Extent>, next: i64, mut records: Bytes) -> Result<bool, Damage> {
+        let mut lost = LostRecords { first: slot.base_offset, next, segment_end: self.segment.next_offset };
+        for index in slot.index.. {
+            let Some(entry) = take_entry(&mut records, slot.at.segment, (self.range.group, index), self.verified)
+            else {
+                let (file, at) = (FileId::Kept(slot.at.segment), slot.at.range().end - records.len() as u64);
+                return Err(Damage { file, at, reason: "an entry is missing or has a wrong checksum", lost });
+            };
+            lost.first =
+                header_of(&entry).map_or(lost.first, |header| header.last_offset().saturating_add(1).min(next));
+            let is_first = self.progress.entries.is_empty();
+            if index > self.range.high || !is_first && self.progress.bytes + entry.data.len() > self.range.bytes_max {
+                return Ok(false);
+            }
+            if !is_first || !self.passes(&entry) {
+                self.progress.bytes += entry.data.len();
+                self.progress.entries.push(entry);
+            }
+            if records.is_empty() {
+                break;
+            }
+        }
+        Ok(true)
+    }
+
+    fn finish(&mut self) -> Result<Option<Vec<Entry>>, Damage> {
+        if self.progress.entries.is_empty() && !matches!(self.range.seek, Some(Seek::Timestamp(..))) {
+            let (reason, lost) = ("it does not hold what its index says", LostRecords::all_of(&self.segment));
+            return Err(Damage { file: self.file, at: self.segment.index_at, reason, lost });
+        }
+        Ok(Some(std::mem::take(&mut self.progress.entries)))
+    }
+}

@@ -1,0 +1,60 @@
+//! The calls with which the archiver keeps segments of the log instead of copying their entries.
+
+use std::collections::BTreeMap;
+
+use base::GroupId;
+
+use crate::io::Purpose;
+use crate::{Extent, Journal, Occupancy};
+
+impl Journal {
+    /// The place of a durable entry.
+    #[must_use]
+    pub fn extent(&self, group: GroupId, index: u64) -> Option<Extent> {
+        let table = &self.running()?.table;
+        Some(table.layout.extent(group, table.get(group)?.log.place(index)?))
+    }
+
+    /// The segment of a durable entry, and the group's last durable entry in it.
+    #[must_use]
+    pub fn segment_of(&self, group: GroupId, index: u64) -> Option<(u64, u64)> {
+        let running = self.running()?;
+        let log = &running.table.get(group)?.log;
+        let segment = log.place(index)?.segment;
+        // Entries that are still being written may replace those at the end of the durable log.
+        let end = log.beyond_segment(segment).min(running.views.get(group)?.first_undurable());
+        (index < end).then(|| (segment, end - 1))
+    }
+
+    /// How the groups share a segment.
+    #[must_use]
+    pub fn occupancy(&self, segment: u64) -> Option<&BTreeMap<GroupId, Occupancy>> {
+        self.running()?.table.layout.of(segment)
+    }
+
+    /// Whether a segment will never be written again, not even after a crash.
+    #[must_use]
+    pub fn is_sealed(&self, segment: u64) -> bool {
+        self.running().is_some_and(|running| segment < running.writer.durable_end().segment)
+    }
+
+    /// Gives a sealed segment of the log the second name [`crate::FileId::Kept`]. Returns whether that name is durable: ask
+    /// again until it is.
+    pub fn keep(&mut self, segment: u64) -> bool {
+        assert!(self.is_sealed(segment), "segment {segment} may still change");
+        let mut kept = false;
+        self.run(|running, io| kept = running.pool.keep(segment, io));
+        kept
+    }
+
+    /// Whether the disk is too full even for the second name of a segment.
+    #[must_use]
+    pub fn lacks_room_for_names(&self) -> bool {
+        self.io.starved().any(|purpose| matches!(purpose, Purpose::SegmentLink(_)))
+    }
+
+    /// Takes back a retired segment that no durable checkpoint names, and that nobody reads.
+    pub fn free_kept(&mut self, segment: u64) {
+        self.run(|running, io| running.pool.free_kept(segment, io));
+    }
+}

@@ -1,0 +1,231 @@
+//! The files of one journal: which are open, and how they are read and written.
+
+use std::collections::HashMap;
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind, IoSlice};
+use std::num::NonZero;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use journal::{DiskDone, DiskError, DiskOpKind, FileId, RecordCheck};
+use parking_lot::Mutex;
+use runtime::BlockBuffer;
+use rustix::buffer::spare_capacity;
+use rustix::fs::{Advice, fadvise};
+
+use super::direct::{self, BLOCK, Parts};
+use super::turns::Rounds;
+
+/// Files that are kept open between operations.
+const OPEN_FILES_MAX: usize = 384;
+/// Background work writes this much at once. Smaller writes go through the page cache, which costs them less than waiting.
+pub(super) const PIECE_BYTES: usize = 256 << 10;
+/// Smaller reads of a segment go through the page cache, because their blocks hold other records too.
+const DIRECT_READ_BYTES_MIN: usize = 64 << 10;
+
+/// A way to open a file.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Access {
+    Cached,
+    Direct,
+    /// Direct, and each write is durable when it returns.
+    Durable,
+}
+
+pub(crate) struct Files {
+    pub(super) dir: PathBuf,
+    open: Mutex<HashMap<(FileId, Access), Arc<File>>>,
+    /// The file system has refused direct I/O.
+    pub(super) only_cached: AtomicBool,
+    /// The newest segment that was written to.
+    open_segment: AtomicU64,
+    pub(super) rounds: Rounds,
+}
+
+impl Files {
+    /// Those in a directory, which exists.
+    pub fn of(dir: &Path) -> Files {
+        Files {
+            dir: dir.to_path_buf(),
+            open: Mutex::default(),
+            only_cached: false.into(),
+            open_segment: 0.into(),
+            rounds: Rounds::default(),
+        }
+    }
+
+    /// Does it, and comes back when it is done.
+    pub fn carry_out(&self, kind: &DiskOpKind) -> Result<DiskDone, DiskError> {
+        self.attempt(kind).map_err(|error| self.describe(kind, &error))
+    }
+
+    /// Carries out what changes nothing, and says of everything else that it is done.
+    pub fn only_read(&self, kind: &DiskOpKind) -> Result<DiskDone, DiskError> {
+        if kind.only_reads() { self.carry_out(kind) } else { Ok(DiskDone::Done) }
+    }
+
+    fn attempt(&self, kind: &DiskOpKind) -> io::Result<DiskDone> {
+        match kind {
+            DiskOpKind::List => return self.list().map(DiskDone::Listed),
+            DiskOpKind::Read { file, offset, len } => return self.read(*file, *offset, *len).map(DiskDone::Data),
+            DiskOpKind::ReadRecords { file, offset, len, check } => {
+                return Ok(check.run(self.read_records(*file, *offset, *len, check)?));
+            }
+            DiskOpKind::Write { file, offset, data, sync } => self.write(*file, *offset, data, *sync)?,
+            DiskOpKind::Create { file, len } => self.create(*file, *len, true)?,
+            DiskOpKind::Allocate { file, len } => self.create(*file, *len, false)?,
+            DiskOpKind::Rename { from, to } => self.rename(*from, *to)?,
+            DiskOpKind::Link { from, to } => self.link(*from, *to)?,
+            DiskOpKind::Punch { file, holes } => self.punch(*file, holes)?,
+            DiskOpKind::Remove { file } => self.remove(*file)?,
+        }
+        Ok(DiskDone::Done)
+    }
+
+    pub(super) fn describe(&self, kind: &DiskOpKind, error: &io::Error) -> DiskError {
+        let remedy = match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => return DiskError::Full,
+            ErrorKind::PermissionDenied => "; give the data directory to the node's user with `chown -R`",
+            _ => "",
+        };
+        DiskError::Io(format!("{kind} in {}: {error}{remedy}", self.dir.display()))
+    }
+
+    pub(super) fn path(&self, file: FileId) -> PathBuf {
+        self.dir.join(file.name())
+    }
+
+    /// The file, if it is open already. This never waits for the disk.
+    pub(super) fn if_open(&self, file: FileId, access: Access) -> Option<Arc<File>> {
+        self.open.lock().get(&(file, access)).cloned()
+    }
+
+    pub(super) fn opened(&self, file: FileId, access: Access) -> io::Result<Arc<File>> {
+        if let Some(open) = self.if_open(file, access) {
+            return Ok(open);
+        }
+        let flags = match access {
+            Access::Cached => 0,
+            Access::Direct => libc::O_DIRECT,
+            Access::Durable => libc::O_DIRECT | libc::O_DSYNC,
+        };
+        let open = OpenOptions::new().read(true).write(true).custom_flags(flags).open(self.path(file))?;
+        let advice = match file {
+            // This doubles the kernel's read-ahead, so that a consumer's next fetch is read while it works on this one.
+            FileId::Archive { .. } | FileId::Compacted { .. } => Advice::Sequential,
+            // The kernel must not read ahead into blocks that are being written past its cache.
+            FileId::Wal(_) => Advice::Random,
+            _ => Advice::Normal,
+        };
+        let _ = fadvise(&open, 0, None, advice);
+        let open = Arc::new(open);
+        let mut files = self.open.lock();
+        // Whoever uses the other file has it open all the same.
+        let other = files.keys().next().copied().filter(|_| files.len() >= OPEN_FILES_MAX);
+        let closed = (other.and_then(|other| files.remove(&other)), files.insert((file, access), open.clone()));
+        drop((files, closed));
+        Ok(open)
+    }
+
+    pub(super) fn close(&self, file: FileId) {
+        let closed =
+            [Access::Cached, Access::Direct, Access::Durable].map(|access| self.open.lock().remove(&(file, access)));
+        drop(closed);
+    }
+
+    /// Uses the file past the page cache. `None`: the file system has no direct I/O, or larger blocks.
+    fn directly<T>(
+        &self,
+        file: FileId,
+        access: Access,
+        with: impl FnOnce(&File) -> io::Result<T>,
+    ) -> Option<io::Result<T>> {
+        if self.only_cached.load(Ordering::Relaxed) {
+            return None;
+        }
+        let result = self.opened(file, access).and_then(|open| with(&open));
+        let refused = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidInput);
+        if refused && !self.only_cached.swap(true, Ordering::Relaxed) {
+            tracing::info!(dir = %self.dir.display(), "the file system refuses direct I/O: using the page cache");
+        }
+        (!refused).then_some(result)
+    }
+
+    fn read(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
+        let open = self.opened(file, Access::Cached)?;
+        let mut buffer = Vec::with_capacity(len);
+        while buffer.len() < len {
+            let at = offset + buffer.len() as u64;
+            if rustix::io::retry_on_intr(|| rustix::io::pread(&*open, spare_capacity(&mut buffer), at))? == 0 {
+                break;
+            }
+        }
+        buffer.truncate(len);
+        Ok(Bytes::from(buffer))
+    }
+
+    fn read_records(&self, file: FileId, offset: u64, len: usize, check: &RecordCheck) -> io::Result<Bytes> {
+        let wanted: usize = check.spans.iter().map(ExactSizeIterator::len).sum();
+        if matches!(file, FileId::Wal(_) | FileId::Kept(_))
+            && wanted >= DIRECT_READ_BYTES_MIN.max(len / 8)
+            && let Some(read) = self.directly(file, Access::Direct, |open| direct::read(open, offset, len))
+        {
+            return read;
+        }
+        if matches!(file, FileId::Wal(segment) if segment < self.open_segment.load(Ordering::Relaxed)) {
+            // The archiver will want the records around these too, and one large read costs less than many small ones.
+            let piece = PIECE_BYTES as u64;
+            let _ = fadvise(
+                self.opened(file, Access::Cached)?,
+                offset - offset % piece,
+                NonZero::new(piece),
+                Advice::WillNeed,
+            );
+        }
+        self.read(file, offset, len)
+    }
+
+    pub(super) fn write(&self, file: FileId, offset: u64, data: &[Bytes], sync: bool) -> io::Result<()> {
+        let (cached, len) = (self.opened(file, Access::Cached)?, Parts::of(data).left);
+        if let FileId::Wal(segment) = file
+            && (offset | len as u64).is_multiple_of(BLOCK as u64)
+        {
+            if self.open_segment.fetch_max(segment, Ordering::Relaxed) < segment {
+                // Otherwise each write would have to drop its own pages, which recovery or an earlier life has left.
+                let _ = fadvise(&cached, offset, None, Advice::DontNeed);
+            }
+            let write =
+                |direct: &File| direct::write((&cached, direct), offset, data, BlockBuffer::POOLED_BYTES_MAX, || ());
+            if let Some(written) = self.directly(file, Access::Durable, write) {
+                return written;
+            }
+        }
+        // Few will read these soon, and fresh pages for the cache would cost more than all the rest of the work.
+        let is_background =
+            matches!(file, FileId::ArchiveTemporary { .. } | FileId::Compacted { .. } | FileId::Spare(_));
+        let write =
+            |direct: &File| direct::write((&cached, direct), offset, data, PIECE_BYTES, || self.rounds.give_way());
+        let written = (is_background && len >= PIECE_BYTES).then(|| self.directly(file, Access::Direct, write));
+        written.flatten().unwrap_or_else(|| write_cached(&cached, offset, data))?;
+        if sync { cached.sync_data() } else { Ok(()) }
+    }
+}
+
+fn write_cached(file: &File, mut offset: u64, data: &[Bytes]) -> io::Result<()> {
+    for chunk in data.chunks(512) {
+        let mut slices: Vec<_> = chunk.iter().map(|bytes| IoSlice::new(bytes)).collect();
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, rest, offset))?;
+            if written == 0 && rest.iter().any(|slice| !slice.is_empty()) {
+                return Err(ErrorKind::WriteZero.into());
+            }
+            offset += written as u64;
+            IoSlice::advance_slices(&mut rest, written);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! Carries out the journal's disk operations, on a few threads of its own: a slow disk never holds up the core.
+
+mod direct;
+mod files;
+mod space;
+#[cfg(test)]
+mod tests;
+mod turns;
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use archive::FIRST_OP;
+
+use engine::Event;
+use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId};
+use parking_lot::{Condvar, Mutex};
+use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
+
+use tokio::sync::mpsc;
+
+pub(crate) use self::files::Files;
+use crate::error::NodeError;
+
+/// Threads for the log: a spare that is being made, one that is being removed, checkpoints and reads.
+const LOG_THREADS: usize = 4;
+/// Threads for the archive: writing or removing a large file must not keep the log waiting.
+const ARCHIVE_THREADS: usize = 4;
+
+/// The hands of journal and archive.
+pub(crate) struct Disk {
+    /// Rounds never wait for a thread.
+    rounds: Arc<Lane>,
+    log: Arc<Lane>,
+    archive: Arc<Lane>,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// The journal bounds it: it knows each of these operations, too. The core must never wait for the disk threads, because they
+    /// wait for it when it does not take their completions.
+    waiting: VecDeque<DiskOp>,
+    closed: bool,
+}
+
+/// Whether clients wait for the operation.
+fn is_round(kind: &DiskOpKind) -> bool {
+    matches!(kind, DiskOpKind::Write { file: FileId::Wal(_) | FileId::WITNESS, sync: true, .. })
+}
+
+/// A queue of operations, and what its threads share.
+struct Lane {
+    files: Arc<Files>,
+    queue: Mutex<Queue>,
+    /// Wakes one thread for each operation.
+    submitted: Condvar,
+    done: mpsc::Sender<Event>,
+    metrics: DiskMetrics,
+}
+
+/// What the threads count.
+struct DiskMetrics {
+    write: Histogram,
+    read: Histogram,
+    other: Histogram,
+    written: Counter,
+    read_bytes: Counter,
+    errors: Counter,
+}
+
+impl DiskMetrics {
+    fn new(registry: &Registry) -> DiskMetrics {
+        let help = "Duration of the journal's disk operations, by kind. A write includes its sync.";
+        let seconds =
+            |kind| registry.histogram("muster_disk_operation_seconds", help, &[("kind", kind)], LATENCY_BUCKETS_S);
+        let counter = |name, help| registry.counter(name, help, &[]);
+        DiskMetrics {
+            write: seconds("write"),
+            read: seconds("read"),
+            other: seconds("other"),
+            written: counter("muster_disk_written_bytes_total", "Bytes written by the journal."),
+            read_bytes: counter("muster_disk_read_bytes_total", "Bytes read by the journal."),
+            errors: counter(
+                "muster_disk_errors_total",
+                "Disk operations of the journal that failed, including those for lack of space.",
+            ),
+        }
+    }
+
+    fn count(&self, kind: &DiskOpKind, result: &Result<DiskDone, DiskError>, took: Duration) {
+        let seconds = match kind {
+            DiskOpKind::Write { .. } => &self.write,
+            DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => &self.read,
+            _ => &self.other,
+        };
+        seconds.observe(took.as_secs_f64());
+        match (kind, result) {
+            (_, Err(_)) => self.errors.inc(),
+            (DiskOpKind::Write { data, .. }, _) => self.written.add(data.iter().map(|it| it.len() as u64).sum()),
+            (_, Ok(DiskDone::Data(data) | DiskDone::Records { data, .. })) => self.read_bytes.add(data.len() as u64),
+            _ => {}
+        }
+    }
+}
+
+/// Makes all of its metrics known to a registry.
+pub(crate) fn register_metrics(registry: &Registry) {
+    DiskMetrics::new(registry);
+}
+
+impl Disk {
+    /// Starts the threads; completions go to `done`.
+    pub fn start(dir: &Path, done: mpsc::Sender<Event>, registry: &Registry) -> Result<Disk, NodeError> {
+        std::fs::create_dir_all(dir).map_err(NodeError::file("make the directory", dir))?;
+        let files = Arc::new(Files::of(dir));
+        let disk = Disk {
+            rounds: Lane::new(files.clone(), done.clone(), registry),
+            log: Lane::new(files.clone(), done.clone(), registry),
+            archive: Lane::new(files, done, registry),
+        };
+        disk.rounds.start_threads("rounds", base::limits::ROUNDS_IN_FLIGHT_MAX, -5)?;
+        disk.log.start_threads("disk", LOG_THREADS, -5)?;
+        disk.archive.start_threads("archive", ARCHIVE_THREADS, 0)?;
+        Ok(disk)
+    }
+
+    /// Takes an operation; never waits.
+    pub fn submit(&mut self, op: DiskOp) {
+        let lane = if is_round(&op.kind) {
+            self.rounds.files.rounds.begin();
+            &self.rounds
+        } else if op.id.0 >= FIRST_OP {
+            &self.archive
+        } else {
+            &self.log
+        };
+        lane.queue.lock().waiting.push_back(op);
+        lane.submitted.notify_one();
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        for lane in [&self.rounds, &self.log, &self.archive] {
+            lane.queue.lock().closed = true;
+            lane.submitted.notify_all();
+        }
+    }
+}
+
+impl Lane {
+    fn new(files: Arc<Files>, done: mpsc::Sender<Event>, registry: &Registry) -> Arc<Lane> {
+        let metrics = DiskMetrics::new(registry);
+        Arc::new(Lane { files, queue: Mutex::default(), submitted: Condvar::new(), done, metrics })
+    }
+
+    fn start_threads(self: &Arc<Self>, name: &str, count: usize, nice: i32) -> Result<(), NodeError> {
+        for number in 0..count {
+            let lane = self.clone();
+            runtime::spawn_priority_thread(&format!("{name}-{number}"), nice, move || lane.work())
+                .map_err(NodeError::start("a disk thread"))?;
+        }
+        Ok(())
+    }
+
+    /// Waits for an operation; `None` after the last one.
+    fn next(&self) -> Option<DiskOp> {
+        let mut queue = self.queue.lock();
+        self.submitted.wait_while(&mut queue, |queue| queue.waiting.is_empty() && !queue.closed);
+        queue.waiting.pop_front()
+    }
+
+    /// What is free, at the start and whenever files have come or gone.
+    fn space_after(&self, kind: &DiskOpKind) -> Option<Event> {
+        if matches!(kind, DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } | DiskOpKind::Write { .. }) {
+            return None;
+        }
+        let space = rustix::fs::statvfs(&self.files.dir).ok()?;
+        Some(Event::DiskSpace { free_bytes: space.f_bavail.saturating_mul(space.f_frsize) })
+    }
+
+    fn work(&self) {
+        while let Some(op) = self.next() {
+            let began = Instant::now();
+            let result = self.files.carry_out(&op.kind);
+            if is_round(&op.kind) {
+                self.files.rounds.end();
+            }
+            self.metrics.count(&op.kind, &result, began.elapsed());
+            let mut events = self.space_after(&op.kind).into_iter().chain([Event::Disk { op: op.id, result }]);
+            if events.any(|event| self.done.blocking_send(event).is_err()) {
+                return;
+            }
+        }
+    }
+}
