@@ -77,6 +77,14 @@ impl Kafka {
     /// # Errors
     /// If they do not.
     pub fn start(java: &Java, folder: &Folder, nodes: usize) -> anyhow::Result<Kafka> {
+        Kafka::start_with(java, folder, nodes, &[])
+    }
+
+    /// As [`Kafka::start`], with broker settings that override the usual ones.
+    ///
+    /// # Errors
+    /// If the nodes do not take topics.
+    pub fn start_with(java: &Java, folder: &Folder, nodes: usize, more: &[(&str, String)]) -> anyhow::Result<Kafka> {
         let ports: Vec<(u16, u16)> =
             (0..nodes).map(|_| Ok((free_port()?, free_port()?))).collect::<anyhow::Result<_>>()?;
         let voters: Vec<String> =
@@ -92,7 +100,7 @@ impl Kafka {
                 ("listeners", format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}")),
                 ("advertised.listeners", format!("PLAINTEXT://127.0.0.1:{port}")),
                 ("controller.listener.names", "CONTROLLER".to_owned()),
-                ("log.dirs", folder.path().join(kafka.name(at)).display().to_string()),
+                ("log.dirs", kafka.data_dir(at).display().to_string()),
                 // With acks=all a majority has each record, as in muster.
                 ("min.insync.replicas", format!("{}", nodes / 2 + 1)),
                 ("log.segment.delete.delay.ms", "1000".to_owned()),
@@ -100,7 +108,8 @@ impl Kafka {
                 ("transaction.state.log.num.partitions", "3".to_owned()),
             ];
             let file = kafka.settings_file(at);
-            std::fs::write(&file, settings.map(|(key, value)| format!("{key}={value}\n")).concat())?;
+            let lines: Vec<_> = settings.iter().chain(more).map(|(key, value)| format!("{key}={value}\n")).collect();
+            std::fs::write(&file, lines.concat())?;
             let mut format = java.light_command("kafka.tools.StorageTool");
             finish(format.args(["format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c"]).arg(file))?;
         }
@@ -125,6 +134,12 @@ impl Kafka {
         let (partitions, nodes) = (partitions.to_string(), self.addresses.len().to_string());
         let arguments = ["--create", "--topic", topic, "--partitions", &partitions, "--replication-factor", &nodes];
         self.java.tool("TopicCommand", self.addresses[0], &[&arguments, more].concat()).map(drop)
+    }
+
+    /// Where one node keeps its partitions.
+    #[must_use]
+    pub fn data_dir(&self, at: usize) -> PathBuf {
+        self.folder.join(self.name(at))
     }
 
     fn name(&self, at: usize) -> String {
