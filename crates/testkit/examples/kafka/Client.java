@@ -1,9 +1,10 @@
 // The benchmark's load, with Kafka's Java client. Run from source. One process serves all measurements, because a new one
-// spends more CPU time on compiling itself than the brokers do on its records. Answers each line of its input with a result and
-// the number of records:
+// spends more CPU time on compiling itself than the brokers do on its records. Answers each line of its input with a result,
+// the number of records, and the bytes of the record batches that it sent:
 //
 //   BROKER TOPIC create PARTITIONS REPLICAS [KEY=VALUE...]
 //   BROKER TOPIC delete
+//   BROKER TOPIC deleted                                     the records that retention has deleted
 //   BROKER TOPIC write SECONDS BYTES RECORDS [KEY=VALUE...]  MB per second, as fast as possible, until either limit
 //   BROKER TOPIC single SECONDS BYTES [KEY=VALUE...]         records per second, each sent when the last is acknowledged
 //   BROKER TOPIC latency SECONDS BYTES RATE [KEY=VALUE...]   p99 in ms from when a record is due until it is consumed
@@ -36,7 +37,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public record Client(String broker, String topic, Map<String, String> settings) {
     static final int LIMIT_SECONDS = 600;
 
-    record Answer(double result, int records) {}
+    record Answer(double result, long records, long batchBytes) {}
 
     public static void main(String[] arguments) throws Exception {
         var input = new BufferedReader(new InputStreamReader(System.in));
@@ -44,7 +45,7 @@ public record Client(String broker, String topic, Map<String, String> settings) 
             String[] words = line.split(" ");
             var answer = CompletableFuture.supplyAsync(() -> answer(words)).orTimeout(LIMIT_SECONDS, TimeUnit.SECONDS);
             try {
-                System.out.println(answer.get().result + " " + answer.get().records);
+                System.out.println(answer.get().result + " " + answer.get().records + " " + answer.get().batchBytes);
             } catch (ExecutionException error) {
                 error.printStackTrace();
                 // Threads of the failed measurement would keep the process alive.
@@ -66,6 +67,7 @@ public record Client(String broker, String topic, Map<String, String> settings) 
             return switch (words[2]) {
                 case "create" -> client.create(numbers[0], numbers[1]);
                 case "delete" -> client.delete();
+                case "deleted" -> client.deleted();
                 case "write" -> client.write(numbers[0], numbers[1], numbers[2]);
                 case "single" -> client.single(numbers[0], numbers[1]);
                 case "latency" -> client.latency(numbers[0], numbers[1], numbers[2]);
@@ -87,14 +89,35 @@ public record Client(String broker, String topic, Map<String, String> settings) 
                 producer.send(new ProducerRecord<>(topic, partition, null, new byte[0])).get();
             }
         }
-        return new Answer(0, 0);
+        return new Answer(0, 0, 0);
     }
 
     Answer delete() throws Exception {
         try (var admin = Admin.create(Map.of("bootstrap.servers", broker))) {
             admin.deleteTopics(List.of(topic)).all().get();
         }
-        return new Answer(0, 0);
+        return new Answer(0, 0, 0);
+    }
+
+    Answer deleted() {
+        try (var consumer = consumer()) {
+            return new Answer(0, consumer.beginningOffsets(List.of(partition())).get(partition()), 0);
+        }
+    }
+
+    static byte[] randomBytes(int bytes) {
+        byte[] value = new byte[bytes];
+        new Random(1).nextBytes(value);
+        return value;
+    }
+
+    static long batchBytes(KafkaProducer<?, ?> producer) {
+        var totals = producer.metrics().values().stream().filter(it -> it.metricName().name().equals("byte-total"));
+        return ((Number) totals.findAny().orElseThrow().metricValue()).longValue();
+    }
+
+    TopicPartition partition() {
+        return new TopicPartition(topic, 0);
     }
 
     KafkaProducer<byte[], byte[]> producer() {
@@ -103,20 +126,18 @@ public record Client(String broker, String topic, Map<String, String> settings) 
         return new KafkaProducer<>(all, new ByteArraySerializer(), new ByteArraySerializer());
     }
 
-    /** Connected, and behind the record that {@link #create} wrote. */
+    /** The consumer is connected, and at the end of the partition. */
     KafkaConsumer<byte[], byte[]> consumer() {
         Map<String, Object> all = Map.of("bootstrap.servers", broker, "max.poll.records", "10000");
         var consumer = new KafkaConsumer<>(all, new ByteArrayDeserializer(), new ByteArrayDeserializer());
-        var partition = new TopicPartition(topic, 0);
-        consumer.assign(List.of(partition));
-        consumer.seekToBeginning(List.of(partition));
-        consumer.seek(partition, consumer.position(partition) + 1);
+        consumer.assign(List.of(partition()));
+        consumer.seekToEnd(List.of(partition()));
+        consumer.position(partition());
         return consumer;
     }
 
     Answer write(int seconds, int bytes, int most) throws Exception {
-        byte[] value = new byte[bytes];
-        new Random(1).nextBytes(value);
+        byte[] value = randomBytes(bytes);
         var failure = new AtomicReference<Exception>();
         Callback note = (stored, error) -> failure.compareAndSet(null, error);
         // A slow broker would take longer for the default's 32 MiB than the measurement is to last.
@@ -132,12 +153,12 @@ public record Client(String broker, String topic, Map<String, String> settings) 
             if (failure.get() != null) {
                 throw failure.get();
             }
-            return new Answer(1e-6 * records * bytes / since(began), records);
+            return new Answer(1e-6 * records * bytes / since(began), records, batchBytes(producer));
         }
     }
 
     Answer single(int seconds, int bytes) throws Exception {
-        var record = new ProducerRecord<byte[], byte[]>(topic, new byte[bytes]);
+        var record = new ProducerRecord<byte[], byte[]>(topic, randomBytes(bytes));
         try (var producer = producer()) {
             producer.send(record).get();
             long began = System.nanoTime();
@@ -145,13 +166,15 @@ public record Client(String broker, String topic, Map<String, String> settings) 
             for (; since(began) < seconds; records++) {
                 producer.send(record).get();
             }
-            return new Answer(records / since(began), records);
+            return new Answer(records / since(began), records, batchBytes(producer));
         }
     }
 
     /** A further second comes first and does not count. */
     Answer latency(int seconds, int bytes, int rate) throws Exception {
         long[] delays = new long[(seconds + 1) * rate];
+        byte[] value = randomBytes(bytes);
+        long batchBytes;
         try (var producer = producer(); var consumer = consumer()) {
             producer.partitionsFor(topic);
             var sender = new Thread(() -> {
@@ -162,7 +185,7 @@ public record Client(String broker, String topic, Map<String, String> settings) 
                     while (System.nanoTime() < due) {
                         LockSupport.parkNanos(due - System.nanoTime());
                     }
-                    producer.send(new ProducerRecord<>(topic, ByteBuffer.allocate(bytes).putLong(due).array()));
+                    producer.send(new ProducerRecord<>(topic, ByteBuffer.wrap(value.clone()).putLong(due).array()));
                 }
             });
             sender.start();
@@ -174,13 +197,16 @@ public record Client(String broker, String topic, Map<String, String> settings) 
                 }
             }
             sender.join();
+            batchBytes = batchBytes(producer);
         }
         long[] measured = Arrays.stream(delays).skip(rate).sorted().toArray();
-        return new Answer(measured[(int) ((measured.length - 1) * 0.99)] / 1e6, delays.length);
+        return new Answer(measured[(int) ((measured.length - 1) * 0.99)] / 1e6, delays.length, batchBytes);
     }
 
     Answer read(int records) {
         try (var consumer = consumer()) {
+            // The first record is the one that create wrote.
+            consumer.seek(partition(), 1);
             long began = System.nanoTime();
             long bytes = 0;
             for (int left = records; left > 0; ) {
@@ -189,7 +215,7 @@ public record Client(String broker, String topic, Map<String, String> settings) 
                     left--;
                 }
             }
-            return new Answer(1e-6 * bytes / since(began), records);
+            return new Answer(1e-6 * bytes / since(began), records, 0);
         }
     }
 }

@@ -6,28 +6,45 @@ use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Stdio};
 
 use anyhow::Context;
+use tempfile::NamedTempFile;
 use testkit::Java;
 
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/kafka/Client.java");
+const SOURCE: &str = include_str!("Client.java");
 
 /// What came of one line.
 pub struct Answer {
     pub result: f64,
     pub records: usize,
+    /// The size of the record batches that were sent.
+    pub batch_bytes: usize,
+}
+
+impl Answer {
+    fn parse(line: &str) -> Option<Answer> {
+        let [result, records, batch_bytes] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+        Some(Answer {
+            result: result.parse().ok()?,
+            records: records.parse().ok()?,
+            batch_bytes: batch_bytes.parse().ok()?,
+        })
+    }
 }
 
 /// It ends when its input is closed.
 pub struct Client {
     process: Child,
     answers: RefCell<BufReader<ChildStdout>>,
+    _source: NamedTempFile,
 }
 
 impl Client {
     pub fn start(java: &Java) -> anyhow::Result<Client> {
-        let mut process =
-            java.command(SOURCE).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot start java")?;
+        let mut source = NamedTempFile::with_suffix(".java")?;
+        source.write_all(SOURCE.as_bytes())?;
+        let mut command = java.command(&source.path().to_string_lossy());
+        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot start java")?;
         let answers = BufReader::new(process.stdout.take().context("its output is piped")?).into();
-        Ok(Client { process, answers })
+        Ok(Client { process, answers, _source: source })
     }
 
     /// Has it carry out one line, and returns its answer.
@@ -45,13 +62,6 @@ impl Client {
         writeln!(self.process.stdin.as_ref().context("its input is piped")?, "{line}")?;
         let mut answer = String::new();
         self.answers.borrow_mut().read_line(&mut answer)?;
-        let parse = |(result, records): (&str, &str)| {
-            Some(Answer { result: result.parse().ok()?, records: records.parse().ok()? })
-        };
-        answer
-            .trim()
-            .split_once(' ')
-            .and_then(parse)
-            .with_context(|| format!("the client answered `{line}` with {answer:?}"))
+        Answer::parse(&answer).with_context(|| format!("the client answered `{line}` with {answer:?}"))
     }
 }

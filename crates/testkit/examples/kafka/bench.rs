@@ -1,0 +1,65 @@
+//! The order of the trials on clusters of one size.
+
+use crate::client::Client;
+use crate::disk::Disk;
+use crate::load::{Load, delete, make_room};
+use crate::measure::{Cell, measure};
+use crate::rows::{Kind, MAXIMUM_LOAD, Row};
+use crate::selection::Selection;
+use crate::system::{Broker, System};
+use crate::table;
+use crate::warm_up::warm_up;
+
+pub struct Bench<'a> {
+    pub client: &'a Client,
+    pub disk: &'a Disk,
+    pub selection: &'a Selection,
+}
+
+impl Bench<'_> {
+    /// Prints the selected rows, and returns the notes that belong below the table.
+    pub fn measure_all(&self, systems: &[System<'_>]) -> anyhow::Result<Vec<String>> {
+        let mut notes = Vec::new();
+        for system in systems {
+            notes.extend(warm_up(self, system)?.inspect(|note| eprintln!("{note}")));
+        }
+        for mut row in self.selection.rows.iter().copied() {
+            if let Kind::Latency { rate } = &mut row.kind {
+                *rate = self.top_rate(systems)?.div_ceil(10);
+            }
+            // Syncing makes no difference to reading.
+            let systems: Vec<_> =
+                systems.iter().filter(|it| !row.reads() || it.broker != Broker::SyncedKafka).collect();
+            // A topic at its limit frees files long after a trial, so it must be gone before another system's turn.
+            let together = if row.kind == Kind::Retention { 1 } else { systems.len() };
+            let cells = systems.chunks(together).map(|systems| self.take_turns(row, systems, self.selection.rounds));
+            let cells = cells.collect::<anyhow::Result<Vec<_>>>()?.concat();
+            table::print_row(&row, &systems, &cells, self.selection.reference());
+        }
+        Ok(notes)
+    }
+
+    /// The records per second that the reference reaches.
+    fn top_rate(&self, systems: &[System<'_>]) -> anyhow::Result<usize> {
+        let reference = systems.iter().find(|it| it.name == self.selection.reference()).unwrap_or(&systems[0]);
+        let cells = self.take_turns(MAXIMUM_LOAD, &[reference], 1)?;
+        Ok((cells[0][0].result * 1e6) as usize / MAXIMUM_LOAD.record_bytes)
+    }
+
+    /// Returns the cells of each system. They take turns, so that what the machine does meanwhile hits all of them.
+    fn take_turns(&self, row: Row, systems: &[&System<'_>], rounds: usize) -> anyhow::Result<Vec<Vec<Cell>>> {
+        let mut loads = systems.iter().map(|it| Load::prepare(self, it, row)).collect::<anyhow::Result<Vec<_>>>()?;
+        if row.reads() {
+            // The warm-up has no large fetches, so the first reading does not count.
+            loads.iter_mut().try_for_each(|load| load.run(self.selection.seconds).map(drop))?;
+        }
+        self.disk.settle();
+        let mut cells = vec![Vec::new(); systems.len()];
+        for at in (0..rounds).flat_map(|_| 0..systems.len()) {
+            make_room(self, &mut loads)?;
+            cells[at].push(measure(&mut loads[at])?);
+        }
+        delete(self, &loads)?;
+        Ok(cells)
+    }
+}
