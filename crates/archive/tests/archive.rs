@@ -1,9 +1,9 @@
 //! The archive on a disk in memory.
 
-#[path = "../../journal/tests/support/mod.rs"]
-mod support;
 #[path = "archive/kept.rs"]
 mod kept;
+#[path = "../../journal/tests/support/mod.rs"]
+mod support;
 
 use archive::{Archive, Output, Range, Segment};
 use base::{GroupId, ReplicaId, SplitMix64};

@@ -7,7 +7,7 @@ use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{ErrorCode, GroupId, NodeId, Now};
 use metadata::{Metadata, NodeLifecycle};
 use multiraft::{Outgoing, Role, RoleChange};
-use wire::{Channel, PeerMessage};
+use wire::{Channel, PeerMessage, RaftMessageKind};
 
 use crate::controllers::{Controllers, handover};
 use crate::engines::{EngineId, Letter, Siblings};
@@ -50,6 +50,16 @@ fn order(effect: &Effect) -> u8 {
         Effect::Reply { .. } => 2,
         Effect::Fatal(_) | Effect::Departed { .. } => 3,
         _ => 1,
+    }
+}
+
+/// Whether such an event comes with every write. Anything that follows from it for the controllers shows in the replicas' news.
+fn is_routine(event: &Event) -> bool {
+    let replicates = |message: &PeerMessage| matches!(message, PeerMessage::Raft { message, .. } if matches!(message.kind, RaftMessageKind::Append | RaftMessageKind::AppendResponse));
+    match event {
+        Event::Disk { .. } | Event::Request { request: Request::Produce(_), .. } => true,
+        Event::Peer { messages, .. } => messages.iter().all(replicates),
+        _ => false,
     }
 }
 
@@ -118,6 +128,7 @@ impl NodeCore {
         if self.stage == Stage::Stopped {
             return self.refuse_when_stopped(event);
         }
+        self.replicas.stirred |= !is_routine(&event);
         match event {
             Event::Tick => self.tick(),
             Event::Disk { op, result } => self.replicas.disk_done(op, result),
@@ -157,17 +168,24 @@ impl NodeCore {
                 break;
             }
         }
+        // The next events of the outbox wait for the last ones to be written.
+        let stirred = std::mem::take(&mut self.replicas.stirred) || !self.replicas.metadata.outbox.is_empty();
         if self.stage == Stage::Running {
             for answer in self.release_in_sync() {
                 self.answer_paced(answer);
             }
-            self.after_changes();
+            if stirred {
+                self.after_changes();
+            }
             self.release_throttled();
         }
         if std::mem::take(&mut self.gossip.at_once) {
             self.gossip_now();
         }
-        self.publish();
+        self.effects.extend(self.replicas.take_updates().map(|(group, update)| Effect::Publish { group, update }));
+        if stirred {
+            self.publish();
+        }
         self.collect_sends();
         self.take_effects()
     }
@@ -231,7 +249,7 @@ impl NodeCore {
         self.siblings.keys_due = true;
     }
 
-    /// Runs the controllers and the background work of the replicas, once per flush.
+    /// Runs the controllers and the background work of the replicas: at each tick, and after all but routine events.
     fn after_changes(&mut self) {
         if std::mem::take(&mut self.partitions_due) {
             let me = self.me();
@@ -349,9 +367,15 @@ impl NodeCore {
     }
 
     fn take_news(&mut self) {
-        for news in self.replicas.take_news() {
+        if !self.replicas.has_news() {
+            return;
+        }
+        let mut list = self.replicas.take_news();
+        for news in list.drain(..) {
+            self.replicas.stirred |= !news.is_routine();
             self.on_news(news);
         }
+        self.replicas.reuse_news(list);
     }
 
     /// Handles all outputs of the journal and the archive. Returns whether there were any.
@@ -558,8 +582,6 @@ impl NodeCore {
     }
 
     fn publish(&mut self) {
-        let updates = self.replicas.take_updates().into_iter();
-        self.effects.extend(updates.map(|(group, update)| Effect::Publish { group, update }));
         let changed = self.leaders.take_changed(&self.peers, self.now.mono);
         if !self.is_first() {
             return self.share_leaders(changed);
@@ -583,7 +605,7 @@ impl NodeCore {
     }
 
     fn collect_sends(&mut self) {
-        for ((to, channel), messages) in std::mem::take(&mut self.sends) {
+        while let Some(((to, channel), messages)) = self.sends.pop_first() {
             self.effects.push(Effect::Send { to, channel, messages });
         }
     }

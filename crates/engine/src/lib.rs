@@ -21,6 +21,8 @@ mod api;
 mod consensus_stats;
 mod controllers;
 mod core;
+#[cfg(test)]
+mod cost_tests;
 mod engines;
 mod errors;
 pub mod limits;

@@ -64,8 +64,8 @@ pub const GOSSIP_LEADERS_MAX: usize = 4_096;
 
 // ---- Kafka and streams ----
 
-/// The recent entries that all partitions of an engine keep in memory together, in segments of the log.
-pub const CACHED_SEGMENTS_MAX: u64 = 1;
+/// All partitions of an engine together keep recent entries in memory, up to this part of a segment of the log.
+pub const CACHE_SHARE: u64 = 2;
 /// Idempotent producers that wrote nothing for this long are forgotten, up to a day later (Kafka's
 /// `producer.id.expiration.ms`).
 pub const PRODUCER_IDLE_MAX: Millis = Millis(24 * 3_600_000);

@@ -38,10 +38,12 @@ impl Memory {
                 return DiskDone::Data(Bytes::copy_from_slice(&data[from..data.len().min(from + len)]));
             }
             DiskOpKind::ReadRecords { file, offset, len, check } => {
-return check.run(Bytes::copy_from_slice(&self.files[&file][offset as usize..][..len]));
-}
-DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } => unreachable!("nothing is archived"),
-DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => drop(self.files.insert(file, vec![0; len as usize])),
+                return check.run(Bytes::copy_from_slice(&self.files[&file][offset as usize..][..len]));
+            }
+            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } => unreachable!("nothing is archived"),
+            DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
+                drop(self.files.insert(file, vec![0; len as usize]))
+            }
             DiskOpKind::Write { file, offset, data, .. } => {
                 self.writes += 1;
                 let content = self.files.get_mut(&file).expect("it was created");

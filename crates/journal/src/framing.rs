@@ -265,13 +265,16 @@ pub(crate) struct Frame {
 impl FrameBuilder {
     /// An empty frame for the segment `sequence`, whose first record is `lsn`.
     pub(crate) fn new(sequence: u64, lsn: u64) -> Self {
+        let mut parts = Vec::with_capacity(16);
+        // The head's place; it is made last.
+        parts.push(Bytes::new());
         FrameBuilder {
             seed: seed(sequence),
             lsn,
             next_lsn: lsn + 1,
-            // The head's place; it is made last.
-            parts: vec![Bytes::new()],
-            buffer: BytesMut::new(),
+
+            parts,
+            buffer: BytesMut::with_capacity(COPY_BYTES_MAX / 2),
             bytes: FRAME_HEAD_BYTES,
             records_crc: 0,
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::GroupId;
+use base::simulation::{Plant, planted};
 
 use crate::index::Place;
 
@@ -68,7 +69,8 @@ impl Layout {
 
     pub(crate) fn extent(&self, group: GroupId, place: Place) -> Extent {
         let occupancy = self.of(place.segment).and_then(|groups| groups.get(&group));
-        let continues = occupancy.is_some_and(|it| it.runs.binary_search(&place.offset).is_err());
+        let continues = occupancy.is_some_and(|it| it.runs.binary_search(&place.offset).is_err())
+            || planted(Plant::RunsSpanOtherGroups);
         Extent { segment: place.segment, offset: place.offset, bytes: place.record_bytes() as u32, continues }
     }
 }

@@ -8,6 +8,7 @@
 //! A kept segment has two names. The log removes only its own, and gets the file back when the archive is done with it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{Mono, limits};
@@ -51,11 +52,15 @@ pub(crate) struct Pool {
     begun: VecDeque<Mono>,
     /// New spares are not filled with zeros.
     pub skips_zeros: bool,
+    /// The spare that was last made in that way.
+    unzeroed: Option<u64>,
     creating: Option<u64>,
     /// The spare that was made last, and holds only zeros.
     blank: Option<u64>,
     /// While the files are renewed: the last segment that may hold old bytes.
     stale_through: Option<u64>,
+    /// The segments that the last renewal has replaced. Kept ones among them may still hold what it was to erase.
+    renewed: Range<u64>,
     /// Renames to spares under way.
     recycling: usize,
     /// A segment is being removed. One at a time: a deleted topic leaves thousands, and each keeps the disk from the log's
@@ -117,7 +122,9 @@ impl Pool {
     pub(crate) fn free_kept(&mut self, segment: u64, io: &mut Io) {
         assert!(!self.live.contains_key(&segment), "segment {segment} is still in the log");
         let bytes = self.kept.remove(&segment).expect("a kept segment is freed once");
-        if !self.recycle(FileId::Kept(segment), bytes, self.spares_wanted().max(self.begun.len()), io) {
+        // Its holes need space again.
+        let is_fit = self.slack() > 1 && !io.is_full() && !self.renewed.contains(&segment);
+        if !is_fit || !self.recycle(FileId::Kept(segment), bytes, self.spares_wanted().max(self.begun.len()), io) {
             self.surplus.push_back(FileId::Kept(segment));
         }
         self.advance(io);
@@ -174,21 +181,22 @@ impl Pool {
         self.next.as_mut().expect("it was being renamed").named = true;
     }
 
-    /// Takes the file of segment `next`. Returns whether it is ready.
-    pub(crate) fn take_next(&mut self, next: u64, io: &mut Io) -> bool {
+    /// Takes the file of segment `next`. Returns whether its space is only allocated, or `None` until it is ready.
+    pub(crate) fn take_next(&mut self, next: u64, io: &mut Io) -> Option<bool> {
         mark_if(Mark::LogWaitedForSpare, || !self.has_spare());
         self.name_next(next, io);
-        let Some(Next { spare, .. }) = self.next.take_if(|it| it.named) else { return false };
+        let Next { spare, .. } = self.next.take_if(|it| it.named)?;
         if self.blank != Some(spare) {
             self.stale_through = self.stale_through.and(Some(next));
         }
         self.begun.push_back(io.now);
-        true
+        Some(self.unzeroed == Some(spare))
     }
 
     /// Begins to replace the segments up to `latest`, and all spares that were segments.
     pub(crate) fn renew(&mut self, latest: u64) {
         self.stale_through = Some(latest);
+        self.renewed = self.live.keys().next().copied().unwrap_or(latest)..latest + 2;
     }
 
     pub(crate) fn is_renewing(&self) -> bool {
@@ -339,6 +347,7 @@ impl Pool {
         if lacks_spare && self.creating.is_none() {
             let spare = self.new_spare();
             self.creating = Some(spare);
+            self.unzeroed = self.skips_zeros.then_some(spare).or(self.unzeroed);
             let (file, len) = (FileId::Spare(spare), self.segment_bytes);
             let create =
                 if self.skips_zeros { DiskOpKind::Allocate { file, len } } else { DiskOpKind::Create { file, len } };
@@ -395,7 +404,7 @@ mod tests {
             while self.pool.live.len() < segments {
                 self.pool.name_next(self.open + 1, &mut self.io);
                 self.settle();
-                assert!(self.pool.take_next(self.open + 1, &mut self.io), "one is kept ahead");
+                assert!(self.pool.take_next(self.open + 1, &mut self.io).is_some(), "one is kept ahead");
                 self.open += 1;
                 self.pool.opened(self.open);
                 self.settle();
@@ -433,6 +442,23 @@ mod tests {
         log.pool.drop_spares(false, Mono(0).plus(WAL_DEMAND_WINDOW));
         log.settle();
         assert_eq!((log.pool.spares.len(), log.removed), (CYCLE_SEGMENTS, 21 - CYCLE_SEGMENTS));
+    }
+
+    #[test]
+    fn a_kept_segment_is_not_recycled_on_a_nearly_full_disk_or_after_its_renewal() {
+        let tight: fn(&mut Pool) = |pool| pool.free_bytes = limits::WAL_SEGMENT_BYTES;
+        for cause in [tight, |pool| pool.renew(1)] {
+            let mut log = Log::new();
+            log.cycle(1);
+            log.pool.keep(1, &mut log.io);
+            cause(&mut log.pool);
+            log.cycle(2);
+            assert!(!log.pool.is_renewing());
+            log.pool.spares.clear();
+            log.pool.free_kept(1, &mut log.io);
+            log.settle();
+            assert_eq!(log.removed, 1);
+        }
     }
 
     #[test]

@@ -146,6 +146,10 @@ impl Queue {
         self.items.values().map(bytes).sum()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
     pub(crate) fn push(&mut self, item: Item) -> u64 {
         self.next += 1;
         self.items.insert(self.next, item);

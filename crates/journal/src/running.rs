@@ -276,12 +276,16 @@ impl Running {
     }
 
     /// Begins the next segment if it is needed. Its file gets its name ahead, so that rounds do not wait for that.
+    /// A nearly full disk goes without, because a restart would give up that file.
     fn change_segments(&mut self, io: &mut Io) {
         let next = self.writer.sequence() + 1;
-        if self.failure.is_none() && self.writer.wants_segment() && self.pool.take_next(next, io) {
+        if self.failure.is_none()
+            && self.writer.wants_segment()
+            && let Some(unzeroed) = self.pool.take_next(next, io)
+        {
             self.pool.skips_zeros = self.writer.has_large_frames();
-            self.failure = self.writer.begin_segment(&self.table, io).err();
-        } else if self.writer.is_nearly_full() && !self.pool.is_renewing() {
+            self.failure = self.writer.begin_segment(unzeroed, &self.table, io).err();
+        } else if self.writer.is_nearly_full() && !self.pool.is_renewing() && self.pool.slack() > 0 {
             self.pool.name_next(next, io);
         }
     }

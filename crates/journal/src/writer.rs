@@ -13,7 +13,9 @@ use bytes::Bytes;
 use wire::{Entry, HardState};
 
 use crate::api::{DiskOpKind, FileId, JournalError};
-use crate::framing::{About, BLOCK_BYTES, FRAME_HEAD_BYTES, Frame, FrameBuilder, Kind, RECORD_HEAD_BYTES};
+use crate::framing::{
+    About, BLOCK_BYTES, FRAME_HEAD_BYTES, Frame, FrameBuilder, Kind, RECORD_HEAD_BYTES, padded, zero_block,
+};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
 use crate::limits::WAL_UNZEROED_FRAME_BYTES_MIN;
@@ -23,6 +25,10 @@ use crate::segment::Header;
 use crate::table::Table;
 use crate::witness::LogEnd;
 
+/// A second frame is written beside the first only if it fills this part of a segment. Less is not worth a sync of its own.
+const SECOND_FRAME_SHARE: u64 = 256;
+/// A small frame in space that is only allocated takes along zeros for this part of a segment.
+const ZEROS_SHARE: u64 = 128;
 /// The number of frames over which their size is averaged.
 const RECENT_FRAMES: u64 = 32;
 
@@ -74,6 +80,8 @@ struct InFlightFrame {
     number: u64,
     /// The write has completed. The frame still waits for those before it.
     done: bool,
+    /// Its write includes zeros where the next frame goes.
+    with_zeros: bool,
     /// The last durable record when the frame was written.
     durable_lsn: u64,
     last_lsn: u64,
@@ -150,6 +158,8 @@ pub(crate) struct Writer {
     next_frame: u64,
     /// About the bytes of the last [`RECENT_FRAMES`] frames.
     recent_bytes: u64,
+    /// From this offset on, the open segment is only allocated.
+    unzeroed_from: u64,
     /// When a frame last became durable.
     idle_since: Mono,
     /// What frames said of the oldest segment needed, until they are themselves marked durable.
@@ -175,6 +185,7 @@ impl Writer {
             in_flight: VecDeque::new(),
             next_frame: 0,
             recent_bytes: 0,
+            unzeroed_from: u64::MAX,
             idle_since: Mono(0),
             oldest_said: VecDeque::new(),
             oldest_marked: oldest,
@@ -248,16 +259,17 @@ impl Writer {
 
     /// Whether the latest frames were so large that filling a segment with zeros would cost more than it saves.
     pub(crate) fn has_large_frames(&self) -> bool {
-        self.recent_bytes / RECENT_FRAMES >= WAL_UNZEROED_FRAME_BYTES_MIN.min(self.segment_bytes / 8)
+        self.recent_bytes / RECENT_FRAMES >= WAL_UNZEROED_FRAME_BYTES_MIN.min(self.segment_bytes / 16)
     }
 
     /// Writes the header and the states of the next segment, whose file is there.
     ///
     /// # Errors
     /// If the segment is too small for them.
-    pub(crate) fn begin_segment(&mut self, table: &Table, io: &mut Io) -> Result<(), JournalError> {
+    pub(crate) fn begin_segment(&mut self, unzeroed: bool, table: &Table, io: &mut Io) -> Result<(), JournalError> {
         assert!(self.in_flight.is_empty(), "a segment begins only when every frame before it is durable");
         self.sequence += 1;
+        self.unzeroed_from = if unzeroed { 0 } else { u64::MAX };
         self.format = self.next_format;
         let (format, sequence) = (self.format, self.sequence);
         let header = Header { format, sequence, first_lsn: self.next_lsn, bytes: self.segment_bytes };
@@ -326,7 +338,8 @@ impl Writer {
     /// If an entry does not fit into a segment beside the states of all groups.
     pub(crate) fn write_next(&mut self, queue: &mut Queue, table: &Table, io: &mut Io) -> bool {
         let Segment::Open(open) = self.segment else { return false };
-        if self.in_flight.len() >= limits::ROUNDS_IN_FLIGHT_MAX {
+        let waits = !self.in_flight.is_empty() && queue.bytes() < self.segment_bytes / SECOND_FRAME_SHARE;
+        if queue.is_empty() || waits || !self.may_write() {
             return false;
         }
         let mut filler = FrameFiller {
@@ -367,7 +380,7 @@ impl Writer {
         io: &mut Io,
     ) -> Result<(), Vec<MovingLog>> {
         let Segment::Open(open) = self.segment else { return Err(logs) };
-        if self.in_flight.len() >= limits::ROUNDS_IN_FLIGHT_MAX {
+        if !self.may_write() {
             return Err(logs);
         }
         // If the disk is full, votes and deletions need what is left, and so do the frames that free the old segment.
@@ -421,7 +434,7 @@ impl Writer {
         );
         // The table shows the durable state. Frames in flight can only make more segments obsolete.
         let oldest = table.oldest(open.sequence);
-        let Frame { data, bytes, last_lsn } = builder.finish(self.durable_lsn, oldest);
+        let Frame { mut data, bytes, last_lsn } = builder.finish(self.durable_lsn, oldest);
         self.next_lsn = last_lsn + 1;
         self.segment = Segment::Open(Open { offset: open.offset + bytes, fresh: false, ..open });
         let number = self.next_frame;
@@ -429,10 +442,34 @@ impl Writer {
         self.recent_bytes = self.recent_bytes - self.recent_bytes / RECENT_FRAMES + bytes;
         let durable_lsn = self.durable_lsn;
         mark_if(Mark::FramesInFlight, || !self.in_flight.is_empty());
-        self.in_flight.push_back(InFlightFrame { number, done: false, durable_lsn, last_lsn, oldest, effects });
+        let zeros = self.zeros_behind(open.offset + bytes, open.bytes);
+        data.extend((0..zeros / BLOCK_BYTES).map(|_| zero_block()));
+        self.in_flight.push_back(InFlightFrame {
+            number,
+            with_zeros: zeros > 0,
+            done: false,
+            durable_lsn,
+            last_lsn,
+            oldest,
+            effects,
+        });
         let sync = !planted(Plant::FramesNotSynced);
         let write = DiskOpKind::Write { file: FileId::Wal(open.sequence), offset: open.offset, data, sync };
         io.issue(write, Purpose::Frame(number));
+    }
+
+    fn may_write(&self) -> bool {
+        self.in_flight.len() < limits::ROUNDS_IN_FLIGHT_MAX && self.in_flight.iter().all(|frame| !frame.with_zeros)
+    }
+
+    /// The zeros to write behind a frame that ends at `end`. When the load has dropped, they spare the next small frames the
+    /// cost of space that is only allocated.
+    fn zeros_behind(&mut self, end: u64, file_bytes: u64) -> u64 {
+        if end <= self.unzeroed_from || self.has_large_frames() {
+            return 0;
+        }
+        self.unzeroed_from = (end + padded(file_bytes / ZEROS_SHARE)).min(file_bytes);
+        self.unzeroed_from - end
     }
 
     /// A frame's write is done. Returns what became durable, in order: nothing while an earlier one is under way.

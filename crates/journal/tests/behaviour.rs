@@ -116,11 +116,39 @@ fn a_read_is_bounded_but_never_empty_and_takes_few_disk_reads() {
 }
 
 #[test]
+fn small_rounds_wait_for_the_one_under_way_and_share_the_next_write() {
+    let mut host = Host::started(1 << 20);
+    host.birth(1, 1);
+    host.writes.clear();
+    (2..=6).for_each(|index| _ = host.append(vec![entries(1, run_of(index, index, 10))]));
+    assert_eq!(host.pending.len(), 1);
+    host.settle();
+    let frames = host.writes.iter().filter(|(file, ..)| *file == FileId::Wal(1)).count();
+    assert_eq!((host.persisted(), frames), (Some(5), 2));
+}
+
+#[test]
+fn small_rounds_after_large_ones_zero_the_space_ahead_of_them() {
+    let mut host = Host::started(2 << 20);
+    host.birth(1, 1);
+    let written = [run_of(2, 130, 32_000), run_of(131, 230, 10)].concat();
+    for entry in &written {
+        host.append(vec![entries(1, vec![entry.clone()])]);
+        host.settle();
+    }
+    let frames = host.writes.iter().filter(|(file, ..)| *file == FileId::Wal(3));
+    let mut blocks: Vec<_> = frames.rev().take(5).map(|(.., bytes)| bytes / 4_096).collect();
+    blocks.sort_unstable();
+    assert_eq!(blocks, [1, 1, 1, 1, 5]);
+    assert!(host.restart().0.read(1, 2, 230) == Ok(written));
+}
+
+#[test]
 fn rounds_are_reported_in_order_and_at_most_two_are_under_way() {
     let mut host = Host::started(SEGMENT);
     host.birth(1, 1);
     for index in 2..=6 {
-        host.append(vec![entries(1, run_of(index, index, 10))]);
+        host.append(vec![entries(1, run_of(index, index, SEGMENT as usize / 256))]);
     }
     assert_eq!(host.pending.len(), limits::ROUNDS_IN_FLIGHT_MAX);
     host.complete(1);

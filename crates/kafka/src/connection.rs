@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut, Bytes};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt, TryFutureExt};
 use kafka_protocol::messages::ApiKey;
+use runtime::WhenWoken;
 use tls::WriteHalf;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -110,6 +111,8 @@ pub(crate) async fn serve(
     let mut accounts: VecDeque<Account> = VecDeque::new();
     let idle_timeout = Duration::from_millis(shared.config.idle_timeout.0);
     let mut last_activity = Instant::now();
+    // It is set anew only when it fires, not with each request.
+    let mut idle = WhenWoken::new(sleep_until(last_activity + idle_timeout));
     // A request that was read and has not started. Nothing is read behind it.
     let mut waiting: Option<(Bytes, Reserved)> = None;
     loop {
@@ -151,10 +154,12 @@ pub(crate) async fn serve(
                 out.write(&mut to).await.map_err(Closed::Write).and(result)?;
                 last_activity = Instant::now();
             }
-            () = sleep_until(muted.unwrap_or(last_activity + idle_timeout)), if muted.is_some() || under_way.is_empty() => {
-                if muted.is_none() {
+            () = async { sleep_until(muted.unwrap_or(last_activity)).await }, if muted.is_some() => {}
+            () = &mut idle, if muted.is_none() && under_way.is_empty() => {
+                if last_activity.elapsed() >= idle_timeout {
                     return Err(Closed::Idle(shared.config.idle_timeout));
                 }
+                idle = WhenWoken::new(sleep_until(last_activity + idle_timeout));
             }
         }
     }

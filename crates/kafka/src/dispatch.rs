@@ -189,7 +189,10 @@ pub(crate) async fn start(
     let left = shape::check(supported, version, &frame).map_err(|source| Refused::Shape { api, version, source })?;
     let decoded = |reason| Refused::Decode { api, version, reason };
     let header: RequestHeader = decode(&mut frame, api.request_header_version(version)).map_err(decoded)?;
-    if let Some(outcome) = route_login(shared, sasl, api, context, &mut frame).await.map_err(decoded)? {
+    // Boxed, so that other requests do not carry it.
+    if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
+        && let Some(outcome) = Box::pin(route_login(shared, sasl, api, context, &mut frame)).await.map_err(decoded)?
+    {
         return Ok(now(api, outcome));
     }
     sasl.admit(api)?;
@@ -310,6 +313,7 @@ async fn produce(request: Admitted<'_>, client: Client) -> Result<PendingOutcome
     let connection = client.connection.clone();
     let time = client.time.clone();
     let throttle_ms = move || client.throttle(None).max(for_bytes);
+
     let checks = api::produce::start(call.clone(), context, throttle_ms, request);
     let started = connection.slow_checks.run(&call.workers, time, checks).await;
     Ok(started.unwrap_or_else(|| ready(Outcome::Close("this node is stopping".to_owned())).boxed()))

@@ -12,7 +12,7 @@ use base::limits::{
     FETCH_SESSIONS_BYTES_MAX, GROUP_WAITS_MAX, KAFKA_CONNECTIONS_MAX, KAFKA_FRAME_BYTES_MAX, KAFKA_IDLE_TIMEOUT,
     KAFKA_REQUESTS_BYTES_MAX, KAFKA_RESPONSES_BYTES_MAX, KAFKA_SPARED_FILES,
 };
-use runtime::{CancellationToken, Clock, Gauge, IoThreads, Registry};
+use runtime::{CancellationToken, Clock, Gauge, IoThreads, Registry, WhenWoken};
 use tls::GuestConnection;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
@@ -293,8 +293,9 @@ async fn serve(
     let _counted = Counted::new(&shared.metrics.connections);
     let (overdue, host) = (pending.close.clone(), peer.ip().to_canonical());
     let ended = tokio::select! {
-        () = shutdown.cancelled() => return,
-        () = overdue.cancelled() => Err(Closed::LoginOverdue),
+        biased;
+        () = WhenWoken::new(shutdown.cancelled()) => return,
+        () = WhenWoken::new(overdue.cancelled()) => Err(Closed::LoginOverdue),
         ended = connection::serve(shared.clone(), stream, SocketAddr::new(host, peer.port()), pending) => ended,
     };
     let Err(closed) = ended else { return debug!(%peer, "Kafka connection ended") };

@@ -4,9 +4,11 @@
 //! a newcomer. Among the connections of one host, a large lease leaves room for smaller ones, and those that stall are closed.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -134,7 +136,12 @@ impl Transfer<'_> {
 
     /// One read or write. Fails if the client is silent for long, or slow while others need the memory.
     pub(crate) async fn step(&mut self, io: impl Future<Output = io::Result<usize>>) -> io::Result<usize> {
-        let (mut io, began) = (std::pin::pin!(io), Instant::now());
+        let mut io = std::pin::pin!(io);
+        // Most steps need not wait, and so need neither clock nor timer.
+        if let Poll::Ready(moved) = poll_fn(|context| Poll::Ready(io.as_mut().poll(context))).await {
+            return moved.inspect(|bytes| self.moved += bytes);
+        }
+        let began = Instant::now();
         loop {
             let attempt = Instant::now();
             if let Ok(moved) = tokio::time::timeout(WINDOW.saturating_sub(self.waited), &mut io).await {

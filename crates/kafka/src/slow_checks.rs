@@ -3,6 +3,7 @@
 //! A small batch can take long to decompress, which nothing tells beforehand. So checks run on the connection's thread, which
 //! is fastest, until one request takes more than a turn. For a while after that, they run in the node's pool of workers.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -18,6 +19,9 @@ use crate::quotas::{Meter, timed};
 pub(crate) const TURN: Duration = Duration::from_millis(2);
 /// After they kept it for longer, checks stay away for so many times as long.
 const SLOW_TIMES: u32 = 100;
+
+/// A reading of the CPU time serves for this long.
+const SAMPLE_KEPT: Duration = Duration::from_millis(2);
 
 /// Of one connection.
 #[derive(Default)]
@@ -48,15 +52,24 @@ impl SlowChecks {
 async fn longest_turn<T>(work: impl Future<Output = T>) -> (T, Duration) {
     let (mut work, mut longest) = (pin!(work), Duration::ZERO);
     poll_fn(|context| {
-        let (began, cpu_before) = (Instant::now(), thread_cpu_time());
+        let began = Instant::now();
+        let cpu_before = cpu_time_at_most(began);
         let polled = work.as_mut().poll(context);
         // Saves a system call.
         if began.elapsed() > TURN {
-            longest = longest.max(thread_cpu_time() - cpu_before);
+            longest = longest.max(thread_cpu_time().saturating_sub(cpu_before));
         }
         polled.map(|done| (done, longest))
     })
     .await
+}
+
+/// The thread's CPU time, or up to [`SAMPLE_KEPT`] more. That saves most requests a system call.
+fn cpu_time_at_most(now: Instant) -> Duration {
+    thread_local!(static SAMPLE: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) });
+    let (at, cpu) = SAMPLE.get().filter(|(at, _)| now - *at < SAMPLE_KEPT).unwrap_or_else(|| (now, thread_cpu_time()));
+    SAMPLE.set(Some((at, cpu)));
+    cpu + (now - at)
 }
 
 fn thread_cpu_time() -> Duration {

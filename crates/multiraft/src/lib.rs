@@ -454,10 +454,10 @@ impl MultiRaft {
         assert!(round > last, "round {round} follows round {last}");
         let mut out = Output::default();
         let mut groups = Vec::new();
-        let dirty = std::mem::take(&mut self.dirty);
+
         // About what heartbeats take: where thousands are due at once, a list that grows is copied over and over.
-        out.sends.reserve(2 * dirty.len());
-        for id in dirty {
+        out.sends.reserve(2 * self.dirty.len().saturating_sub(1));
+        while let Some(id) = self.dirty.pop_first() {
             let Some(group) = self.groups.get_mut(id) else { continue };
             if group.drain(round, self.electable, &mut self.room, &mut out) {
                 groups.push(id);

@@ -171,6 +171,9 @@ impl GroupLog {
             let Some(entry) = self.resident.pop_front() else { break };
             self.resident_bytes -= convert::entry_bytes(&entry);
         }
+        if self.resident.capacity() > 4 * self.resident.len() {
+            self.resident.shrink_to(2 * self.resident.len());
+        }
     }
 
     /// Everything is replaced by a checkpoint.

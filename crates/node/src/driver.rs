@@ -1,4 +1,4 @@
-//! The thread that owns the core of one engine: hands in events, carries out effects, decides nothing.
+//! The loop around the core of one engine: hands in events, carries out effects, decides nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use base::limits::EVENTS_PER_FLUSH_MAX;
 use engine::{Arrivals, Effect, EngineId, Event, Mail, NodeCore, Reply, RequestError, TaskLine};
 
 use metadata::Metadata;
-use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, take_ready};
+use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, WhenWoken, take_ready};
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::{Inbox, Incoming, Transport};
 
@@ -142,7 +142,9 @@ impl Driver {
     pub async fn run(&mut self, stop: CancellationToken, pulse: Pulse) -> End {
         let mut ticker = Ticker::new(pulse);
         let mut flush_duration = Duration::ZERO;
-        let mut stopped = std::pin::pin!(stop.cancelled());
+        let mut stopped = WhenWoken::new(stop.cancelled());
+        let views = self.sinks.views.clone();
+        let mut looked_at = WhenWoken::new(views.looked_at());
         loop {
             let mut taken = 1;
             let mut requests_left = REQUESTS_PER_FLUSH_MAX;
@@ -160,8 +162,9 @@ impl Driver {
                 Some(event) = self.offload.next() => self.core.handle(Clock.system(), event),
                 Some(incoming) = self.sources.bulk.recv() => self.on_incoming(incoming),
                 () = std::future::ready(()), if self.core.has_more() => {}
-                () = self.sinks.views.looked_at(), if self.sinks.node.is_some() => {}
+                () = &mut looked_at, if self.sinks.node.is_some() => looked_at = WhenWoken::new(views.looked_at()),
             }
+            runtime::roaming::next_turn().await;
             let began = Instant::now();
             let turn = flush_duration.clamp(TURN, TURN_MAX);
             while taken < EVENTS_PER_FLUSH_MAX && began.elapsed() < turn && self.take_one(taken, &mut requests_left) {

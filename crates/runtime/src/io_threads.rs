@@ -3,6 +3,7 @@
 //! In tokio's pool, a worker that is woken wakes a second one in case there is more to do, and tasks wander between
 //! them. A connection that waits for the core after each message pays for that every time. Here it stays on one thread.
 //! In exchange, nobody takes over the other tasks of a thread while one of them computes: long work belongs elsewhere.
+//! They host the core that their tasks wake: see [`crate::roaming`].
 
 use std::io;
 use std::num::NonZero;
@@ -46,7 +47,10 @@ impl IoThreads {
             // Built on its thread: if that cannot be started, no runtime is dropped within the caller's.
             std::thread::Builder::new().name(format!("io-{number}")).spawn(
                 move || match Builder::new_current_thread().enable_all().thread_name("muster").build() {
-                    Ok(runtime) if started.send(Ok(runtime.handle().clone())).is_ok() => runtime.block_on(stopped),
+                    Ok(runtime) if started.send(Ok(runtime.handle().clone())).is_ok() => {
+                        runtime.spawn(crate::roaming::host());
+                        runtime.block_on(stopped);
+                    }
                     Ok(_) => {}
                     Err(error) => drop(started.send(Err(error))),
                 },
@@ -54,6 +58,11 @@ impl IoThreads {
             threads.handles.push(handle.recv().map_err(io::Error::other)??);
         }
         Ok(IoThreads(Arc::new(threads)))
+    }
+
+    #[must_use]
+    pub fn all(&self) -> &[Handle] {
+        &self.0.handles
     }
 
     /// Where to spawn the next connection: each thread in turn.

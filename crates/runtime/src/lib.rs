@@ -22,10 +22,13 @@ mod io_threads;
 mod log_limiter;
 mod metrics;
 mod punctual;
+mod ring;
+pub mod roaming;
 mod supervisor;
 mod sys;
 mod thread;
 mod ticker;
+mod when_woken;
 
 pub use block_buffer::BlockBuffer;
 pub use clock::Clock;
@@ -35,12 +38,14 @@ pub use io_threads::{IoThreads, adopt_socket};
 pub use log_limiter::LogLimiter;
 pub use metrics::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
 pub use punctual::{Pulse, spawn_punctual_thread};
+pub use ring::Ring;
 pub use supervisor::{
     Cause, HistoryEntry, NodeEnd, RestartPolicy, ShutdownReport, Supervisor, SupervisorError, TaskContext, TaskFailure,
     TaskResult, TaskSnapshot, TaskSpec, TaskState,
 };
-pub use sys::{clock_is_synchronized, may_run_in_real_time};
+pub use sys::{clock_is_synchronized, may_run_in_real_time, use_huge_pages};
 pub use thread::{PriorityRuntime, spawn_priority_thread, take_ready};
 pub use ticker::Ticker;
+pub use when_woken::WhenWoken;
 
 pub use tokio_util::sync::CancellationToken;

@@ -39,6 +39,9 @@ pub fn spawn_priority_thread<T: Send + 'static>(
 /// What is in a queue by now. Unlike `try_recv` it never waits for a sender that is in the middle of its send: that one may
 /// have lost its core to the very thread that asks, and get it back only after many others.
 pub fn take_ready<T>(queue: &mut mpsc::Receiver<T>) -> Option<T> {
+    if queue.is_empty() {
+        return None;
+    }
     let next = std::pin::pin!(tokio::task::unconstrained(queue.recv()));
     match next.poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(item) => item,

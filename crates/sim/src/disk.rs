@@ -55,8 +55,8 @@ pub struct VirtualDisk {
     pub has_rotted: bool,
     files: BTreeMap<FileId, File>,
     /// Pairs of names of one file. Both have a copy, and a write goes to both.
-links: Vec<[FileId; 2]>,
-under_way: BTreeMap<OpId, DiskOpKind>,
+    links: Vec<[FileId; 2]>,
+    under_way: BTreeMap<OpId, DiskOpKind>,
     random: SplitMix64,
     /// How it behaves now.
     pub mood: DiskMood,
@@ -117,7 +117,8 @@ impl VirtualDisk {
     pub fn new(seed: u64) -> Self {
         VirtualDisk {
             files: BTreeMap::new(),
-            links: Vec::new(), under_way: BTreeMap::new(),
+            links: Vec::new(),
+            under_way: BTreeMap::new(),
             random: SplitMix64::new(seed),
             mood: DiskMood::default(),
             lies_about_sync: false,
@@ -146,8 +147,8 @@ impl VirtualDisk {
         };
         let fixed = match &op.kind {
             // Whoever does not wait for a link gets well ahead of it.
-DiskOpKind::Link { .. } if self.random.chance(100_000) => ms(self.random.between(10, 200)),
-DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => us(self.random.between(20, 100)),
+            DiskOpKind::Link { .. } if self.random.chance(100_000) => ms(self.random.between(10, 200)),
+            DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => us(self.random.between(20, 100)),
             DiskOpKind::Write { sync: false, .. } => us(self.random.between(5, 60)),
             DiskOpKind::Write { sync: true, .. } => us(self.random.between(90, 400)),
             _ => us(self.random.between(100, 3000)),
@@ -182,13 +183,14 @@ DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => us(self.random.betwe
     }
 
     fn carry_out(&mut self, kind: DiskOpKind) -> Result<DiskDone, DiskError> {
-        
         match kind {
             DiskOpKind::List => {
                 Ok(DiskDone::Listed(self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect()))
             }
-            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } if self.mood.full && self.random.chance(500_000) => Err(DiskError::Full),
-DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
+            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } if self.mood.full && self.random.chance(500_000) => {
+                Err(DiskError::Full)
+            }
+            DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
                 if self.mood.full {
                     return Err(DiskError::Full);
                 }
@@ -197,15 +199,15 @@ DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
                 Ok(DiskDone::Done)
             }
             DiskOpKind::Read { file, offset, len } => self.read(file, offset, len).map(DiskDone::Data),
-DiskOpKind::ReadRecords { file, offset, len, check } => Ok(check.run(self.read(file, offset, len)?)),
-DiskOpKind::Link { from, to } => {
-self.files.insert(to, self.files.get(&from).ok_or_else(|| missing(from))?.clone());
-self.links.push([from, to]);
-Ok(DiskDone::Done)
-}
-DiskOpKind::Punch { file, holes } => {
-zeroing(file, holes).try_fold(DiskDone::Done, |_, write| self.carry_out(write))
-}
+            DiskOpKind::ReadRecords { file, offset, len, check } => Ok(check.run(self.read(file, offset, len)?)),
+            DiskOpKind::Link { from, to } => {
+                self.files.insert(to, self.files.get(&from).ok_or_else(|| missing(from))?.clone());
+                self.links.push([from, to]);
+                Ok(DiskDone::Done)
+            }
+            DiskOpKind::Punch { file, holes } => {
+                zeroing(file, holes).try_fold(DiskDone::Done, |_, write| self.carry_out(write))
+            }
             DiskOpKind::Write { file, offset, data, sync } => {
                 let full = self.mood.full;
                 let target = self.files.get_mut(&file).ok_or_else(|| missing(file))?;
@@ -215,34 +217,34 @@ zeroing(file, holes).try_fold(DiskDone::Done, |_, write| self.carry_out(write))
                     return Err(DiskError::Full);
                 }
                 target.write(offset, data, sync && !self.lies_about_sync);
-if let Some(names) = self.links.iter().find(|names| names.contains(&file)) {
-let written = target.clone();
-self.files.extend(names.map(|name| (name, written.clone())));
-}
+                if let Some(names) = self.links.iter().find(|names| names.contains(&file)) {
+                    let written = target.clone();
+                    self.files.extend(names.map(|name| (name, written.clone())));
+                }
                 Ok(DiskDone::Done)
             }
             DiskOpKind::Rename { from, to } => {
                 let file = self.files.remove(&from).ok_or_else(|| missing(from))?;
                 self.files.insert(to, file);
-self.links.iter_mut().flatten().filter(|name| **name == from).for_each(|name| *name = to);
+                self.links.iter_mut().flatten().filter(|name| **name == from).for_each(|name| *name = to);
                 Ok(DiskDone::Done)
             }
             DiskOpKind::Remove { file } => {
                 self.files.remove(&file);
-self.links.retain(|names| !names.contains(&file));
+                self.links.retain(|names| !names.contains(&file));
                 Ok(DiskDone::Done)
             }
         }
     }
 
     /// Up to `len` bytes of a file, as the operating system shows them.
-pub(crate) fn read(&self, file: FileId, offset: u64, len: usize) -> Result<Bytes, DiskError> {
-let file = self.files.get(&file).ok_or_else(|| missing(file))?;
-let start = usize::try_from(offset).unwrap_or(usize::MAX).min(file.len());
-Ok(file.read(start, start.saturating_add(len).min(file.len())))
-}
+    pub(crate) fn read(&self, file: FileId, offset: u64, len: usize) -> Result<Bytes, DiskError> {
+        let file = self.files.get(&file).ok_or_else(|| missing(file))?;
+        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(file.len());
+        Ok(file.read(start, start.saturating_add(len).min(file.len())))
+    }
 
-/// The process ends: what was not synced is kept, and remains unsynced.
+    /// The process ends: what was not synced is kept, and remains unsynced.
     pub fn lose_process(&mut self) {
         for kind in std::mem::take(&mut self.under_way).into_values() {
             // The operating system may not have been asked yet.
@@ -276,11 +278,13 @@ Ok(file.read(start, start.saturating_add(len).min(file.len())))
                 }
             }
             DiskOpKind::Punch { file, holes } => zeroing(file, holes).for_each(|write| self.crash_under_way(write)),
-DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } if self.random.chance(500_000) => {
+            DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } if self.random.chance(500_000) => {
                 let durable = Durable::zeros(usize::try_from(self.random.between(0, len)).unwrap_or(0));
                 self.files.insert(file, File { durable, unsynced: Vec::new() });
             }
-            kind @ (DiskOpKind::Rename { .. } | DiskOpKind::Link { .. } | DiskOpKind::Remove { .. }) if self.random.chance(500_000) => {
+            kind @ (DiskOpKind::Rename { .. } | DiskOpKind::Link { .. } | DiskOpKind::Remove { .. })
+                if self.random.chance(500_000) =>
+            {
                 // Done, though nobody was told.
                 let _ = self.carry_out(kind);
             }
@@ -308,7 +312,8 @@ DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } if self.ra
     pub fn some_bit(&self, salt: u64) -> Option<Bit> {
         let mut random = SplitMix64::new(salt);
         let mut files: Vec<_> = self.files.iter().filter(|(_, file)| file.durable.len > 0).collect();
-        let is_archived = |id: &FileId| matches!(id, FileId::Archive { .. } | FileId::Compacted { .. } | FileId::Kept(_));
+        let is_archived =
+            |id: &FileId| matches!(id, FileId::Archive { .. } | FileId::Compacted { .. } | FileId::Kept(_));
         if files.iter().any(|(id, _)| is_archived(id)) && random.chance(500_000) {
             files.retain(|(id, _)| is_archived(id));
         }
@@ -390,7 +395,8 @@ DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } if self.ra
 
     /// A new disk in place of the old one.
     pub fn wipe(&mut self) {
-        self.files.clear(); self.links.clear();
+        self.files.clear();
+        self.links.clear();
         self.under_way.clear();
     }
 }
@@ -489,22 +495,25 @@ fn tear(random: &mut SplitMix64, durable: &mut Durable, offset: usize, data: &[u
 }
 
 fn missing(file: FileId) -> DiskError {
-DiskError::Io(format!("{file:?}: no such file"))
+    DiskError::Io(format!("{file:?}: no such file"))
 }
 
 /// The writes that have the same effect as punching holes.
 fn zeroing(file: FileId, holes: Vec<std::ops::Range<u64>>) -> impl Iterator<Item = DiskOpKind> {
-holes.into_iter().map(move |hole| {
-let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
-DiskOpKind::Write { file, offset: hole.start, data, sync: true }
-})
+    holes.into_iter().map(move |hole| {
+        let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
+        DiskOpKind::Write { file, offset: hole.start, data, sync: true }
+    })
 }
 
 fn files_of(kind: &DiskOpKind) -> Vec<FileId> {
     match kind {
         DiskOpKind::List => Vec::new(),
         DiskOpKind::Create { file, .. }
-        | DiskOpKind::Allocate { file, .. } | DiskOpKind::Read { file, .. } | DiskOpKind::ReadRecords { file, .. } | DiskOpKind::Punch { file, .. }
+        | DiskOpKind::Allocate { file, .. }
+        | DiskOpKind::Read { file, .. }
+        | DiskOpKind::ReadRecords { file, .. }
+        | DiskOpKind::Punch { file, .. }
         | DiskOpKind::Write { file, .. }
         | DiskOpKind::Remove { file } => vec![*file],
         DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => vec![*from, *to],
@@ -513,7 +522,9 @@ fn files_of(kind: &DiskOpKind) -> Vec<FileId> {
 
 fn range_of(kind: &DiskOpKind) -> Option<(u64, u64)> {
     match kind {
-        DiskOpKind::Read { offset, len, .. } | DiskOpKind::ReadRecords { offset, len, .. } => Some((*offset, offset.saturating_add(*len as u64))),
+        DiskOpKind::Read { offset, len, .. } | DiskOpKind::ReadRecords { offset, len, .. } => {
+            Some((*offset, offset.saturating_add(*len as u64)))
+        }
         DiskOpKind::Write { offset, data, .. } => {
             Some((*offset, offset.saturating_add(data.iter().map(Bytes::len).sum::<usize>() as u64)))
         }
@@ -524,8 +535,9 @@ fn range_of(kind: &DiskOpKind) -> Option<(u64, u64)> {
 /// Whether the outcome would depend on which of the two completes first.
 fn conflict(one: &DiskOpKind, other: &DiskOpKind) -> bool {
     // Links and holes change nothing that anybody reads. If they do, the reader finds damage.
-let spares_readers = |kind: &DiskOpKind| kind.only_reads() || matches!(kind, DiskOpKind::Link { .. } | DiskOpKind::Punch { .. });
-let is_harmless = one.only_reads() && spares_readers(other) || other.only_reads() && spares_readers(one);
+    let spares_readers =
+        |kind: &DiskOpKind| kind.only_reads() || matches!(kind, DiskOpKind::Link { .. } | DiskOpKind::Punch { .. });
+    let is_harmless = one.only_reads() && spares_readers(other) || other.only_reads() && spares_readers(one);
     if is_harmless || !files_of(one).iter().any(|file| files_of(other).contains(file)) {
         return false;
     }
@@ -546,9 +558,9 @@ pub fn name(kind: &DiskOpKind) -> &'static str {
         DiskOpKind::List => "list",
         DiskOpKind::Create { .. } => "create",
         DiskOpKind::Allocate { .. } => "allocate",
-DiskOpKind::Link { .. } => "link",
-DiskOpKind::Punch { .. } => "punch",
-DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => "read",
+        DiskOpKind::Link { .. } => "link",
+        DiskOpKind::Punch { .. } => "punch",
+        DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => "read",
         DiskOpKind::Write { sync: true, .. } => "write+sync",
         DiskOpKind::Write { .. } => "write",
         DiskOpKind::Rename { .. } => "rename",

@@ -110,16 +110,19 @@ impl World {
     }
 
     /// The only write to a kept segment is the note that it has been trimmed.
-fn check_trimmed(&mut self, node: NodeIx, op: &DiskOpKind) {
-if let DiskOpKind::Write { file: file @ FileId::Kept(number), .. } = *op
-&& let Ok(bytes) = self.nodes[node].disk.read(file, 0, usize::MAX)
-&& let Some(index) = crate::check::erasure::entry_of_meta(&bytes, crate::engines::untagged(number).0)
-{
-self.fail("trimmed segments hold only indexed entries", format!("n{node}: {file:?} has entry {index} of __meta"));
-}
-}
+    fn check_trimmed(&mut self, node: NodeIx, op: &DiskOpKind) {
+        if let DiskOpKind::Write { file: file @ FileId::Kept(number), .. } = *op
+            && let Ok(bytes) = self.nodes[node].disk.read(file, 0, usize::MAX)
+            && let Some(index) = crate::check::erasure::entry_of_meta(&bytes, crate::engines::untagged(number).0)
+        {
+            self.fail(
+                "trimmed segments hold only indexed entries",
+                format!("n{node}: {file:?} has entry {index} of __meta"),
+            );
+        }
+    }
 
-fn effect(&mut self, node: NodeIx, effect: Effect) {
+    fn effect(&mut self, node: NodeIx, effect: Effect) {
         match effect {
             Effect::Disk(op) => {
                 let (now, id) = (self.queue.now, op.id);
@@ -127,7 +130,7 @@ fn effect(&mut self, node: NodeIx, effect: Effect) {
                     self.checks.contact.writes(node, now, id.0);
                 }
                 self.check_trimmed(node, &op.kind);
-match self.nodes[node].disk.submit(op, now) {
+                match self.nodes[node].disk.submit(op, now) {
                     Ok(delay) => {
                         let boot = self.nodes[node].boot;
                         self.queue.after(delay, Ev::Disk { node, boot, op: id });

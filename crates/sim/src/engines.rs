@@ -46,10 +46,15 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
     match &mut kind {
         DiskOpKind::List => {}
         DiskOpKind::Create { file, .. }
-        | DiskOpKind::Allocate { file, .. } | DiskOpKind::Read { file, .. } | DiskOpKind::ReadRecords { file, .. } | DiskOpKind::Punch { file, .. }
+        | DiskOpKind::Allocate { file, .. }
+        | DiskOpKind::Read { file, .. }
+        | DiskOpKind::ReadRecords { file, .. }
+        | DiskOpKind::Punch { file, .. }
         | DiskOpKind::Write { file, .. }
         | DiskOpKind::Remove { file } => on_disk(file, engine),
-        DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => [from, to].into_iter().for_each(|file| on_disk(file, engine)),
+        DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => {
+            [from, to].into_iter().for_each(|file| on_disk(file, engine))
+        }
     }
     kind
 }

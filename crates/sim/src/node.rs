@@ -277,7 +277,8 @@ impl SimNode {
             incarnation: Incarnation(self.boot),
             seed: hash64(&[seed, 5, self.ix as u64, self.boot]),
             // So small that runs recycle segments, truncate logs and install snapshots.
-            segment_bytes: segment_bytes(seed), density: density(hash64(&[seed, 8, self.ix as u64])),
+            segment_bytes: segment_bytes(seed),
+            density: density(hash64(&[seed, 8, self.ix as u64])),
             checkpoint_entries: 10 + sizes / 3 % 60,
             checkpoint_keep_entries: sizes / 180 % 20,
             retention_check: base::Millis(100 + sizes % 900),
@@ -352,8 +353,13 @@ pub fn segment_bytes(seed: u64) -> u64 {
 /// Simulated records are so small that the real thresholds would keep no segment. The nodes of a run differ, and one in four
 /// copies everything.
 fn density(salt: u64) -> engine::Density {
-let dense_bytes = [1, 1, 600, u64::MAX][salt as usize % 4];
-engine::Density { dense_bytes, filled_bytes: dense_bytes, run_bytes: salt / 4 % 2 * 200, outlined_bytes: salt / 8 % 3 * 60 }
+    let dense_bytes = [1, 1, 600, u64::MAX][salt as usize % 4];
+    engine::Density {
+        dense_bytes,
+        filled_bytes: dense_bytes,
+        run_bytes: salt / 4 % 2 * 200,
+        outlined_bytes: salt / 8 % 3 * 60,
+    }
 }
 
 /// The cluster of a run.

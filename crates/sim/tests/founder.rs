@@ -20,7 +20,7 @@ use wire::{
 use crate::common::{LoneNode, config};
 
 /// One that is ready.
-fn founder() -> LoneNode {
+pub fn founder() -> LoneNode {
     let mut founder = LoneNode::run(of_founder(Formation::Bootstrap, 1), VirtualDisk::new(1));
     founder.pass(1_000);
     let status = founder.core.status();

@@ -20,3 +20,4 @@ mod shrinking;
 mod silent_loss;
 mod transactions;
 mod upgrades;
+mod write_once;

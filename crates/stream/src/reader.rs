@@ -183,8 +183,11 @@ impl Reader {
         for batch in update.committed {
             self.push(batch)?;
         }
-        let evicted = self.tail.partition_point(|batch| batch.index <= update.evict_through);
+        let evicted = self.tail.iter().take_while(|batch| batch.index <= update.evict_through).count();
         self.tail_bytes -= self.tail.drain(..evicted).map(|batch| batch.data.len()).sum::<usize>();
+        if update.evict_through > 0 && self.tail.capacity() > 4 * self.tail.len() {
+            self.tail.shrink_to(2 * self.tail.len());
+        }
         if update.high_watermark != self.high_watermark {
             return Err(UpdateError::HighWatermark { found: update.high_watermark, end: self.high_watermark });
         }

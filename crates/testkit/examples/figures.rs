@@ -17,8 +17,6 @@ const KILLS: usize = 10;
 const RECORDS: usize = 100_000;
 const COMMITS: usize = 500;
 const BATCHES: usize = 50_000;
-/// Its name, as the kernel shows it.
-const CORE_THREAD: &str = "core";
 
 fn main() {
     Folder::scenario("figures", |_| {
@@ -164,26 +162,21 @@ fn one_node_at_work() {
         for line in idle_cost(&cluster.nodes)? {
             println!("{line}");
         }
-        core_thread(&cluster.nodes[0])
+        single_batches(&cluster.nodes[0])
     });
 }
 
-/// Batches of one record each, so that each is a proposal: how many the core's thread commits in a second of its CPU time.
-fn core_thread(node: &Node) -> anyhow::Result<()> {
-    let process = Path::new("/proc").join(node.pid().context("it runs")?.to_string()).join("task");
-    let named = |task: &std::fs::DirEntry| {
-        std::fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.trim() == CORE_THREAD)
-    };
-    let tasks: Vec<_> = std::fs::read_dir(process)?.collect::<Result<_, _>>()?;
-    let core = tasks.iter().find(|task| named(task)).context("no thread is the core's")?.path();
+/// Batches of one record each, so that each is a proposal: how many the node commits in a second of its CPU time.
+fn single_batches(node: &Node) -> anyhow::Result<()> {
+    let process = Path::new("/proc").join(node.pid().context("it runs")?.to_string());
     let kcat = node.kcat();
     kcat.produce("single", [(&b"k"[..], &b"first"[..])], &[], &[])?;
     let value = "x".repeat(100);
-    let (before, start) = (ticks(&core)?, Instant::now());
+    let (before, start) = (ticks(&process)?, Instant::now());
     kcat.produce("single", (0..BATCHES).map(|_| (&b"k"[..], value.as_bytes())), &[], &["-X", "batch.num.messages=1"])?;
-    let (cpu, real) = ((ticks(&core)? - before) as f64 / 100.0, start.elapsed().as_secs_f64());
+    let (cpu, real) = ((ticks(&process)? - before) as f64 / 100.0, start.elapsed().as_secs_f64());
     println!(
-        "{BATCHES} batches of one record, one node, synced: {:.0}/s; {:.0} per CPU second of the core's thread",
+        "{BATCHES} batches of one record, one node, synced: {:.0}/s; {:.0} per CPU second of the node",
         BATCHES as f64 / real,
         BATCHES as f64 / cpu
     );

@@ -81,7 +81,8 @@ const OF_ANY_SYSTEM: &[&str] = &["linear"];
 const SOLE_USERS: &[(&str, &[&str])] = &[
     ("raft", &["multiraft"]),
     ("iroh", &["transport"]),
-    ("kafka-protocol", &["kafka"]),
+    // The benchmark has a minimal broker as its yardstick.
+    ("kafka-protocol", &["kafka", "testkit"]),
     ("kvm-ioctls", &["vmm"]),
     ("kvm-bindings", &["vmm"]),
     ("axum", &["frontends"]),

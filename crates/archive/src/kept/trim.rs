@@ -77,6 +77,9 @@ impl Archive {
         let trim = self.kept.trim.take().expect("a step belongs to a trim");
         let segment = trim.segment;
         self.kept.failed = false;
+        if let Step::ReadingIndex(file) = trim.step {
+            self.reads.release(file);
+        }
         match (trim.step, result) {
             (Step::ReadingNote, Ok(DiskDone::Data(found))) => {
                 if found != note(segment, self.kept.files[&segment].shares.values().sum()) {
@@ -84,7 +87,7 @@ impl Archive {
                 }
             }
             (Step::ReadingIndex(file), Ok(DiskDone::Data(data))) => self.index_was_read(trim, file, &data),
-            (Step::ReadingIndex(file), _) => self.index_was_read(trim, file, &[]),
+
             (Step::Punching, Ok(_)) => {
                 mark(Mark::KeptSegmentTrimmed);
                 let data = vec![note(segment, trim.bytes)];
@@ -92,12 +95,13 @@ impl Archive {
                 self.trim_on(trim, Step::WritingNote, write);
             }
             (Step::WritingNote, Ok(_)) => {}
-            (Step::ReadingNote, _) | (_, Err(DiskError::Full)) => {
+            (Step::ReadingNote | Step::ReadingIndex(_), _) | (_, Err(DiskError::Full)) => {
                 self.kept.failed = true;
                 self.kept.changed.insert(segment);
             }
             (_, Err(error)) => self.outputs.push_back(Output::Failed(error.to_string())),
         }
+        self.advance();
     }
 
     fn read_next_index(&mut self, mut trim: Trim) {
@@ -115,7 +119,6 @@ impl Archive {
 
     /// Without one of its indexes, a segment stays as it is until that owner goes.
     fn index_was_read(&mut self, mut trim: Trim, file: FileId, data: &[u8]) {
-        self.reads.release(file);
         if let Some(Index::Extents(slots)) = parse_index(self.kept.owners[&file].seed, data) {
             trim.protect(&slots);
             self.read_next_index(trim);
@@ -127,6 +130,5 @@ impl Archive {
             );
             self.outputs.push_back(Output::IndexDamaged { group, reason });
         }
-        self.advance();
     }
 }

@@ -73,6 +73,8 @@ super::table! {
             "A starting node frees kept segments before it has loaded the checkpoints that name them.",
         TrimForgetsOwner "trim-forgets-owner"
             "A kept segment is trimmed to the entries of only one of its partitions.",
+        RunsSpanOtherGroups "runs-span-other-groups"
+            "Trimming leaves the entries of other groups that lie between those of a partition.",
         DamagedReadPassed "damaged-read-passed"
             "The check beside the core calls everything sound that the disk returns.",
         ArchiveForgetsSegment "archive-forgets-segment"

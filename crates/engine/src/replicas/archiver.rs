@@ -234,6 +234,7 @@ impl Replicas {
     /// Takes the next thing that the archive has to say, if there is one.
     pub fn next_from_archive(&mut self, now: Mono) -> bool {
         let Some(output) = self.archive.poll() else { return false };
+        self.stirred = true;
         match output {
             archive::Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
             archive::Output::Written if self.archiver.job.is_some() => self.read_next(),

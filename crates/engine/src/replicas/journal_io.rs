@@ -112,6 +112,7 @@ impl Replicas {
     /// before the next call.
     pub fn next_from_journal(&mut self, now: Now) -> bool {
         let Some(output) = self.journal.poll() else { return false };
+        self.stirred |= !matches!(output, Output::Disk(_) | Output::Persisted { .. });
         match output {
             Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
             Output::Recovered(groups) => {

@@ -55,7 +55,7 @@ use self::raft_io::Step;
 use self::retention::RetentionClock;
 use self::scrubber::Scrubber;
 pub(crate) use self::stats::Stats;
-use crate::limits::CACHED_SEGMENTS_MAX;
+use crate::limits::CACHE_SHARE;
 pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
 use crate::machines::{StateBudget, Tables};
 use crate::node::clocks::Clocks;
@@ -110,6 +110,18 @@ pub(crate) enum News {
     Forgotten,
     /// The node must stop.
     Fatal(String),
+}
+
+impl News {
+    /// Whether it comes with every write of records, and concerns no controller.
+    pub fn is_routine(&self) -> bool {
+        match self {
+            News::Effect(Effect::Disk(_)) | News::Messages(_) => true,
+            News::Answer((_, outcome)) => outcome.is_ok(),
+            News::Applied(applied) => applied.entry.kind == wire::EntryKind::Batch,
+            _ => false,
+        }
+    }
 }
 
 /// A replica's role or term is another.
@@ -173,6 +185,8 @@ pub(crate) struct Replicas {
     coordinated: BTreeSet<GroupId>,
     pub stats: Stats,
     pub disk_full: bool,
+    /// Something has happened since the controllers last ran, other than that records were written or read.
+    pub stirred: bool,
     /// Bytes of entries taken from leaders and not handed to the journal yet.
     taken: u64,
     /// Partitions with news for their readers.
@@ -216,6 +230,7 @@ impl Replicas {
             coordinated: BTreeSet::new(),
             stats: Stats::new(now.mono),
             disk_full: false,
+            stirred: true,
             taken: 0,
             unpublished: BTreeSet::new(),
             steps: VecDeque::new(),
@@ -249,6 +264,18 @@ impl Replicas {
         std::mem::take(&mut self.news)
     }
 
+    #[inline]
+    pub fn has_news(&self) -> bool {
+        !self.news.is_empty()
+    }
+
+    /// Takes back the emptied list, so that the next news need no allocation.
+    pub fn reuse_news(&mut self, list: Vec<News>) {
+        if self.news.capacity() == 0 {
+            self.news = list;
+        }
+    }
+
     /// The node stops: what was still to be done is not.
     pub fn stop(&mut self) {
         self.steps.clear();
@@ -270,15 +297,15 @@ impl Replicas {
     }
 
     /// What the readers of partitions have to learn.
-    pub fn take_updates(&mut self) -> Vec<(GroupId, stream::Update)> {
-        for (group, index) in self.cache.evict(CACHED_SEGMENTS_MAX * self.config.segment_bytes) {
+    pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
+        for (group, index) in self.cache.evict(self.config.segment_bytes / CACHE_SHARE) {
             let Some(entry) = self.groups.get_mut(&group) else { continue };
             entry.evict(index);
             self.raft.evict(group, index);
             self.unpublished.insert(group);
         }
-        let groups = std::mem::take(&mut self.unpublished);
-        groups.into_iter().filter_map(|id| Some((id, self.groups.get_mut(&id)?.take_update()?))).collect()
+        std::iter::from_fn(|| self.unpublished.pop_first())
+            .filter_map(|id| Some((id, self.groups.get_mut(&id)?.take_update()?)))
     }
 
     fn tell(&mut self, news: News) {

@@ -101,6 +101,9 @@ impl Replicas {
 
     /// Takes Raft's output and queues it for [`Replicas::next_step`]. Returns whether there was any.
     pub fn flush_raft(&mut self, now: Now) -> bool {
+        if !self.raft.is_dirty() {
+            return false;
+        }
         let out = self.raft.flush(self.next_round);
         if out == Output::default() {
             return false;

@@ -97,21 +97,21 @@ impl FakeDisk {
                 Ok(DiskDone::Data(Bytes::copy_from_slice(&content[from..to])))
             }
             DiskOpKind::ReadRecords { file, offset, len, check } => {
-match self.run(&DiskOpKind::Read { file: *file, offset: *offset, len: *len }, random)? {
-DiskDone::Data(data) => Ok(check.run(data)),
-other => Ok(other),
-}
-}
-DiskOpKind::Link { from, to } => {
-self.visible.insert(*to, *self.visible.get(from).ok_or_else(|| missing(from))?);
-self.durable = self.visible.clone();
-Ok(DiskDone::Done)
-}
-DiskOpKind::Punch { file, holes } => holes.iter().try_fold(DiskDone::Done, |_, hole| {
-let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
-self.run(&DiskOpKind::Write { file: *file, offset: hole.start, data, sync: true }, random)
-}),
-DiskOpKind::Write { file, offset, data, sync } => {
+                match self.run(&DiskOpKind::Read { file: *file, offset: *offset, len: *len }, random)? {
+                    DiskDone::Data(data) => Ok(check.run(data)),
+                    other => Ok(other),
+                }
+            }
+            DiskOpKind::Link { from, to } => {
+                self.visible.insert(*to, *self.visible.get(from).ok_or_else(|| missing(from))?);
+                self.durable = self.visible.clone();
+                Ok(DiskDone::Done)
+            }
+            DiskOpKind::Punch { file, holes } => holes.iter().try_fold(DiskDone::Done, |_, hole| {
+                let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
+                self.run(&DiskOpKind::Write { file: *file, offset: hole.start, data, sync: true }, random)
+            }),
+            DiskOpKind::Write { file, offset, data, sync } => {
                 let id = *self.visible.get(file).ok_or_else(|| missing(file))?;
                 let data = data.concat();
                 let end = *offset as usize + data.len();
@@ -143,9 +143,11 @@ DiskOpKind::Write { file, offset, data, sync } => {
     fn abandon(&mut self, op: &DiskOpKind, random: &mut SplitMix64) {
         match op {
             DiskOpKind::List | DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => {}
-DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } => {
-if random.chance(500_000) { let _ = self.run(op, random); }
-}
+            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } => {
+                if random.chance(500_000) {
+                    let _ = self.run(op, random);
+                }
+            }
             DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
                 if random.chance(500_000) {
                     let durable = self.durable.clone();

@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MAX, RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
+use base::limits::{
+    FETCH_BYTES_MAX, FETCH_WAIT_MAX, LOG_READ_BYTES_MAX, RECORD_BATCH_BYTES_MAX, REQUEST_DEADLINE_DEFAULT,
+};
 use base::{ErrorCode, GroupId, NodeId};
 use bytes::Bytes;
 use engine::{ReadLog, Reply, Request, RequestError, Target};
@@ -48,6 +50,7 @@ const MEMORY_SHARE: usize = 2;
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
 
 /// One partition of the request.
+#[derive(Clone)]
 struct RequestedPartition {
     topic: usize,
     partition: FetchPartition,
@@ -278,7 +281,7 @@ async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
 /// least, so that a batch larger than what the client allows does not stop it for good (KIP-74). Without a budget, no
 /// records are read.
 async fn read(
-    call: &Call,
+    call: &Arc<Call>,
     connection: &ConnectionState,
     asked: &[RequestedPartition],
     budget: Option<usize>,
@@ -338,34 +341,41 @@ async fn read(
 
 /// As [`carry_out`], with [`read_ahead`].
 async fn read_on(
-    call: &Call,
+    call: &Arc<Call>,
     connection: &ConnectionState,
     one: &RequestedPartition,
     group: GroupId,
     reader: &PartitionReader,
     plan: FetchPlan,
 ) -> Result<Vec<Bytes>, ResponseError> {
-    // Compaction rewrites batches, and forgets which of the old ones were aborted.
-    let lasting = |plan: &FetchPlan| match *plan {
-        FetchPlan::ReadLog { low, high, bytes_max, from_offset, seek, .. } => {
-            (from_offset >= reader.read().compacted_below()).then_some(ReadLog { group, low, high, bytes_max, seek })
-        }
-        _ => None,
-    };
-    let Some(read) = lasting(&plan) else { return carry_out(call, group, reader, plan).await };
-    let batches = match connection.read_ahead.take(&read).await {
-        Some(reply) => from_log(group, Ok(reply), one.partition.fetch_offset, reader.read().compacted_below()),
-        None => carry_out(call, group, reader, plan).await,
-    }?;
-    let bytes_max = read.bytes_max as usize;
-    if let Some(Ok(last)) = batches.last().map(|batch| BatchHeader::read(batch))
-        && let Some(next) = lasting(&one.plan_from(last.last_offset() + 1, reader, bytes_max, false))
-    {
-        let ask = |read| call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, Request::ReadLog(read));
-        let lease = call.responses.lease(connection.host);
-        connection.read_ahead.start(next, lease, bytes_max.max(one.batch_bytes_max), ask);
+    let Some((bytes, fetch)) = lasting(&plan, reader) else { return carry_out(call, group, reader, plan).await };
+    if let Some(batches) = connection.read_ahead.take(group, one.partition.fetch_offset, bytes).await {
+        return Ok(batches);
+    }
+    let batches = carry_out(call, group, reader, plan).await?;
+    if let Some(last) = batches.last() {
+        let (sizes, lease) =
+            (read_ahead::Sizes { fetch, batch_max: one.batch_bytes_max }, call.responses.lease(connection.host));
+        let (call, one) = (call.clone(), one.clone());
+        let read: read_ahead::Read =
+            Box::new(move |offset| Box::pin(read_next(call.clone(), one.clone(), offset, fetch)));
+        connection.read_ahead.start(group, last, sizes, lease, read);
     }
     Ok(batches)
+}
+
+/// The planned and the allowed bytes of a read from the disk whose batches do not change. Compaction rewrites batches, and forgets which
+/// of the old ones were aborted.
+fn lasting(plan: &FetchPlan, reader: &PartitionReader) -> Option<(usize, usize)> {
+    let FetchPlan::ReadLog { bytes, bytes_max, from_offset, .. } = *plan else { return None };
+    (from_offset >= reader.read().compacted_below()).then_some((bytes, LOG_READ_BYTES_MAX.min(bytes_max as usize)))
+}
+
+async fn read_next(call: Arc<Call>, one: RequestedPartition, offset: i64, bytes_max: usize) -> Option<Vec<Bytes>> {
+    let (group, reader) = one.source.as_ref().ok()?;
+    let plan = one.plan_from(offset, reader, bytes_max, false);
+    lasting(&plan, reader)?;
+    carry_out(&call, *group, reader, plan).await.ok()
 }
 
 pub(super) async fn carry_out(

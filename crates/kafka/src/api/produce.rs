@@ -1,7 +1,7 @@
 //! Produce (key 0): checks batches, hands them to the engine, answers when it does.
 
 use std::collections::BTreeSet;
-use std::future::ready;
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,7 +11,7 @@ use base::{ErrorCode, GroupId, Millis, Wall};
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, RequestError, Target, Transactional};
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{
@@ -27,10 +27,10 @@ use crate::access::NOT_AUTHORIZED;
 use crate::api::create_topics::{Failure, deadline};
 use crate::call::Call;
 use crate::dispatch::{Context, Outcome};
-use crate::errors;
 use crate::limits::RECORD_ERRORS_MAX;
 use crate::slow_checks::TURN;
 use crate::topics::{TopicRef, View, partition_of};
+use crate::{PendingReply, errors};
 
 /// The first version that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -49,6 +49,24 @@ struct PartitionResult {
     result: Result<Offsets, Failure>,
     /// The records for which the batch is refused, by their index in it (KIP-467).
     record_errors: Vec<(i32, BatchError)>,
+}
+
+/// One partition of a request that has started.
+enum PartitionWrite {
+    Refused(PartitionResult),
+    Proposed { index: i32, group: GroupId, append_time: i64, reply: PendingReply },
+}
+
+impl PartitionWrite {
+    async fn result(self) -> PartitionResult {
+        match self {
+            PartitionWrite::Refused(result) => result,
+            PartitionWrite::Proposed { index, group, append_time, reply } => {
+                let result = outcome(reply.await);
+                PartitionResult { index, group: Some(group), append_time, result, record_errors: Vec::new() }
+            }
+        }
+    }
 }
 
 /// The offsets that a successful write reports.
@@ -102,37 +120,39 @@ pub(crate) async fn start(
                 turn = Instant::now();
             }
         }
-        topics.push(async move { (topic.name, topic.topic_id, join_all(partitions).await) });
+        topics.push((TopicProduceResponse::default().with_name(topic.name).with_topic_id(topic.topic_id), partitions));
     }
     async move {
-        let topics = join_all(topics).await;
-        if !wants_answer {
-            // Kafka's way to tell a producer that wants no answers: it will reconnect and look for the leader.
-            let failed = topics.iter().flat_map(|(.., done)| done).find_map(|done| done.result.as_ref().err());
-            return match failed {
-                None => Outcome::Silence,
-                Some((error, message)) => Outcome::Close(format!("a write with acks=0 failed: {error}: {message}")),
-            };
+        let response = respond(&call, topics).await;
+        if wants_answer {
+            return context.answer(response.with_throttle_time_ms(throttle_ms()));
         }
-        let view = call.view(false);
-        let mut leaders = BTreeSet::new();
-        let mut responses = Vec::with_capacity(topics.len());
-        for (name, topic_id, done) in topics {
-            let describe = |done| describe(&call, &view, done, &mut leaders);
-            let partitions = done.into_iter().map(describe).collect();
-            let topic = TopicProduceResponse::default().with_name(name).with_topic_id(topic_id);
-            responses.push(topic.with_partition_responses(partitions));
+        // Kafka's way to tell a producer that wants no answers: it will reconnect and look for the leader.
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        match partitions.find_map(|it| ResponseError::try_from_code(it.error_code).zip(it.error_message.as_ref())) {
+            None => Outcome::Silence,
+            Some((error, message)) => Outcome::Close(format!("a write with acks=0 failed: {error}: {message}")),
         }
-        let endpoint = |node| {
-            let broker = view.broker(node)?;
-            let endpoint = NodeEndpoint::default().with_node_id(BrokerId(broker.id)).with_host(broker.host);
-            Some(endpoint.with_port(broker.port).with_rack(broker.rack))
-        };
-        let endpoints = leaders.into_iter().filter_map(endpoint).collect();
-        let response = ProduceResponse::default().with_responses(responses).with_node_endpoints(endpoints);
-        context.answer(response.with_throttle_time_ms(throttle_ms()))
     }
     .boxed()
+}
+
+/// Waits for the engine's replies, which are all under way.
+async fn respond(call: &Call, topics: Vec<(TopicProduceResponse, Vec<PartitionWrite>)>) -> ProduceResponse {
+    let mut response = ProduceResponse::default();
+    let mut leaders = BTreeSet::new();
+    for (mut topic, partitions) in topics {
+        for partition in partitions {
+            topic.partition_responses.push(describe(call, partition.result().await, &mut leaders));
+        }
+        response.responses.push(topic);
+    }
+    let endpoint = |node| {
+        let broker = call.view(false).broker(node)?;
+        let endpoint = NodeEndpoint::default().with_node_id(BrokerId(broker.id)).with_host(broker.host);
+        Some(endpoint.with_port(broker.port).with_rack(broker.rack))
+    };
+    response.with_node_endpoints(leaders.into_iter().filter_map(endpoint).collect())
 }
 
 /// Checks the parts of a request that hold for all its partitions.
@@ -152,8 +172,14 @@ fn refusal(error: ResponseError, message: impl Into<String>) -> Failure {
     (error, message.into())
 }
 
-fn failed(index: i32, group: Option<GroupId>, refused: Failure) -> BoxFuture<'static, PartitionResult> {
-    ready(PartitionResult { index, group, append_time: -1, result: Err(refused), record_errors: Vec::new() }).boxed()
+fn failed(index: i32, group: Option<GroupId>, refused: Failure) -> PartitionWrite {
+    PartitionWrite::Refused(PartitionResult {
+        index,
+        group,
+        append_time: -1,
+        result: Err(refused),
+        record_errors: Vec::new(),
+    })
 }
 
 fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Failure> {
@@ -166,12 +192,12 @@ fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Fai
     }
 }
 
-/// Checks the batch for one partition and hands it to the engine. The future waits for the engine's reply.
+/// Checks the batch for one partition and hands it to the engine.
 fn write_partition(
     write: &TopicWrite<'_>,
     data: PartitionProduceData,
     record_errors_left: &mut usize,
-) -> BoxFuture<'static, PartitionResult> {
+) -> PartitionWrite {
     let TopicWrite { call, view, topic, acks, transaction, deadline } = *write;
     let index = data.index;
     let group = match partition_of(topic, index) {
@@ -195,8 +221,13 @@ fn write_partition(
             let wrong_time = record_errors.iter().find(|(_, error)| *error != BatchError::KeyMissing);
             let error = wrong_time.map_or(error, |(_, error)| *error);
             let result = Err(refusal(errors::batch(&error), error.to_string()));
-            return ready(PartitionResult { index, group: Some(group), append_time: -1, result, record_errors })
-                .boxed();
+            return PartitionWrite::Refused(PartitionResult {
+                index,
+                group: Some(group),
+                append_time: -1,
+                result,
+                record_errors,
+            });
         }
         Err(error) => return failed(index, Some(group), refusal(errors::batch(&error), error.to_string())),
     };
@@ -212,11 +243,7 @@ fn write_partition(
         None => Request::Produce(produce),
     };
     let reply = call.request(Target::Here, deadline, request);
-    async move {
-        let result = outcome(reply.await);
-        PartitionResult { index, group: Some(group), append_time, result, record_errors: Vec::new() }
-    }
-    .boxed()
+    PartitionWrite::Proposed { index, group, append_time, reply }
 }
 
 /// Checks that the topic's settings allow a batch of this size with these acks.
@@ -263,12 +290,7 @@ fn outcome(reply: Result<Reply, RequestError>) -> Result<Offsets, Failure> {
     }
 }
 
-fn describe(
-    call: &Call,
-    view: &View,
-    done: PartitionResult,
-    leaders: &mut BTreeSet<base::NodeId>,
-) -> PartitionProduceResponse {
+fn describe(call: &Call, done: PartitionResult, leaders: &mut BTreeSet<base::NodeId>) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default().with_index(done.index).with_log_append_time_ms(done.append_time);
     let (error, message) = match done.result {
         Ok(Offsets { base_offset, log_start_offset }) => {
@@ -286,7 +308,7 @@ fn describe(
         .with_error_message(Some(message.into()))
         .with_base_offset(-1)
         .with_log_start_offset(-1);
-    let leader = done.group.and_then(|group| call.leader(view, group));
+    let leader = done.group.and_then(|group| call.leader(&call.view(false), group));
     match leader {
         Some(leader) if error == ResponseError::NotLeaderOrFollower && call.version >= LEADERS_SINCE => {
             leaders.insert(leader.node);

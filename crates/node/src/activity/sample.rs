@@ -93,8 +93,10 @@ fn threads(core_queue: u64, unsynced_rounds: u64) -> Vec<Row> {
         let (queue, job) = match name.as_str() {
             "core" => (Some(core_queue), Some("consensus and all replicas")),
             "network" => (None, Some("connections to other nodes")),
-            "muster" => (None, Some("tasks, Kafka clients and the API")),
-            "disk" => (Some(unsynced_rounds), Some("the write-ahead log")),
+            "muster" => (None, Some("tasks and the API")),
+            "io" => (None, Some("Kafka clients, replication, and consensus for them")),
+            "disk" => (None, Some("reads and files of the write-ahead log")),
+            "rounds" => (Some(unsynced_rounds), Some("writes to the write-ahead log")),
             "archive" => (None, Some("older records")),
             _ => (None, None),
         };

@@ -51,6 +51,8 @@ pub struct Config {
     pub peer_listen: SocketAddr,
     /// Whether bulk data goes to and from peers over TCP, where it can.
     pub peer_tcp: bool,
+    /// Whether small writes to the log may use io_uring.
+    pub io_uring: bool,
     /// `host:port` that Kafka clients are told to connect to; by default `kafka_listen`, which then is one address.
     pub kafka_advertise: Option<String>,
     /// Serve Kafka clients beyond loopback although the host limits address space ([`kafka::check_overcommit`]).
@@ -151,6 +153,7 @@ impl Config {
             acme_ca: None,
             peer_listen: loopback(PEER_PORT),
             peer_tcp: true,
+            io_uring: true,
             kafka_advertise: None,
             kafka_allow_limited_address_space: false,
             kafka_auto_create_topics: true,

@@ -234,6 +234,18 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| i64::try_from(config.engines.map_or(1, engine::Engines::count)).ok().map(Value::Integer),
     },
     Setting {
+        key: "io_uring",
+        flag: Some("io-uring"),
+        value_name: "BOOL",
+        group: Group::Node,
+        help: "Use io_uring for small writes to the log where the system allows it, which takes less CPU time",
+        range: || "`true` or `false`".to_owned(),
+        example: "false",
+        default: "",
+        kind: Kind::Number(|config, input| keep(&mut config.io_uring, input.boolean())),
+        get: |config| Some(Value::Boolean(config.io_uring)),
+    },
+    Setting {
         key: "kernel",
         flag: Some("kernel"),
         value_name: "FILE",

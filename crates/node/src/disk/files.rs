@@ -107,6 +107,7 @@ impl Files {
         if let Some(open) = self.if_open(file, access) {
             return Ok(open);
         }
+        // The constant of rustix for `O_DSYNC` is `O_SYNC`, which also syncs timestamps.
         let flags = match access {
             Access::Cached => 0,
             Access::Direct => libc::O_DIRECT,

@@ -2,6 +2,7 @@
 
 mod direct;
 mod files;
+mod ring;
 mod space;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ const ARCHIVE_THREADS: usize = 4;
 pub(crate) struct Disk {
     /// Rounds never wait for a thread.
     rounds: Arc<Lane>,
+    rings: Arc<ring::Rings>,
     log: Arc<Lane>,
     archive: Arc<Lane>,
 }
@@ -43,6 +45,8 @@ struct Queue {
     /// wait for it when it does not take their completions.
     waiting: VecDeque<DiskOp>,
     closed: bool,
+    /// The threads that are about to look for the next operation, and need not be woken for it.
+    returning: usize,
 }
 
 /// Whether clients wait for the operation.
@@ -116,6 +120,7 @@ impl Disk {
         std::fs::create_dir_all(dir).map_err(NodeError::file("make the directory", dir))?;
         let files = Arc::new(Files::of(dir));
         let disk = Disk {
+            rings: Arc::default(),
             rounds: Lane::new(files.clone(), done.clone(), registry),
             log: Lane::new(files.clone(), done.clone(), registry),
             archive: Lane::new(files, done, registry),
@@ -126,18 +131,28 @@ impl Disk {
         Ok(disk)
     }
 
+    /// Gives each of these threads an io_uring for small rounds, if the system allows that.
+    pub fn use_rings(&self, threads: &runtime::IoThreads) {
+        for (number, thread) in threads.all().iter().enumerate() {
+            let (rings, lane) = (self.rings.clone(), self.rounds.clone());
+            thread.spawn(async move {
+                let Err(error) = rings.serve(&lane).await;
+                if number == 0 {
+                    tracing::info!(%error, "io_uring is not available: threads write the log");
+                }
+            });
+        }
+    }
+
     /// Takes an operation; never waits.
     pub fn submit(&mut self, op: DiskOp) {
-        let lane = if is_round(&op.kind) {
-            self.rounds.files.rounds.begin();
-            &self.rounds
-        } else if op.id.0 >= FIRST_OP {
-            &self.archive
-        } else {
-            &self.log
-        };
-        lane.queue.lock().waiting.push_back(op);
-        lane.submitted.notify_one();
+        if !is_round(&op.kind) {
+            return if op.id.0 >= FIRST_OP { self.archive.submit(op) } else { self.log.submit(op) };
+        }
+        self.rounds.files.rounds.begin();
+        if let Some(op) = self.rings.submit(op) {
+            self.rounds.submit(op);
+        }
     }
 }
 
@@ -165,9 +180,20 @@ impl Lane {
         Ok(())
     }
 
-    /// Waits for an operation; `None` after the last one.
-    fn next(&self) -> Option<DiskOp> {
+    fn submit(&self, op: DiskOp) {
         let mut queue = self.queue.lock();
+        queue.waiting.push_back(op);
+        let wakes = queue.waiting.len() > queue.returning;
+        drop(queue);
+        if wakes {
+            self.submitted.notify_one();
+        }
+    }
+
+    /// Waits for an operation; `None` after the last one.
+    fn next(&self, returns: bool) -> Option<DiskOp> {
+        let mut queue = self.queue.lock();
+        queue.returning -= usize::from(returns);
         self.submitted.wait_while(&mut queue, |queue| queue.waiting.is_empty() && !queue.closed);
         queue.waiting.pop_front()
     }
@@ -181,17 +207,30 @@ impl Lane {
         Some(Event::DiskSpace { free_bytes: space.f_bavail.saturating_mul(space.f_frsize) })
     }
 
+    fn completion(&self, op: DiskOp, result: Result<DiskDone, DiskError>, began: Instant) -> Event {
+        if is_round(&op.kind) {
+            self.files.rounds.end();
+        }
+        self.metrics.count(&op.kind, &result, began.elapsed());
+        Event::Disk { op: op.id, result }
+    }
+
     fn work(&self) {
-        while let Some(op) = self.next() {
+        let mut hosts = false;
+        while let Some(op) = self.next(hosts) {
             let began = Instant::now();
             let result = self.files.carry_out(&op.kind);
-            if is_round(&op.kind) {
-                self.files.rounds.end();
+            // Only a core that has ended takes no events.
+            if let Some(space) = self.space_after(&op.kind) {
+                let _ = self.done.blocking_send(space);
             }
-            self.metrics.count(&op.kind, &result, began.elapsed());
-            let mut events = self.space_after(&op.kind).into_iter().chain([Event::Disk { op: op.id, result }]);
-            if events.any(|event| self.done.blocking_send(event).is_err()) {
-                return;
+            hosts = is_round(&op.kind);
+            let completion = self.completion(op, result, began);
+            self.queue.lock().returning += usize::from(hosts);
+            match self.done.try_reserve() {
+                Ok(place) if hosts => runtime::roaming::host_after(|| place.send(completion)),
+                Ok(place) => place.send(completion),
+                Err(_) => drop(self.done.blocking_send(completion)),
             }
         }
     }

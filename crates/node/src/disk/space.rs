@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use journal::FileId;
@@ -17,12 +18,23 @@ const ZEROS_PER_SYNC: u64 = 1 << 20;
 /// Space is freed in such steps. Where the file system discards freed blocks, each step holds up the log's rounds.
 const FREED_BYTES: u64 = 2 << 20;
 
+/// Small holes are punched one after the other for this long.
+const PUNCH_TURN: Duration = Duration::from_millis(2);
+
 /// The offset and length of each piece of a range.
 fn pieces(range: Range<u64>, bytes: u64) -> impl Iterator<Item = (u64, u64)> {
     (range.start / bytes..range.end.div_ceil(bytes)).map(move |piece| {
         let start = range.start.max(piece * bytes);
         (start, range.end.min((piece + 1) * bytes) - start)
     })
+}
+
+/// Allocates a file's space. Returns whether the file system can do that.
+fn reserve(file: &File, len: u64) -> io::Result<bool> {
+    match fallocate(file, FallocateFlags::empty(), 0, len) {
+        Err(Errno::NOSPC | Errno::DQUOT) => Err(ErrorKind::StorageFull.into()),
+        reserved => Ok(reserved.is_ok()),
+    }
 }
 
 impl Files {
@@ -53,11 +65,8 @@ impl Files {
             if len == 0 && matches!(file, FileId::ArchiveTemporary { .. } | FileId::CheckpointTemporary { .. }) {
                 return Ok(());
             }
-            match fallocate(&new, FallocateFlags::empty(), 0, len) {
-                Err(Errno::NOSPC | Errno::DQUOT) => return Err(ErrorKind::StorageFull.into()),
-                Ok(()) if !zeroed => {}
-                // Not every file system can reserve space in another way.
-                _ => self.write_zeros(file, 0..len)?,
+            if !reserve(&new, len)? || zeroed {
+                self.write_zeros(file, 0..len)?;
             }
             new.sync_all()?;
             self.sync_dir()
@@ -78,9 +87,9 @@ impl Files {
 
     pub(super) fn rename(&self, from: FileId, to: FileId) -> io::Result<()> {
         if let FileId::Kept(_) = from {
-            // A spare is the log's reserve, so it gets the space of its holes back. If there is none, rounds wait for it.
+            // A spare is the log's reserve, so it gets the space of its holes back.
             let kept = self.opened(from, Access::Cached)?;
-            let _ = fallocate(&kept, FallocateFlags::empty(), 0, kept.metadata()?.len());
+            reserve(&kept, kept.metadata()?.len())?;
         }
         self.close(from);
         self.close(to);
@@ -115,8 +124,12 @@ impl Files {
 
     pub(super) fn punch(&self, file: FileId, holes: &[Range<u64>]) -> io::Result<()> {
         let open = self.opened(file, Access::Cached)?;
+        let mut turn = Instant::now();
         for (offset, len) in holes.iter().flat_map(|hole| pieces(hole.clone(), FREED_BYTES)) {
-            self.rounds.give_way();
+            if turn.elapsed() >= PUNCH_TURN {
+                self.rounds.give_way();
+                turn = Instant::now();
+            }
             let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
             match rustix::io::retry_on_intr(|| fallocate(&open, flags, offset, len)) {
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.write_zeros(file, offset..offset + len)?,

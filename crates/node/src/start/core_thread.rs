@@ -1,10 +1,12 @@
 //! The threads that own the cores: their start, and what their end means.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use engine::{CoreConfig, EngineId, Event, NodeCore};
+use engine::{CoreConfig, EngineId, Engines, Event, NodeCore};
+use futures::FutureExt;
 use parking_lot::Mutex;
-use runtime::{CancellationToken, Clock, Registry, Supervisor, spawn_punctual_thread};
+use runtime::{CancellationToken, Clock, Registry, Supervisor, roaming, spawn_punctual_thread};
 use tokio::sync::{mpsc, oneshot};
 use transport::{Inboxes, Transport};
 
@@ -34,6 +36,7 @@ pub(super) struct Wiring<'a> {
     pub handle: &'a NodeHandle,
     pub supervisor: &'a Supervisor,
     pub registry: &'a Registry,
+    pub io_uring: bool,
 }
 
 impl Wiring<'_> {
@@ -59,6 +62,9 @@ impl Wiring<'_> {
                 mailboxes: EngineMailboxes { from: engine, senders: mailboxes.clone() },
                 node,
             };
+            if engines == Engines::ONE && self.io_uring {
+                sinks.disk.use_rings(&self.transport.io_threads());
+            }
             let vms = vms.unwrap_or_else(|| mpsc::channel(1).1);
             let config =
                 CoreConfig { engines, engine, seed: config.seed.wrapping_add(engine.0 as u64), ..config.clone() };
@@ -103,24 +109,27 @@ fn start_core(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let offload = Offload::start()?;
     let name = if config.engine == EngineId::FIRST { "core".to_owned() } else { format!("core-{}", config.engine) };
+    // Several engines are there to use several processors, so they stay on their threads.
+    let roams = config.engines == Engines::ONE;
     spawn_punctual_thread(&name, move |pulse| {
         // Why it ends is said before the driver goes, and with it the queues of tasks: their end is not the reason.
-        let core = match unless_it_panics(|| NodeCore::new(config, Clock.now())) {
+        let core = match catch_unwind(AssertUnwindSafe(|| NodeCore::new(config, Clock.now()))) {
             Ok(core) => core,
-            Err(end) => return report(end),
+            Err(panic) => return report(broken_invariant(panic)),
         };
         let mut driver = Driver::new(core, handle, sources, sinks, offload);
-        let (Ok(end) | Err(end)) = unless_it_panics(|| runtime.block_on(driver.run(stop, pulse)));
-        report(end);
-        drop(driver);
+        let drive = async move {
+            report(AssertUnwindSafe(driver.run(stop, pulse)).catch_unwind().await.unwrap_or_else(broken_invariant));
+            drop(driver);
+        };
+        if roams { runtime.block_on(roaming::run(drive)) } else { runtime.block_on(drive) }
     })
     .map(drop)
 }
 
 /// A panic is a broken invariant: the node stops rather than going on with half a decision.
-fn unless_it_panics<T>(body: impl FnOnce() -> T) -> Result<T, End> {
-    std::panic::catch_unwind(std::panic::AssertUnwindSafe(body))
-        .map_err(|panic| End::Fatal(format!("a broken invariant: {}", panic_text(&*panic))))
+fn broken_invariant(panic: Box<dyn std::any::Any + Send>) -> End {
+    End::Fatal(format!("a broken invariant: {}", panic_text(&*panic)))
 }
 
 fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {

@@ -349,6 +349,7 @@ impl Parts {
         };
         let log_ends = sinks.record.log_end_recorder(resources.journals.clone());
         let wiring = Wiring {
+            io_uring: config.io_uring,
             journals: &resources.journals,
             transport: &transport,
             handle,

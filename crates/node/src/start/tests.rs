@@ -88,6 +88,7 @@ pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
         handle: &handle,
         supervisor: &supervisor,
         registry: &registry,
+        io_uring: false,
     };
     let mut engines = wiring.connect(&core_config, [inboxes].into_iter().zip(requests), (node, vms))?;
     let Engine { mut sources, mut sinks, .. } = engines.remove(0);

@@ -4,12 +4,12 @@
 //! driver or a client sees, and what a node's core lets checkers look at (`engine/src/status.rs`): the terms in its logs,
 //! its configurations, and digests of its state.
 
-pub mod erasure;
 pub mod background;
 mod commands;
 mod compaction;
 mod contact;
 mod election;
+pub mod erasure;
 mod events;
 mod groups;
 mod keys;

@@ -60,6 +60,8 @@ pub struct LoneNode {
     pub work_stuck: bool,
     /// What is worked beside it.
     pub works: Vec<Work>,
+    /// All that it asked of its disk, in order.
+    pub disk_ops: Vec<journal::DiskOpKind>,
     under_way: Vec<OpId>,
 }
 
@@ -81,6 +83,7 @@ impl LoneNode {
             disk_error: None,
             work_stuck: false,
             works: Vec::new(),
+            disk_ops: Vec::new(),
             under_way: Vec::new(),
         }
     }
@@ -108,6 +111,7 @@ impl LoneNode {
             match effect {
                 Effect::Disk(op) => {
                     self.under_way.push(op.id);
+                    self.disk_ops.push(op.kind.clone());
                     self.disk.submit(op, 0).expect("independent operations");
                 }
                 Effect::Work(work) => self.works.push(work),

@@ -78,7 +78,7 @@ pub fn wide(options: &Options, figures: &mut Figures) {
         for topic in &topics {
             node.cli_json(&["topic", "configure", topic, "--config", "retention.ms=1000"])?;
         }
-        let deleted = wait_shrunk(node, "archive-", 16.0)?;
+        let deleted = wait_shrunk(node, "archive-", 16.0)? + wait_shrunk(node, "kept-", 0.0)?;
         figures.times("wide: expired records have left the archive", vec![deleted], Limit::default());
         figures.number("wide: on disk then", &[mib_of(node, "")?], " MiB", Some(400.0));
         Ok(())

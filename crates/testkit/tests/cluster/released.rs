@@ -259,7 +259,7 @@ fn topics_with_kafkas_internal_names_keep_their_records() {
 }
 
 /// One node is stopped and started with another binary; then it does its part again.
-fn replace(cluster: &mut Cluster, at: usize, program: Option<PathBuf>) -> anyhow::Result<()> {
+pub fn replace(cluster: &mut Cluster, at: usize, program: Option<PathBuf>) -> anyhow::Result<()> {
     cluster.nodes[at].stop()?;
     cluster.nodes[at].program = program;
     cluster.nodes[at].start(&Start::Up)?;

@@ -132,7 +132,7 @@ impl Replicas {
                 (job.stage, job.target) = (Stage::Indexing, first + extents.len() as u64 - 1);
                 self.archive.begin_indexed(group, replica, begins, job.archived.snapshot(), extents);
             }
-            Form::Indexed(_) => job.stage = Stage::Linking,
+            Form::Indexed(_) => (job.stage, self.stirred) = (Stage::Linking, true),
             Form::Copied(last) => {
                 (job.stage, job.target) = (Stage::Copying, last);
                 self.archive.begin(group, replica, begins, job.archived.snapshot());

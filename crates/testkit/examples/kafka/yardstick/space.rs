@@ -11,9 +11,10 @@ use rustix::fs::{FallocateFlags, fallocate};
 pub const BLOCK_BYTES: usize = 4_096;
 /// A file grows by this much at a time.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
+const HUGE_PAGE_BYTES: usize = 2 << 20;
 const FILL_BYTES: usize = 1 << 20;
 
-/// A reusable buffer for direct I/O.
+/// A reusable buffer for direct I/O. It lies in huge pages, as those of muster do.
 #[derive(Default)]
 pub struct Blocks(Vec<u8>);
 
@@ -21,10 +22,15 @@ impl Blocks {
     /// Returns aligned, whole blocks that hold `bytes`. Their contents stay unless the buffer has to grow.
     pub fn first(&mut self, bytes: usize) -> &mut [u8] {
         let bytes = bytes.next_multiple_of(BLOCK_BYTES);
-        if self.0.len() < bytes + BLOCK_BYTES {
-            self.0 = vec![0; bytes + BLOCK_BYTES];
+        let pages = bytes.next_multiple_of(HUGE_PAGE_BYTES);
+        let grows = self.0.len() < pages + HUGE_PAGE_BYTES;
+        if grows {
+            self.0 = vec![0; pages + HUGE_PAGE_BYTES];
         }
-        let start = self.0.as_ptr().align_offset(BLOCK_BYTES);
+        let start = self.0.as_ptr().align_offset(HUGE_PAGE_BYTES);
+        if grows {
+            runtime::use_huge_pages(&mut self.0[start..start + pages]);
+        }
         &mut self.0[start..start + bytes]
     }
 }
