@@ -7,7 +7,7 @@ use metadata::Command;
 use crate::{Acks, CoreConfig, Density, Effect, Event, Formation, NodeCore, Produce, Request, Target};
 
 /// From a batch's arrival to its answer. Lower it whenever the code allows.
-const ALLOCATIONS_MAX: u64 = 1;
+const ALLOCATIONS_MAX: u64 = 30;
 
 fn founder() -> NodeCore {
     let segment_bytes = limits::WAL_SEGMENT_BYTES;

@@ -153,6 +153,10 @@ impl Io {
         self.starved().any(|starved| starved == purpose)
     }
 
+    pub(crate) fn under_way(&self) -> impl Iterator<Item = &Purpose> {
+        self.in_flight.values().map(|op| &op.purpose)
+    }
+
     /// The purposes of the operations that have found the disk full.
     pub(crate) fn starved(&self) -> impl Iterator<Item = &Purpose> {
         self.waiting.iter().chain(self.in_flight.values()).filter(|op| op.starved).map(|op| &op.purpose)

@@ -47,6 +47,12 @@ impl Journal {
         kept
     }
 
+    /// Whether the disk is at work on a second name.
+    #[must_use]
+    pub fn is_linking(&self) -> bool {
+        self.io.under_way().any(|purpose| matches!(purpose, Purpose::SegmentLink(_)))
+    }
+
     /// Whether the disk is too full even for the second name of a segment.
     #[must_use]
     pub fn lacks_room_for_names(&self) -> bool {

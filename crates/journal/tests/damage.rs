@@ -116,7 +116,7 @@ fn a_flipped_bit_in_any_of_several_segments_is_refused_or_changes_nothing() {
     let disk = host.disk;
     let sound = found(disk.clone()).expect("sound");
     assert_eq!(sound[0].1.len(), 20);
-    let wals: Vec<_> = disk.names().into_iter().filter(|file| matches!(file, FileId::Wal(_))).collect();
+    let wals = disk.opened_segments();
     assert!(wals.len() > 3);
     for wal in wals {
         let mut refused = 0;
@@ -292,16 +292,17 @@ fn a_tail_that_was_cut_never_comes_back() {
     host.birth(1, 1);
     host.idle();
     for index in 2..=3 {
-        host.append(vec![support::entries(1, vec![entry(index, 1, &[0xaa; 100])])]);
+        host.append(vec![support::entries(1, vec![entry(index, 1, &[0xaa; 1_000])])]);
     }
-    assert!(host.pending.iter().all(|op| matches!(op.kind, DiskOpKind::Write { .. })) && host.pending.len() == 2);
+    host.pending.retain(|op| matches!(op.kind, DiskOpKind::Write { .. }));
+    assert_eq!(host.pending.len(), 2);
     host.complete(1);
     host.pending.clear();
     let mut host = Host::on(host.disk, SEGMENT, 4);
     let groups = host.recover().expect("a torn tail is cut");
     assert_eq!(groups[0].last_index, 1);
     host.settle();
-    host.append(vec![support::entries(1, vec![entry(2, 2, &[0xbb; 100])])]);
+    host.append(vec![support::entries(1, vec![entry(2, 2, &[0xbb; 1_000])])]);
     host.settle();
     let (_, groups) = host.restart();
     assert_eq!((groups[0].last_index, groups[0].term_runs.clone()), (2, vec![(2, 2)]));

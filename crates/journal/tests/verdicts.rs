@@ -306,8 +306,8 @@ fn damaged_headers_and_those_of_other_versions() {
             ("of the last one", |disk| edit(disk, 4, |it| it[30] ^= 4), DURABLE),
             (
                 "a later format",
-                |disk| forge_header(disk, 2, |it| it[8] += 2),
-                Refused(2, "by a newer muster (format 3"),
+                |disk| forge_header(disk, 2, |it| it[8] += 3),
+                Refused(2, "by a newer muster (format 4"),
             ),
             ("a format before the first", |disk| forge_header(disk, 1, |it| it[8] = 0), Refused(1, IN_USE)),
             ("another number", |disk| forge_header(disk, 3, |it| it[16] = 7), Refused(3, IN_USE)),

@@ -43,7 +43,7 @@ pub use supervisor::{
     Cause, HistoryEntry, NodeEnd, RestartPolicy, ShutdownReport, Supervisor, SupervisorError, TaskContext, TaskFailure,
     TaskResult, TaskSnapshot, TaskSpec, TaskState,
 };
-pub use sys::{clock_is_synchronized, may_run_in_real_time, use_huge_pages};
+pub use sys::{clock_is_synchronized, may_run_in_real_time};
 pub use thread::{PriorityRuntime, spawn_priority_thread, take_ready};
 pub use ticker::Ticker;
 pub use when_woken::WhenWoken;

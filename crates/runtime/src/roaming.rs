@@ -193,7 +193,7 @@ mod tests {
 
     /// Starts a future that answers each question with the thread on which it runs. It has no timer that would hide a lost wake.
     fn answering() -> (mpsc::Sender<Answer>, JoinHandle<()>) {
-        let (ask, mut asked) = mpsc::channel::<Answer>(64);
+        let (ask, mut asked): (mpsc::Sender<Answer>, _) = mpsc::channel(64);
         let answer = async move {
             while let Some(answer) = asked.recv().await {
                 next_turn().await;

@@ -147,7 +147,7 @@ impl VirtualDisk {
         };
         let fixed = match &op.kind {
             // Whoever does not wait for a link gets well ahead of it.
-            DiskOpKind::Link { .. } if self.random.chance(100_000) => ms(self.random.between(10, 200)),
+            DiskOpKind::Link { .. } if self.random.chance(20_000) => ms(self.random.between(10, 200)),
             DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => us(self.random.between(20, 100)),
             DiskOpKind::Write { sync: false, .. } => us(self.random.between(5, 60)),
             DiskOpKind::Write { sync: true, .. } => us(self.random.between(90, 400)),

@@ -330,6 +330,7 @@ fn faults_that_show(mistake: Mistake) -> FaultSet {
         Mistake::Code(Plant::SegmentReusedEarly | Plant::OldLivesAccepted | Plant::TornFramesAccepted) => {
             some(&[Fault::Crash, Fault::PowerLoss, Fault::SlowDisk])
         }
+        Mistake::Code(Plant::DamagedReadPassed) => some(&[Fault::BitRot]),
         // A put that goes with its node needs nobody to leave.
         Mistake::Code(Plant::UndoneBeforeDone) => some(&[Fault::Loss]),
         Mistake::Code(Plant::RequestNamesReused) => some(&[Fault::Kill, Fault::Crash, Fault::Delay]),

@@ -326,7 +326,7 @@ impl<'a> Direct<'a> {
 
     fn only_read(&mut self, kind: DiskOpKind) -> Result<DiskDone, DiskError> {
         match kind {
-            DiskOpKind::List | DiskOpKind::Read { .. } => self.carry_out(kind),
+            kind if kind.only_reads() => self.carry_out(kind),
             _ => Ok(DiskDone::Done),
         }
     }

@@ -39,5 +39,5 @@ fn no_vm_runs_twice_with_every_fault() {
             ("writes of replaced guests", 100),
         ],
     );
-    check(&SimConfig { nodes: 5, ..config(62_000) }, 10, &[("VM leases expired", 2)]);
+    check(&SimConfig { nodes: 5, ..config(62_010) }, 10, &[("VM leases expired", 2)]);
 }

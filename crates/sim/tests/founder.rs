@@ -20,7 +20,7 @@ use wire::{
 use crate::common::{LoneNode, config};
 
 /// One that is ready.
-pub fn founder() -> LoneNode {
+fn founder() -> LoneNode {
     let mut founder = LoneNode::run(of_founder(Formation::Bootstrap, 1), VirtualDisk::new(1));
     founder.pass(1_000);
     let status = founder.core.status();
@@ -28,7 +28,7 @@ pub fn founder() -> LoneNode {
     founder
 }
 
-fn of_founder(formation: Formation, incarnation: u64) -> CoreConfig {
+pub fn of_founder(formation: Formation, incarnation: u64) -> CoreConfig {
     let capabilities = Capabilities {
         cores: 4,
         memory_mib: 4_096,

@@ -1,20 +1,24 @@
 //! The disk traffic of one node, with the real thresholds for keeping segments. Its segments have 1 MiB.
 
 use base::limits::{REQUEST_DEADLINE_DEFAULT, TICK};
-use base::{GroupId, RequestId, TopicId};
+use base::{GroupId, RequestId, TopicId, VersionRange};
 use bytes::Bytes;
-use engine::{Acks, Event, Produce, Request, Target};
+use engine::{Acks, Event, Formation, Produce, Request, Target};
 use journal::{DiskOp, DiskOpKind, FileId, OpId};
 use metadata::Command;
+use sim::disk::VirtualDisk;
 use stream::Record;
 
 use crate::common::LoneNode;
-use crate::founder::founder;
+use crate::founder::of_founder;
 
 const ROUND_BYTES: usize = 80_000;
 
 fn with_topic(partitions: u32, config: &[(&str, &str)]) -> LoneNode {
-    let mut node = founder();
+    let mut founder = of_founder(Formation::Bootstrap, 1);
+    founder.me.versions = VersionRange::BINARY;
+    let mut node = LoneNode::run(founder, VirtualDisk::new(1));
+    node.pass(1_000);
     let config = config.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
     node.command(
         1,
@@ -30,7 +34,7 @@ fn with_topic(partitions: u32, config: &[(&str, &str)]) -> LoneNode {
     node
 }
 
-/// Writes one round in each tick, shared by all partitions. Returns what the disk was asked meanwhile.
+/// Writes four rounds in every fourth tick, each shared by all partitions. Returns what the disk was asked meanwhile.
 fn produce(node: &mut LoneNode, rounds: usize) -> Vec<DiskOpKind> {
     let groups: Vec<GroupId> = node.core.metadata().topics["busy"].partitions.to_vec();
     let record = Record {
@@ -40,7 +44,7 @@ fn produce(node: &mut LoneNode, rounds: usize) -> Vec<DiskOpKind> {
     };
     let batch = stream::encode_batch(&[record], None).expect("it is small");
     node.disk_ops.clear();
-    for _ in 0..rounds {
+    for round in 1..=rounds {
         node.replies.clear();
         for &group in &groups {
             let request = Request::Produce(Produce { group, acks: Acks::All, batches: vec![batch.clone()] });
@@ -48,7 +52,10 @@ fn produce(node: &mut LoneNode, rounds: usize) -> Vec<DiskOpKind> {
             node.core
                 .handle(node.now, Event::Request { id: RequestId(group.0), deadline, target: Target::Here, request });
         }
-        node.pass(TICK.0);
+        node.settle();
+        if round % 4 == 0 {
+            node.pass(4 * TICK.0);
+        }
         assert_eq!(node.replies.iter().filter(|(_, outcome)| outcome.is_ok()).count(), groups.len());
     }
     std::mem::take(&mut node.disk_ops)
@@ -102,12 +109,13 @@ fn a_topic_at_its_retention_limit_is_written_once_into_the_files_that_it_frees()
 #[test]
 fn the_scrubber_finds_damage_that_no_consumer_reads() {
     let mut node = with_topic(1, &[]);
-    let is_linked = |op: &DiskOpKind| matches!(op, DiskOpKind::Link { to: FileId::Kept(3), .. });
-    assert!((0..100).any(|_| produce(&mut node, 1).iter().any(is_linked)));
-    let kind = DiskOpKind::Write { file: FileId::Kept(3), offset: 950_000, data: vec!["damage".into()], sync: true };
+    produce(&mut node, 20);
+    let kind = DiskOpKind::Write { file: FileId::Wal(1), offset: 500_000, data: vec!["damage".into()], sync: true };
     node.disk.submit(DiskOp { id: OpId(0), kind }, 0).expect("nothing else is under way");
     node.disk.complete(OpId(0));
     assert_eq!(node.warnings, [""; 0]);
+    let ops = produce(&mut node, 40);
+    assert!(ops.contains(&DiskOpKind::Link { from: FileId::Wal(1), to: FileId::Kept(1) }));
     node.pass(5_000);
     assert!(matches!(&node.warnings[..], [warning] if warning.contains("are lost")), "{:?}", node.warnings);
 }

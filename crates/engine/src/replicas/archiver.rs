@@ -107,7 +107,12 @@ impl Replicas {
         }
         self.drive_scrubber(now);
         if self.archiver.job.as_ref().is_some_and(|job| job.stage == Stage::Linking) {
-            return self.begin_segment();
+            // The end of a link brings no news, so the next flush has to look again.
+            self.stirred = true;
+            if !self.journal.is_linking() {
+                self.begin_segment();
+            }
+            return;
         }
         let format =
             if self.metadata.cluster_version >= ClusterVersion::V4 { SEGMENT_FORMAT } else { SEGMENT_FORMAT_ARCHIVED };

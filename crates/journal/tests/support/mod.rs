@@ -48,6 +48,14 @@ impl FakeDisk {
         self.visible.keys().copied().collect()
     }
 
+    /// The segments of the log, without a new one that has only its name so far.
+    pub fn opened_segments(&self) -> Vec<FileId> {
+        let is_opened = |file: &FileId| {
+            matches!(file, FileId::Wal(_)) && self.content(*file).is_some_and(|it| it.starts_with(b"musterWL"))
+        };
+        self.names().into_iter().filter(is_opened).collect()
+    }
+
     pub fn content(&self, file: FileId) -> Option<&[u8]> {
         self.visible.get(&file).map(|file| self.files[file].visible.as_slice())
     }

@@ -422,7 +422,10 @@ impl Replica {
     fn publish(&mut self, committed: Vec<stream::CommittedBatch>) {
         let leader_epoch = self.partition.leading().and_then(|term| self.partition.leader_epoch(term));
         let (high_watermark, log_start_offset) = (self.partition.next_offset(), self.partition.log_start_offset());
-        let update = Update { leader_epoch, high_watermark, log_start_offset, committed, ..Update::default() };
+        // Older entries have to be read from the log.
+        let evict_through = self.next_index.saturating_sub(20);
+        let update =
+            Update { leader_epoch, high_watermark, log_start_offset, committed, evict_through, ..Update::default() };
         self.reader.publish(update).unwrap();
     }
 

@@ -429,6 +429,7 @@ fn a_follower_that_lags_is_fed_from_disk() {
     let follower = a_follower(&cluster, leader);
     cluster.crash(follower, 0);
     write(&mut cluster, leader, 40, 100_000);
+    cluster.raft(leader).evict(GROUP, 30);
     assert_eq!(cluster.nodes[&leader].log_reads, 0);
     cluster.finish().unwrap();
     assert!(cluster.nodes[&leader].log_reads > 0);

@@ -12,7 +12,7 @@ pub struct Cell {
     pub result: f64,
     /// The CPU time of all nodes together, per GB of values.
     pub cpu_seconds_per_gb: f64,
-    /// The same for the busiest of muster's engines.
+    /// The same for the busiest of several engines. A single one roams between threads, and counts as 0.
     pub engine_seconds_per_gb: f64,
     /// Bytes that the device wrote per node for each byte of record batches; 0 for reading.
     pub write_amplification: f64,

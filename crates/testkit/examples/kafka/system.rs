@@ -58,6 +58,9 @@ impl<'a> System<'a> {
 
     /// The CPU time so far of each of muster's engines, always in the same order.
     pub fn engine_seconds(&self) -> anyhow::Result<Vec<f64>> {
+        if self.thread_seconds(|name| name.trim() == "core-2")?.is_empty() {
+            return Ok(Vec::new());
+        }
         self.thread_seconds(|name| name.trim_end_matches(|it: char| !it.is_alphabetic()) == "core")
     }
 

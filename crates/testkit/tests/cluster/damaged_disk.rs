@@ -171,7 +171,7 @@ fn damage_archive(node: &Node, marked: &[u8]) -> anyhow::Result<PathBuf> {
         let journal = node.data_dir.join("journal");
         let logged = journal.join(format!("wal-{:020}", 1));
         ensure!(!logged.exists(), "{} is still there", logged.display());
-        find_in(&journal, "/archive-", marked)?.context("no file of the archive holds the record")
+        find_in(&journal, "/kept-", marked)?.context("no file of the archive holds the record")
     })?;
     let opened = std::fs::File::options().write(true).open(&file)?;
     opened.write_all_at(&[marked[0] ^ 0x01], u64::try_from(offset)?)?;

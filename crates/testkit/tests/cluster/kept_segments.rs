@@ -33,6 +33,7 @@ fn restart(node: &mut Node) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn they_are_read_after_a_kill_and_inspected_and_recovered() {
     Folder::scenario("kept", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

@@ -155,8 +155,9 @@ impl Replicas {
 
     /// Asks the log to keep the segments of these extents, and returns whether it does so by now.
     fn keep_segments(&mut self, extents: &[Extent]) -> bool {
-        let mut segments = extents.chunk_by(|one, next| one.segment == next.segment);
-        segments.all(|extents| self.journal.keep(extents[0].segment)) || planted(Plant::IndexedBeforeLinked)
+        let segments = extents.chunk_by(|one, next| one.segment == next.segment);
+        segments.filter(|extents| !self.journal.keep(extents[0].segment)).count() == 0
+            || planted(Plant::IndexedBeforeLinked)
     }
 
     fn copy_entries(&mut self, mut entries: Vec<Entry>) {

@@ -29,9 +29,17 @@ impl Blocks {
         }
         let start = self.0.as_ptr().align_offset(HUGE_PAGE_BYTES);
         if grows {
-            runtime::use_huge_pages(&mut self.0[start..start + pages]);
+            use_huge_pages(&mut self.0[start..start + pages]);
         }
         &mut self.0[start..start + bytes]
+    }
+}
+
+#[expect(unsafe_code, reason = "no library here offers this advice safely")]
+fn use_huge_pages(memory: &mut [u8]) {
+    for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
+        // SAFETY: the range is borrowed exclusively and consists of whole pages. At most, its bytes become zeros.
+        unsafe { libc::madvise(memory.as_mut_ptr().cast(), memory.len(), advice) };
     }
 }
 
