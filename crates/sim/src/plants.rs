@@ -41,7 +41,8 @@ impl Hunt {
 
 /// Mistakes in the product's code that are hard to find: most show only after more than 100 seeds, some after
 /// fewer as long as runs are drawn as they are.
-pub const RARE: [Plant; 14] = [
+pub const RARE: [Plant; 15] = [
+    Plant::DamagedReadPassed,
     Plant::OnceForgotten,
     Plant::OldCheckpointRemovedEarly,
     Plant::UncertainNotRewritten,
