@@ -1,4 +1,4 @@
-//! What neither the standard library nor rustix offers. Besides this, only [`crate::Ring`] is unsafe.
+//! Calls that neither the standard library nor rustix offers. Besides this, only [`crate::Ring`] is unsafe.
 #![allow(unsafe_code)]
 
 use std::io;

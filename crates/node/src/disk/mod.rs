@@ -64,7 +64,7 @@ struct Lane {
     metrics: DiskMetrics,
 }
 
-/// What the threads count.
+/// The metrics that the threads keep.
 struct DiskMetrics {
     write: Histogram,
     read: Histogram,
@@ -198,7 +198,7 @@ impl Lane {
         queue.waiting.pop_front()
     }
 
-    /// What is free, at the start and whenever files have come or gone.
+    /// The free space, at the start and whenever files have come or gone.
     fn space_after(&self, kind: &DiskOpKind) -> Option<Event> {
         if matches!(kind, DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } | DiskOpKind::Write { .. }) {
             return None;

@@ -13,7 +13,7 @@ use crate::rows::{Kind, LARGE_BATCHES, RETENTION_CHECK_SECONDS, Row};
 use crate::system::{Broker, System};
 
 const AT_ONCE: &[&str] = &["linger.ms=0"];
-/// What is written before it is read: twice what the log of a muster node keeps.
+/// The bytes that are written before they are read: twice what the log of a muster node keeps.
 const READ_BYTES: usize = 512 << 20;
 const RETENTION: &str = "retention.bytes=536870912";
 const KAFKA_SEGMENTS: &str = "segment.bytes=67108864";

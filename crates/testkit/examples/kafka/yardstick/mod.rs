@@ -64,7 +64,7 @@ fn start_node(folder: &Path, followers: &[SocketAddr]) -> anyhow::Result<(Proces
     Ok((process, address))
 }
 
-/// What the connections of one node share.
+/// The state that the connections of one node share.
 struct Broker {
     address: SocketAddr,
     folder: PathBuf,
