@@ -111,7 +111,7 @@ pub(crate) async fn serve(
     let mut accounts: VecDeque<Account> = VecDeque::new();
     let idle_timeout = Duration::from_millis(shared.config.idle_timeout.0);
     let mut last_activity = Instant::now();
-    // It is set anew only when it fires, not with each request.
+    // The timer is set anew only when it fires, not with each request.
     let mut idle = WhenWoken::new(sleep_until(last_activity + idle_timeout));
     // A request that was read and has not started. Nothing is read behind it.
     let mut waiting: Option<(Bytes, Reserved)> = None;

@@ -146,7 +146,7 @@ impl VirtualDisk {
             _ => 0,
         };
         let fixed = match &op.kind {
-            // Whoever does not wait for a link gets well ahead of it.
+            // Some links are slow, which exposes code that does not wait for them.
             DiskOpKind::Link { .. } if self.random.chance(20_000) => ms(self.random.between(10, 200)),
             DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => us(self.random.between(20, 100)),
             DiskOpKind::Write { sync: false, .. } => us(self.random.between(5, 60)),

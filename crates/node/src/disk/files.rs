@@ -124,7 +124,7 @@ impl Files {
         let _ = fadvise(&open, 0, None, advice);
         let open = Arc::new(open);
         let mut files = self.open.lock();
-        // Whoever uses the other file has it open all the same.
+        // An operation that is using the evicted file keeps it open.
         let other = files.keys().next().copied().filter(|_| files.len() >= OPEN_FILES_MAX);
         let closed = (other.and_then(|other| files.remove(&other)), files.insert((file, access), open.clone()));
         drop((files, closed));
