@@ -7,7 +7,7 @@ use anyhow::bail;
 use base::{ErrorCode, GroupId};
 use clap::ArgMatches;
 use frontends::render::{self, Format, Items};
-use node::inspect::{LogInspection, LogReport, RecordKind, RecordReport, ReplicaReport};
+use node::inspect::{LogInspection, LogReport, RecordKind, RecordReport, ReplicaReport, ShareReport};
 use rpc::OpError;
 use rpc::human::{self, table};
 use serde_json::{Value, json};
@@ -16,6 +16,8 @@ use crate::{remote, terminal};
 
 /// What is printed is handed over in pieces of this size.
 const PRINTED_AT_ONCE: usize = 64 << 10;
+/// The table names so many partitions of a kept segment.
+const OWNERS_MAX: usize = 3;
 
 /// `muster log inspect DIR [--records GROUP]`.
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
@@ -63,6 +65,10 @@ fn describe(report: &LogReport) -> String {
                 records.push_str(&format!(", unreadable at byte {at}"));
             }
         }
+        if !file.shares.is_empty() {
+            used = size(file.shares.iter().map(|share| share.bytes).sum());
+            records = owners(&file.shares);
+        }
         files.push(vec![file.file.clone(), size(file.bytes), used, records]);
     }
     let mut text = format!("{}\n\n{}", report.journal, table(&["FILE", "SIZE", "USED", "RECORDS"], &files));
@@ -74,6 +80,14 @@ fn describe(report: &LogReport) -> String {
         text.push_str("\n\nThe log is sound.");
     }
     text
+}
+
+fn owners(shares: &[ShareReport]) -> String {
+    let names: Vec<_> = shares.iter().take(OWNERS_MAX).map(|it| it.name.as_deref().unwrap_or("(deleted)")).collect();
+    match shares.len() - names.len() {
+        0 => format!("of {}", names.join(", ")),
+        more => format!("of {} and {more} more", names.join(", ")),
+    }
 }
 
 fn row(replica: &ReplicaReport) -> Vec<String> {

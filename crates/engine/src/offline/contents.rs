@@ -17,6 +17,8 @@ pub struct Replica {
     pub found: RecoveredGroup,
     /// Bytes of its entries behind the checkpoint.
     pub entry_bytes: u64,
+    /// The bytes of its records in each kept segment, by the segment's number.
+    pub kept_bytes: BTreeMap<u64, u64>,
     /// Offsets of the first record and after the last one; `None` for `__meta`, and if the cluster's state does not know the
     /// group.
     pub offsets: Option<(i64, i64)>,
@@ -63,7 +65,11 @@ pub fn contents(segment_bytes: u64, hands: Vec<Hands<'_>>) -> Result<Contents, O
             Ok(offsets) => (offsets, meta_problem.clone().filter(|_| found.group == GroupId::META)),
             Err(error) => (None, Some(error.to_string())),
         };
-        replicas.push(Replica { found, entry_bytes, offsets, problem });
+        let mut kept_bytes = BTreeMap::new();
+        for share in journal.segments(found.group).iter().flat_map(archive::Segment::shares) {
+            *kept_bytes.entry(share.segment).or_default() += share.bytes;
+        }
+        replicas.push(Replica { found, entry_bytes, kept_bytes, offsets, problem });
     }
     Ok(Contents { replicas, partitions: state.as_ref().map(known).unwrap_or_default() })
 }

@@ -127,7 +127,11 @@ pub(super) fn each_entry(
     let mut next = found.checkpoint.index + 1;
     while next <= found.last_index {
         for entry in journal.read(found.group, next, found.last_index)? {
-            take(&entry).map_err(|why| OfflineError::group(found.group, format!("entry {}: {why}", entry.index)))?;
+            if let Err(why) = take(&entry) {
+                let place = journal.file_of(found.group, entry.index).map(|file| format!(" in {}", file.name()));
+                let reason = format!("entry {}{}: {why}", entry.index, place.unwrap_or_default());
+                return Err(OfflineError::group(found.group, reason));
+            }
             next = entry.index + 1;
         }
     }

@@ -7,7 +7,8 @@ use base::limits::{DURABLE_MARK_IDLE, LOG_READ_BYTES_MAX, WAL_SEGMENT_BYTES};
 use base::{GroupId, Mono, ReplicaId};
 use bytes::Bytes;
 use journal::{
-    Checkpoint, DiskDone, DiskError, DiskOpKind, GroupAppend, Journal, JournalConfig, Output, RecoveredGroup, Round,
+    Checkpoint, DiskDone, DiskError, DiskOpKind, FileId, GroupAppend, Journal, JournalConfig, Output, RecoveredGroup,
+    Round,
 };
 use wire::Entry;
 
@@ -57,13 +58,15 @@ pub(super) struct SyncJournal<'a> {
     archive: Archive,
     origins: BTreeMap<GroupId, Bytes>,
     round: u64,
+    /// The file from which records were read last.
+    last_read: Option<FileId>,
 }
 
 impl<'a> SyncJournal<'a> {
     fn open(segment_bytes: u64, hands: Hands<'a>) -> Result<SyncJournal<'a>, OfflineError> {
         let journal = Journal::new(JournalConfig { segment_bytes });
         let (groups, archive, origins) = (Vec::new(), Archive::default(), BTreeMap::new());
-        let mut opened = SyncJournal { journal, hands, groups, archive, origins, round: 0 };
+        let mut opened = SyncJournal { journal, hands, groups, archive, origins, round: 0, last_read: None };
         opened.journal.start();
         opened.run()?;
         opened.archive.start(opened.journal.take_archive_files(), |_, _| true);
@@ -141,12 +144,25 @@ impl<'a> SyncJournal<'a> {
         Ok(self.archive.draft(group).to_vec())
     }
 
+    fn carry_out(&mut self, kind: DiskOpKind) -> Result<DiskDone, DiskError> {
+        if let DiskOpKind::ReadRecords { file, .. } = kind {
+            self.last_read = Some(file);
+        }
+        (self.hands)(kind)
+    }
+
+    /// Reads one entry again, to learn which file holds it.
+    pub fn file_of(&mut self, group: GroupId, index: u64) -> Option<FileId> {
+        self.last_read = None;
+        self.read(group, index, index).ok().and(self.last_read)
+    }
+
     /// Carries out what the archive asks, until something was read.
     fn run_archive(&mut self, group: GroupId) -> Result<Option<Vec<Entry>>, OfflineError> {
         while let Some(output) = self.archive.poll() {
             match output {
                 archive::Output::Disk(op) => {
-                    let result = (self.hands)(op.kind);
+                    let result = self.carry_out(op.kind);
                     self.archive.complete(op.id, result);
                 }
                 archive::Output::Read { entries, .. } => return Ok(Some(entries)),
@@ -165,7 +181,7 @@ impl<'a> SyncJournal<'a> {
         while let Some(output) = self.journal.poll() {
             match output {
                 Output::Disk(op) => {
-                    let result = (self.hands)(op.kind);
+                    let result = self.carry_out(op.kind);
                     self.journal.complete(op.id, result);
                 }
                 Output::Recovered(groups) => self.groups = groups,

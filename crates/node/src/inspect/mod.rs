@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use base::GroupId;
 use base::limits::WAL_SEGMENT_BYTES;
 use engine::Engines;
-use engine::offline::{archived_entries, contents, partitions};
+use engine::offline::{Contents, archived_entries, contents, partitions};
 use journal::{DiskDone, DiskError, DiskOpKind, FileId, Found, SegmentSummary, read_segment};
 
-pub use report::{FileReport, LogReport, RecordKind, RecordReport, ReplicaReport, SegmentReport};
+pub use report::{FileReport, LogReport, RecordKind, RecordReport, ReplicaReport, SegmentReport, ShareReport};
 
 use crate::data_dir::DataDir;
 use crate::disk::Files;
@@ -93,15 +93,32 @@ impl LogInspection {
                 used_bytes: found.end,
                 unreadable_at,
             });
-            files.push(FileReport { file, bytes: listed.bytes, segment });
+            files.push(FileReport { file, bytes: listed.bytes, segment, shares: Vec::new() });
         }
         progress("the entries of all replicas");
         let (replicas, problem) = match contents(WAL_SEGMENT_BYTES, self.journals.readers(&self.log_ends)) {
-            Ok(contents) => (report::replicas(&contents), None),
+            Ok(contents) => {
+                self.add_shares(&contents, &mut files);
+                (report::replicas(&contents), None)
+            }
             Err(error) => (Vec::new(), Some(error.to_string())),
         };
-        let problem = problem.or_else(|| replicas.iter().find_map(|replica| replica.problem.clone()));
+        let problem = problem.or_else(|| replicas.iter().find_map(ReplicaReport::named_problem));
         Ok(LogReport { journal: self.path.display().to_string(), sound: problem.is_none(), problem, files, replicas })
+    }
+
+    fn add_shares(&self, contents: &Contents, files: &mut [FileReport]) {
+        let names = report::names(&contents.partitions);
+        let mut shares: BTreeMap<_, _> = files.iter_mut().map(|it| (&it.file, &mut it.shares)).collect();
+        for replica in &contents.replicas {
+            let group = replica.found.group;
+            let dir = self.journals.dir(self.journals.engines.of_group(group));
+            for (&segment, &bytes) in &replica.kept_bytes {
+                if let Some(shares) = shares.get_mut(&self.name(&dir, FileId::Kept(segment))) {
+                    shares.push(ShareReport { group: group.0, name: names.get(&group).cloned(), bytes });
+                }
+            }
+        }
     }
 
     /// The names of the groups, as far as the cluster's state can be read.

@@ -30,6 +30,17 @@ pub struct FileReport {
     pub bytes: u64,
     /// Of a segment of the log; null for other files, and if it was never in use.
     pub segment: Option<SegmentReport>,
+    /// The partitions that have records in a kept segment; empty for other files.
+    pub shares: Vec<ShareReport>,
+}
+
+/// The records of one partition in a kept segment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ShareReport {
+    pub group: u64,
+    /// Topic and partition; null if the cluster does not know the group any more.
+    pub name: Option<String>,
+    pub bytes: u64,
 }
 
 /// What a segment holds.
@@ -65,6 +76,13 @@ pub struct ReplicaReport {
     pub next_offset: Option<i64>,
     /// Why its log cannot be applied.
     pub problem: Option<String>,
+}
+
+impl ReplicaReport {
+    pub(super) fn named_problem(&self) -> Option<String> {
+        let problem = self.problem.as_ref()?;
+        Some(self.name.as_ref().map_or_else(|| problem.clone(), |name| format!("{name}: {problem}")))
+    }
 }
 
 /// One record of the log, or a place where some are missing.

@@ -266,8 +266,8 @@ fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -
             let next_offset = lost.last().map_or(0, |range| range.next);
             let segment_end = lost.last().map_or(0, |range| range.segment_end);
             warnings.push(format!(
-                "{}/{}: the records at offsets {} are damaged on {}, and there is no other replica. To \
-                 get more, it needs all records below {segment_end} deleted. Until then, let consumers continue at \
+                "{}/{}: the records at offsets {} are damaged on {}, and there is no other replica. None can be \
+                 added until the records below {segment_end} are deleted. Until then, let consumers continue at \
                  {next_offset}",
                 partition.topic,
                 partition.partition,

@@ -44,8 +44,12 @@ fn they_are_read_after_a_kill_and_inspected_and_recovered() {
         restart(node)?;
         shell.run(COMPARE)?;
         node.stop()?;
-        shell.says(&format!("muster log inspect $D; mv {kept} away"), "busy/0")?;
+        shell.says(&format!("muster log inspect $D; mv {kept} away"), "of busy/0")?;
         shell.fails("muster log inspect $D", "is missing")?;
+        let name = kept.rsplit('/').next().unwrap_or_default();
+        shell.run(&format!("cp away {kept}; printf '#' | dd of={kept} bs=1 seek=30000000 conv=notrunc"))?;
+        shell.fails("muster log inspect $D > /dev/null", name)?;
+        shell.fails("muster log inspect $D > /dev/null", "busy/0")?;
         shell.run(&format!("mv away {kept}; muster recover --data-dir $D --yes"))?;
         node.start(&Start::Up)?;
         node.wait_ready(PATIENCE)?;
