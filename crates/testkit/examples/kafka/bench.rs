@@ -8,7 +8,7 @@ use crate::rows::{Kind, MAXIMUM_LOAD, Row};
 use crate::selection::Selection;
 use crate::system::{Broker, System};
 use crate::table;
-use crate::warm_up::warm_up;
+use crate::warm_up::{warm_up, warm_up_row};
 
 pub struct Bench<'a> {
     pub client: &'a Client,
@@ -53,6 +53,9 @@ impl Bench<'_> {
             // The warm-up has no large fetches, so the first reading does not count.
             loads.iter_mut().try_for_each(|load| load.run(self.selection.seconds).map(drop))?;
         }
+        // Filling a topic to its limit has run that row's load already.
+        let is_cold = |load: &&mut Load<'_>| load.system.broker == Broker::Kafka && row.kind != Kind::Retention;
+        loads.iter_mut().filter(is_cold).try_for_each(warm_up_row)?;
         self.disk.settle();
         let mut cells = vec![Vec::new(); systems.len()];
         for at in (0..rounds).flat_map(|_| 0..systems.len()) {

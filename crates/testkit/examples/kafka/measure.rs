@@ -17,6 +17,8 @@ pub struct Cell {
     /// Bytes that the device wrote per node for each byte of record batches; 0 for reading.
     pub write_amplification: f64,
     pub peak_mib: u64,
+    /// The share of the CPU time that Java's compilers took.
+    pub compiling: f64,
 }
 
 /// The disk must be quiet before, and is quiet afterwards: the costs include the background work that follows the load.
@@ -41,9 +43,9 @@ pub fn measure(load: &mut Load<'_>) -> anyhow::Result<Cell> {
         engine_seconds_per_gb: engines.fold(0.0, f64::max) / gb,
         write_amplification: if row.reads() { 0.0 } else { written as f64 / (batch_bytes * nodes) as f64 },
         peak_mib: system.peak_mib()?,
+        compiling: (system.compiler_seconds()? - compiled_before) / cpu,
     };
-    let compiling = (system.compiler_seconds()? - compiled_before) / cpu;
-    eprintln!("{nodes} nodes, {}, {}: {cell:.2?}, compiling {compiling:.2}", row.word, system.name);
+    eprintln!("{nodes} nodes, {}, {}: {cell:.2?}", row.word, system.name);
     Ok(cell)
 }
 

@@ -3,6 +3,7 @@
 use crate::measure::{Cell, median};
 use crate::rows::{Kind, Row};
 use crate::system::{System, YARDSTICK};
+use crate::warm_up::COMPILING_MAX;
 
 pub const LEGEND: &str = "\
 MB and GB count the records' values. Disk bytes are what the device wrote, per node and per byte of record batches.
@@ -26,7 +27,7 @@ pub fn print_row(row: &Row, systems: &[&System<'_>], rounds: &[Vec<Cell>], refer
         let columns = [
             system.processes.len().to_string(),
             row.title.to_owned(),
-            system.name.to_owned(),
+            name(system, cell),
             result(row.kind, cell.result),
             ratio(reference, |cell| cell.result),
             ratio(YARDSTICK, |cell| cell.result),
@@ -40,6 +41,14 @@ pub fn print_row(row: &Row, systems: &[&System<'_>], rounds: &[Vec<Cell>], refer
     }
 }
 
+fn name(system: &System<'_>, cell: &Cell) -> String {
+    if cell.compiling > COMPILING_MAX {
+        format!("{} (compiling took {:.0} %)", system.name, cell.compiling * 100.0)
+    } else {
+        system.name.to_owned()
+    }
+}
+
 fn summary(cells: &[Cell]) -> Cell {
     Cell {
         result: median(cells.iter().map(|cell| cell.result)),
@@ -47,6 +56,7 @@ fn summary(cells: &[Cell]) -> Cell {
         engine_seconds_per_gb: median(cells.iter().map(|cell| cell.engine_seconds_per_gb)),
         write_amplification: median(cells.iter().map(|cell| cell.write_amplification)),
         peak_mib: cells.iter().map(|cell| cell.peak_mib).max().unwrap_or_default(),
+        compiling: median(cells.iter().map(|cell| cell.compiling)),
     }
 }
 

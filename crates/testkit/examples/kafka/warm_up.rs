@@ -14,7 +14,8 @@ const KAFKA_PASS_SECONDS: usize = 5;
 const WINDOW_MIN: usize = 3;
 const RISE_MAX: f64 = 1.03;
 /// Throughput also stalls while the compilers are busy, so their share of the CPU time must have fallen to this.
-const COMPILING_MAX: f64 = 0.1;
+pub const COMPILING_MAX: f64 = 0.1;
+const ROW_PASS_SECONDS: usize = 3;
 
 #[derive(Debug)]
 struct Pass {
@@ -35,6 +36,17 @@ pub fn warm_up(bench: &Bench<'_>, system: &System<'_>) -> anyhow::Result<Option<
     };
     delete(bench, &loads)?;
     Ok(note)
+}
+
+/// A new topic or another mix of requests makes Kafka compile again. This runs one row's load until that has ended.
+pub fn warm_up_row(load: &mut Load<'_>) -> anyhow::Result<()> {
+    let Load { bench, system, .. } = *load;
+    let bound = bench.selection.warm_up_seconds_max(system.processes.len()) / 4;
+    let began = Instant::now();
+    while pass(bench, system, std::slice::from_mut(load), ROW_PASS_SECONDS)?.compiling > COMPILING_MAX
+        && began.elapsed().as_secs() < bound as u64
+    {}
+    Ok(())
 }
 
 /// Rows that run the same code share a load.
