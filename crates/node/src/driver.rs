@@ -236,7 +236,9 @@ impl Driver {
 
     /// Flushes the core, and carries out its effects.
     fn turn(&mut self) -> Result<(), End> {
-        self.core.flush(Clock.system()).into_iter().try_for_each(|effect| self.carry_out(effect))
+        let mut effects = self.core.flush(Clock.system());
+        send_before_writing(&mut effects);
+        effects.into_iter().try_for_each(|effect| self.carry_out(effect))
     }
 
     /// Takes one more event of those that wait, in the order of their urgency.
@@ -408,6 +410,13 @@ impl Driver {
         self.sinks.transport.set_latest(metadata.sessions.values().map(|session| (session.node, session.incarnation)));
         self.node().metadata.send_replace(Arc::new(metadata));
         self.sinks.views.changed();
+    }
+}
+
+/// A commit waits for a follower, whose way to its disk is longer than the leader's. So messages leave before writes begin.
+fn send_before_writing(effects: &mut [Effect]) {
+    if let Some(last) = effects.iter().rposition(|effect| matches!(effect, Effect::Send { .. })) {
+        effects[..=last].sort_by_key(|effect| matches!(effect, Effect::Disk(_)));
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::net::TcpStream;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Each takes some file descriptors.
@@ -45,16 +45,14 @@ impl IoThreads {
             let (started, handle) = std::sync::mpsc::sync_channel(1);
             let stopped = stop.clone().cancelled_owned();
             // Built on its thread: if that cannot be started, no runtime is dropped within the caller's.
-            std::thread::Builder::new().name(format!("io-{number}")).spawn(
-                move || match Builder::new_current_thread().enable_all().thread_name("muster").build() {
-                    Ok(runtime) if started.send(Ok(runtime.handle().clone())).is_ok() => {
-                        runtime.spawn(crate::roaming::host());
-                        runtime.block_on(stopped);
-                    }
-                    Ok(_) => {}
-                    Err(error) => drop(started.send(Err(error))),
-                },
-            )?;
+            std::thread::Builder::new().name(format!("io-{number}")).spawn(move || match new_runtime() {
+                Ok(runtime) if started.send(Ok(runtime.handle().clone())).is_ok() => {
+                    runtime.spawn(crate::roaming::host());
+                    runtime.block_on(stopped);
+                }
+                Ok(_) => {}
+                Err(error) => drop(started.send(Err(error))),
+            })?;
             threads.handles.push(handle.recv().map_err(io::Error::other)??);
         }
         Ok(IoThreads(Arc::new(threads)))
@@ -70,6 +68,14 @@ impl IoThreads {
     pub fn next(&self) -> &Handle {
         &self.0.handles[self.0.turn.fetch_add(1, Ordering::Relaxed) % self.0.handles.len()]
     }
+}
+
+fn new_runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread()
+        .enable_all()
+        .thread_name("muster")
+        .on_thread_unpark(crate::ring::look_for_completion)
+        .build()
 }
 
 /// Has the calling task's own thread watch a socket that was accepted on another one, which would otherwise be woken for it.

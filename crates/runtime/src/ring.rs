@@ -1,16 +1,32 @@
 //! Writes through io_uring, which need no thread to wait for them.
 #![allow(unsafe_code)]
 
+use std::cell::Cell;
 use std::fs::File;
+use std::future::poll_fn;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 
 use io_uring::{IoUring, opcode, types};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::BlockBuffer;
+
+thread_local! {
+    /// The task that waits for this thread's ring.
+    static WAITING: Cell<Option<Waker>> = const { Cell::new(None) };
+}
+
+/// A completion interrupts `epoll_wait`, which reports it only when it is called again. A runtime saves that call if it calls this
+/// each time that its thread wakes.
+pub(crate) fn look_for_completion() {
+    if let Some(task) = WAITING.take() {
+        task.wake();
+    }
+}
 
 /// One write at a time, for a task that stays on its thread.
 pub struct Ring {
@@ -54,12 +70,18 @@ impl Ring {
         if self.ring.get_ref().submit()? == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        let result = poll_fn(|context| self.poll_completion(context)).await?;
+        self.lent = None;
+        Ok(usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result)))
+    }
+
+    fn poll_completion(&mut self, context: &mut Context<'_>) -> Poll<io::Result<i32>> {
         loop {
-            if let Some(result) = self.ring.get_mut().completion().next().map(|done| done.result()) {
-                self.lent = None;
-                return Ok(usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result)));
+            if let Some(done) = self.ring.get_mut().completion().next() {
+                return Poll::Ready(Ok(done.result()));
             }
-            self.ring.readable().await?.clear_ready();
+            WAITING.set(Some(context.waker().clone()));
+            ready!(self.ring.poll_read_ready(context))?.clear_ready();
         }
     }
 }

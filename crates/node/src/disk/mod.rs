@@ -136,7 +136,14 @@ impl Disk {
         for (number, thread) in threads.all().iter().enumerate() {
             let (rings, lane) = (self.rings.clone(), self.rounds.clone());
             thread.spawn(async move {
-                let Err(error) = rings.serve(&lane).await;
+                let serve = async {
+                    let ring = runtime::Ring::new()?;
+                    if number == 0 {
+                        tracing::info!("small writes to the log use io_uring");
+                    }
+                    rings.serve(ring, &lane).await
+                };
+                let Err(error) = serve.await;
                 if number == 0 {
                     tracing::info!(%error, "io_uring is not available: threads write the log");
                 }

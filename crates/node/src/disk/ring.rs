@@ -40,8 +40,7 @@ impl Rings {
     }
 
     /// Runs the ring of this task's thread until that fails.
-    pub async fn serve(&self, lane: &Lane) -> std::io::Result<Infallible> {
-        let mut ring = Ring::new()?;
+    pub async fn serve(&self, mut ring: Ring, lane: &Lane) -> std::io::Result<Infallible> {
         loop {
             let (sender, mut rounds) = mpsc::channel(base::limits::ROUNDS_IN_FLIGHT_MAX);
             self.0.lock().push((current().id(), sender));

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use iroh::endpoint::{Connection, RecvStream};
 use parking_lot::Mutex;
+use runtime::WhenWoken;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
@@ -135,7 +136,7 @@ impl Session {
         tokio::select! {
             // Receipts first: reading may use up all that a task may do in one turn.
             biased;
-            failed = write_receipts(writing, order, &progress) => failed,
+            failed = WhenWoken::new(write_receipts(writing, order, &progress)) => failed,
             failed = self.read_frames(&shared, &peer, order, reading, &progress) => failed,
         }
     }

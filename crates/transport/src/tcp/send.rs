@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use iroh::endpoint::{Connection, SendStream, WriteError};
 use parking_lot::Mutex;
+use runtime::WhenWoken;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -110,9 +111,9 @@ impl Route {
         tokio::select! {
             // Receipts first: if this task was the late one, they are waiting.
             biased;
-            failed = window.read_receipts(reading) => failed,
+            failed = WhenWoken::new(window.read_receipts(reading)) => failed,
             failed = self.write_frames(writing, window) => failed,
-            failed = window.watch(silence_max) => failed,
+            failed = WhenWoken::new(window.watch(silence_max)) => failed,
         }
     }
 
