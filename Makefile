@@ -63,15 +63,21 @@ writable:
 uninstall:
 	rm -f $(BIN)/muster
 
+## make dist    build the fastest binary, target/optimized/muster: static, and optimized as a whole by a profile
+DIST := $(TARGET_DIR)/optimized/muster
+BUILD_DIST := CARGO=$(CARGO) scripts/dist $(TARGET_DIR)
+.PHONY: dist
+dist: setup
+	$(BUILD_DIST)
+
 ## make package   build the .deb, the tarball and the OCI archive in target/packages; BINARY=... packs a static one you have
-STATIC_TARGET := x86_64-unknown-linux-gnu
 .PHONY: package
 package:
 	@scripts/setup
 ifndef BINARY
-	RUSTFLAGS="-C target-feature=+crt-static" $(CARGO) build --profile dist --target $(STATIC_TARGET) -p muster
+	RETRAIN=1 $(BUILD_DIST)
 endif
-	scripts/package $(or $(BINARY),$(TARGET_DIR)/$(STATIC_TARGET)/dist/muster) $(TARGET_DIR)/packages
+	scripts/package $(or $(BINARY),$(DIST)) $(TARGET_DIR)/packages
 
 ## make test-packages   install, join, reboot, upgrade and purge them on clean Debian 12 and 13 systems; needs root
 SUITES ?= bookworm trixie
@@ -183,46 +189,46 @@ fuzz:
 ## make bench   measure start, throughput and VMs with a release build (docs/performance.md)
 .PHONY: bench
 bench: setup
-	$(CARGO) build --profile dist -p muster
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run --release -p testkit --example figures
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run --release -p testkit --example vms
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example figures
+	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example vms
 
 ## make soak-consensus   real clusters under load and failures, about 65 minutes (SOAK="kills --kills 5" for a part)
 SOAK ?=
 .PHONY: soak-consensus
 soak-consensus:
 	@scripts/setup --tests
-	$(CARGO) build --profile dist -p muster
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run --release -p testkit --example soak -- $(SOAK)
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example soak -- $(SOAK)
 
 ## make bench-apps   failed requests during updates, drains and a node's death; the HTTP entrance beside nginx
 .PHONY: bench-apps
 bench-apps: setup
 	command -v nginx >/dev/null && command -v wrk >/dev/null || apt-get install -y -q --no-install-recommends nginx-light wrk
-	$(CARGO) build --profile dist -p muster
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run -p testkit --example apps
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example apps
 
 ## make bench-consensus   compare muster with etcd: puts and linearizable gets, three nodes each
 .PHONY: bench-consensus
 bench-consensus: setup
 	command -v etcd >/dev/null || { echo "installing etcd-server (Debian): what muster is compared with"; \
 		apt-get install -y -q --no-install-recommends etcd-server; }
-	$(CARGO) build --profile dist -p muster
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run --release -p testkit --example consensus
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example consensus
 
 ## make bench-kafka   compare muster with Apache Kafka and a minimal broker; KAFKA=short, or parts: KAFKA="3 16k rounds=1"
 KAFKA_JARS := $(STOCK_CLIENTS)/java
 .PHONY: bench-kafka
 bench-kafka: stock-clients
-	$(CARGO) build --profile dist -p muster
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run --release -p testkit --example kafka -- $(KAFKA_JARS) $(KAFKA)
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example kafka -- $(KAFKA_JARS) $(KAFKA)
 
 ## make bench-beam   what watching Erlang nodes costs; 70 minutes, or parts: BEAM="top idle=60 polling=600"
 .PHONY: bench-beam
 bench-beam:
 	@scripts/setup --tests
-	$(CARGO) build --profile dist -p muster
-	MUSTER_BIN=$(TARGET_DIR)/dist/muster $(CARGO) run --release -p testkit --example beam -- $(BEAM)
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example beam -- $(BEAM)
 
 ## make ci      what must pass before a change lands: formatting, `make check-console`, clippy, `make test`
 # Clippy runs as the compiler, and the examples are built so that it sees them. The libraries are those of every other command.
