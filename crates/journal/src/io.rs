@@ -23,6 +23,8 @@ pub(crate) enum Purpose {
     SegmentRemove,
     /// A segment gets its second name.
     SegmentLink(u64),
+    /// A segment loses the second name that a failed attempt may have left.
+    SegmentUnlink(u64),
     /// A kept segment loses its first name.
     SegmentRetire(u64),
     /// The witness is made or written.

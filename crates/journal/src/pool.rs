@@ -25,7 +25,7 @@ struct Live {
     bytes: u64,
     /// Reads under way.
     readers: usize,
-    /// It is getting its second name.
+    /// Its second name is being made or taken back.
     linking: bool,
 }
 
@@ -111,6 +111,11 @@ impl Pool {
         let live = self.live.get_mut(&segment).expect("it stays while it is linked");
         live.linking = false;
         self.kept.insert(segment, live.bytes);
+    }
+
+    /// The segment certainly has no second name.
+    pub(crate) fn unlinked(&mut self, segment: u64) {
+        self.live.get_mut(&segment).expect("it stays while it is unlinked").linking = false;
     }
 
     /// The segment has only its second name.
@@ -322,7 +327,10 @@ impl Pool {
     fn free_segments(&mut self, io: &mut Io) {
         let mut free = Vec::new();
         for (segment, live) in self.live.range_mut(..self.oldest) {
-            live.linking = live.linking && !io.cancel_waiting(&Purpose::SegmentLink(*segment));
+            if live.linking && io.cancel_waiting(&Purpose::SegmentLink(*segment)) {
+                // Perhaps only the sync has failed. A file with two names would be recycled twice.
+                io.issue(DiskOpKind::Remove { file: FileId::Kept(*segment) }, Purpose::SegmentUnlink(*segment));
+            }
             free.extend((live.readers == 0 && !live.linking).then_some((*segment, live.bytes)));
         }
         for (segment, bytes) in free {
@@ -359,7 +367,7 @@ impl Pool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::DiskDone;
+    use crate::api::{DiskDone, DiskError};
 
     /// A pool of full-sized segments on a disk that does everything at once.
     struct Log {
@@ -459,6 +467,27 @@ mod tests {
             log.settle();
             assert_eq!(log.removed, 1);
         }
+    }
+
+    #[test]
+    fn a_link_that_found_the_disk_full_is_removed_before_its_segment_is_recycled() {
+        let mut log = Log::new();
+        log.cycle(1);
+        let Log { pool, io, .. } = &mut log;
+        pool.keep(1, io);
+        let Some(Output::Disk(link)) = io.poll() else { panic!("nothing is linked") };
+        io.settle(link.id, Err(DiskError::Full)).expect("it waits for space");
+        pool.forget_below(2);
+        let mut advance = |pool: &mut Pool| -> Vec<DiskOpKind> {
+            pool.advance(io);
+            std::iter::from_fn(|| io.poll())
+                .filter_map(|it| if let Output::Disk(op) = it { Some(op.kind) } else { None })
+                .collect()
+        };
+        assert_eq!(advance(pool), [DiskOpKind::Remove { file: FileId::Kept(1) }]);
+        assert_eq!(advance(pool), []);
+        pool.unlinked(1);
+        assert!(matches!(advance(pool)[..], [DiskOpKind::Rename { from: FileId::Wal(1), .. }]));
     }
 
     #[test]

@@ -211,6 +211,7 @@ impl Running {
             }
             Purpose::SegmentRename => self.pool.named(),
             Purpose::SegmentLink(segment) => self.pool.linked(segment),
+            Purpose::SegmentUnlink(segment) => self.pool.unlinked(segment),
             Purpose::SegmentRetire(segment) => self.pool.retired(segment, io),
             Purpose::SegmentOpen => {
                 self.pool.opened(self.writer.segment_opened(io.now));

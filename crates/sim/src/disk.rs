@@ -134,10 +134,19 @@ impl VirtualDisk {
     /// Takes an operation; the world completes it after the delay returned.
     ///
     /// # Errors
-    /// The journal broke its promise to issue dependent operations only after the completion of what they depend on.
+    /// The journal broke its promise to issue dependent operations only after the completion of what they depend on,
+    /// or recycles a file that has two names.
     pub fn submit(&mut self, op: DiskOp, now: Nanos) -> Result<Nanos, String> {
         if let Some((other, kind)) = self.under_way.iter().find(|(_, kind)| conflict(kind, &op.kind)) {
             return Err(format!("{:?} depends on {other:?} {}, which is under way", op.id, show(kind)));
+        }
+        if let DiskOpKind::Rename { from, .. } = &op.kind
+            && self
+                .links
+                .iter()
+                .any(|names| names.contains(from) && names.iter().all(|name| self.files.contains_key(name)))
+        {
+            return Err(format!("{} is recycled while it has a second name", from.name()));
         }
         let size = match &op.kind {
             DiskOpKind::Write { data, .. } => data.iter().map(Bytes::len).sum::<usize>() as u64,
@@ -188,6 +197,12 @@ impl VirtualDisk {
                 Ok(DiskDone::Listed(self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect()))
             }
             DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } if self.mood.full && self.random.chance(500_000) => {
+                // Sometimes the name is made, and only its sync fails.
+                if let DiskOpKind::Link { from, to } = kind
+                    && self.operations.is_multiple_of(2)
+                {
+                    self.link(from, to)?;
+                }
                 Err(DiskError::Full)
             }
             DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
@@ -200,11 +215,7 @@ impl VirtualDisk {
             }
             DiskOpKind::Read { file, offset, len } => self.read(file, offset, len).map(DiskDone::Data),
             DiskOpKind::ReadRecords { file, offset, len, check } => Ok(check.run(self.read(file, offset, len)?)),
-            DiskOpKind::Link { from, to } => {
-                self.files.insert(to, self.files.get(&from).ok_or_else(|| missing(from))?.clone());
-                self.links.push([from, to]);
-                Ok(DiskDone::Done)
-            }
+            DiskOpKind::Link { from, to } => self.link(from, to),
             DiskOpKind::Punch { file, holes } => {
                 zeroing(file, holes).try_fold(DiskDone::Done, |_, write| self.carry_out(write))
             }
@@ -235,6 +246,12 @@ impl VirtualDisk {
                 Ok(DiskDone::Done)
             }
         }
+    }
+
+    fn link(&mut self, from: FileId, to: FileId) -> Result<DiskDone, DiskError> {
+        self.files.insert(to, self.files.get(&from).ok_or_else(|| missing(from))?.clone());
+        self.links.push([from, to]);
+        Ok(DiskDone::Done)
     }
 
     /// Up to `len` bytes of a file, as the operating system shows them.

@@ -147,8 +147,13 @@ impl Files {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => self.sync_dir()?,
         }
-        // A segment may live on as a kept one, and not every file system counts names reliably.
-        if !matches!(file, FileId::Wal(segment) if self.path(FileId::Kept(segment)).try_exists().unwrap_or(true)) {
+        // A segment may live on under its other name, and not every file system counts names reliably.
+        let twin = match file {
+            FileId::Wal(segment) => Some(FileId::Kept(segment)),
+            FileId::Kept(segment) => Some(FileId::Wal(segment)),
+            _ => None,
+        };
+        if !twin.is_some_and(|twin| self.path(twin).try_exists().unwrap_or(true)) {
             // If this fails, closing the file frees the rest.
             let _ = open.and_then(|open| self.shorten(&open));
         }
