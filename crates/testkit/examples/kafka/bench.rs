@@ -46,6 +46,14 @@ impl Bench<'_> {
         Ok((cells[0][0].result * 1e6) as usize / MAXIMUM_LOAD.record_bytes)
     }
 
+    fn warm_up_kafka(&self, loads: &mut [Load<'_>]) -> anyhow::Result<()> {
+        // Filling a topic to its limit has run that row's load already.
+        let is_cold = |load: &&mut Load<'_>| load.system.broker == Broker::Kafka && load.row.kind != Kind::Retention;
+        loads.iter_mut().filter(is_cold).try_for_each(warm_up_row)?;
+        self.disk.settle();
+        Ok(())
+    }
+
     /// Returns the cells of each system. They take turns, so that what the machine does meanwhile hits all of them.
     fn take_turns(&self, row: Row, systems: &[&System<'_>], rounds: usize) -> anyhow::Result<Vec<Vec<Cell>>> {
         let mut loads = systems.iter().map(|it| Load::prepare(self, it, row)).collect::<anyhow::Result<Vec<_>>>()?;
@@ -53,13 +61,12 @@ impl Bench<'_> {
             // The warm-up has no large fetches, so the first reading does not count.
             loads.iter_mut().try_for_each(|load| load.run(self.selection.seconds).map(drop))?;
         }
-        // Filling a topic to its limit has run that row's load already.
-        let is_cold = |load: &&mut Load<'_>| load.system.broker == Broker::Kafka && row.kind != Kind::Retention;
-        loads.iter_mut().filter(is_cold).try_for_each(warm_up_row)?;
-        self.disk.settle();
+        self.warm_up_kafka(&mut loads)?;
         let mut cells = vec![Vec::new(); systems.len()];
         for at in (0..rounds).flat_map(|_| 0..systems.len()) {
-            make_room(self, &mut loads)?;
+            if make_room(self, &mut loads)? {
+                self.warm_up_kafka(&mut loads)?;
+            }
             cells[at].push(measure(&mut loads[at])?);
         }
         delete(self, &loads)?;

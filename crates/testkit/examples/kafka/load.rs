@@ -24,7 +24,7 @@ const OVERFILL_SECONDS: usize = 2;
 /// A trial on a growing topic ends early when all nodes together have taken this much.
 const TRIAL_BYTES_MAX: usize = 5 << 30;
 /// Topics are replaced before the next trial once they hold this much together.
-const STORED_BYTES_MAX: usize = 6 << 30;
+const STORED_BYTES_MAX: usize = 16 << 30;
 /// A node's log may keep this much after a topic is deleted.
 const LEFT_BYTES_MAX: u64 = 512 << 20;
 const DELETE_LIMIT: Duration = Duration::from_secs(20);
@@ -114,16 +114,17 @@ impl<'a> Load<'a> {
     }
 }
 
-/// Replaces the topics with empty ones if they hold too much.
-pub fn make_room(bench: &Bench<'_>, loads: &mut [Load<'_>]) -> anyhow::Result<()> {
-    if loads.iter().map(|load| load.stored_bytes).sum::<usize>() > STORED_BYTES_MAX {
+/// Replaces the topics with empty ones if they hold too much. Returns whether it did.
+pub fn make_room(bench: &Bench<'_>, loads: &mut [Load<'_>]) -> anyhow::Result<bool> {
+    let is_full = loads.iter().map(|load| load.stored_bytes).sum::<usize>() > STORED_BYTES_MAX;
+    if is_full {
         delete(bench, loads)?;
         for load in loads {
             *load = Load::prepare(load.bench, load.system, load.row)?;
         }
         bench.disk.settle();
     }
-    Ok(())
+    Ok(is_full)
 }
 
 /// Deletes the topics, and waits until their space is free.
