@@ -58,8 +58,8 @@ impl Selection {
 
     pub fn warm_up_seconds_max(&self, nodes: usize) -> usize {
         self.warm_up_seconds.unwrap_or(match nodes {
-            1 if self.short => 60,
-            1 => 120,
+            1 if self.short => 90,
+            1 => 180,
             _ => 240,
         })
     }
