@@ -414,7 +414,11 @@ async fn fetches_keep_to_bytes_and_epochs() {
     }
     assert_eq!(fetches, 10);
     // The answer to one fetch begins the read for the next.
+    let mut reads = node.log_reads();
+    let before = *reads.borrow();
     let _: FetchResponse = client.ask(ApiKey::Fetch, 11, &fetch("t", &[(1, 0)], 0, 1)).await;
+    let read_ahead = reads.wait_for(|reads| *reads >= before + 2);
+    tokio::time::timeout(Duration::from_secs(60), read_ahead).await.expect("nothing is read ahead").unwrap();
     node.refuse(Some(ErrorCode::Busy));
     let response: FetchResponse = client.ask(ApiKey::Fetch, 11, &fetch("t", &[(1, 10)], 0, 1)).await;
     let records = response.responses[0].partitions[0].records.as_ref().unwrap();

@@ -40,6 +40,7 @@ struct Inner {
     logins: Arc<security::Logins>,
     state: Mutex<State>,
     changes: watch::Sender<u64>,
+    log_reads: watch::Sender<usize>,
     /// A VM of which this node hears only at the next barrier.
     late: Mutex<Option<&'static str>>,
 }
@@ -109,6 +110,7 @@ impl Node {
                 transacted: None,
             }),
             changes: watch::Sender::new(0),
+            log_reads: watch::Sender::new(0),
             late: Mutex::default(),
         };
         let node = Node(Arc::new(inner));
@@ -207,6 +209,11 @@ impl Node {
 
     pub fn proposed(&self, group: GroupId) -> usize {
         self.state().partitions[&group].proposed.len()
+    }
+
+    /// The number of reads of the log so far.
+    pub fn log_reads(&self) -> watch::Receiver<usize> {
+        self.0.log_reads.subscribe()
     }
 
     pub fn refuse(&self, code: Option<ErrorCode>) {
@@ -460,7 +467,10 @@ impl Node {
                 late.into_iter().for_each(|name| self.create_vm(name));
                 done(Ok(Reply::Done))
             }
-            (Target::Here, Request::ReadLog(read)) => done(self.state().read_log(&read)),
+            (Target::Here, Request::ReadLog(read)) => {
+                self.0.log_reads.send_modify(|reads| *reads += 1);
+                done(self.state().read_log(&read))
+            }
             (Target::Here, Request::Groups { group, request }) => {
                 let mut state = self.state();
                 if state.partitions[&group].leader.is_none_or(|(node, _)| node != NodeId(1)) {
