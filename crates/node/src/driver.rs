@@ -202,6 +202,12 @@ impl Driver {
         }
     }
 
+    /// Ends all requests. Merely dropping the queue would miss one that is being sent, whose caller would wait for ever.
+    pub async fn close(mut self) {
+        self.sources.requests.close();
+        while self.sources.requests.recv().await.is_some() {}
+    }
+
     /// Ticks the core. Returns the number of control events that were taken first.
     fn tick(&mut self) -> usize {
         self.count_waiting();

@@ -120,7 +120,7 @@ fn start_core(
         let mut driver = Driver::new(core, handle, sources, sinks, offload);
         let drive = async move {
             report(AssertUnwindSafe(driver.run(stop, pulse)).catch_unwind().await.unwrap_or_else(broken_invariant));
-            drop(driver);
+            driver.close().await;
         };
         if roams { runtime.block_on(roaming::run(drive)) } else { runtime.block_on(drive) }
     })
