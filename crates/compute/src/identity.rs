@@ -7,6 +7,12 @@ use auth::Grant;
 use crate::{VmRecord, VmSpec};
 
 impl VmSpec {
+    /// The kind and name of the app or job to which the VM belongs.
+    #[must_use]
+    pub fn manager(&self) -> Option<(&'static str, &str)> {
+        self.app().map(|app| ("app", app)).or_else(|| Some(("job", &self.attempt()?.job)))
+    }
+
     /// `None` if the guest has no access to its cluster, and empty if only ACLs give it rights.
     #[must_use]
     pub fn roles(&self) -> Option<&[Grant]> {
@@ -15,13 +21,17 @@ impl VmSpec {
 }
 
 impl VmRecord {
+    /// The name in its console's topic. The attempts of a job share one.
+    #[must_use]
+    pub fn console_name(&self) -> &str {
+        self.spec.attempt().map_or(&self.name, |of| &of.job)
+    }
+
     /// The guest's name in ACLs, quotas and the audit trail.
     #[must_use]
     pub fn principal_name(&self) -> String {
-        match self.spec.app() {
-            Some(app) => format!("app:{app}"),
-            None => format!("vm:{}", self.name),
-        }
+        let (kind, name) = self.spec.manager().unwrap_or(("vm", &self.name));
+        format!("{kind}:{name}")
     }
 
     /// The roles of the current guest. While an update stops it, the guest has already lost the roles that the update removes,

@@ -8,6 +8,7 @@ pub mod addresses;
 pub mod app;
 mod console;
 mod identity;
+pub mod job;
 mod lease;
 pub mod lifecycle;
 pub mod limits;
@@ -16,6 +17,7 @@ mod placement;
 mod reconciler;
 pub mod relocation;
 pub mod service;
+pub mod suspension;
 mod vm;
 mod volume;
 

@@ -16,3 +16,20 @@ pub const APP_CONSOLES_KEPT: usize = 3;
 
 /// All settings of one VM together. Every node keeps them in memory.
 pub const VM_SETTINGS_BYTES_MAX: usize = 256 << 10;
+
+/// Jobs of a cluster.
+pub const JOBS_MAX: usize = 1_000;
+/// Length of a job's name. The names of its VMs add their ids.
+pub const JOB_NAME_BYTES_MAX: usize = 50;
+/// Runs of one job that wait or run.
+pub const JOB_OPEN_RUNS_MAX: usize = 20_000;
+/// Ended runs of a job that are kept.
+pub const JOB_RUNS_KEPT: usize = 100;
+/// Ended attempts that are kept of one run, and of all ended runs of a job together.
+pub const JOB_ATTEMPTS_KEPT: usize = 500;
+/// Attempts of one task that may be lost with their VMs. Further losses count as failures.
+pub const JOB_LOSSES_MAX: u32 = 5;
+/// The longest pause before a retry. The first one is a second, and each is twice the one before.
+pub const JOB_RETRY_PAUSE_MAX: base::Millis = base::Millis(300_000);
+/// A tick of a schedule counts as missed if the cluster could not start it for this long.
+pub const JOB_TICK_MISSED_AFTER: base::Millis = base::Millis(60_000);

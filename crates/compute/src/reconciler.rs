@@ -237,7 +237,7 @@ fn start(vm: &VmRecord, lease: VmLease) -> VmStart {
         name: vm.name.clone(),
         epoch: vm.epoch,
         incarnation: vm.incarnation,
-        spec: vm.spec.clone(),
+        spec: vm.start_spec(),
         lease,
     }
 }

@@ -51,6 +51,9 @@ pub struct Service {
     /// The roles with which its last guest was started. Since cluster version 4.
     #[n(10)]
     pub roles_at_start: Option<Vec<auth::Grant>>,
+    /// The saved state of a suspended VM, until it runs again. Since cluster version 4.
+    #[n(11)]
+    pub suspended: Option<Box<crate::ImageRef>>,
 }
 
 /// The end of a start.
@@ -73,7 +76,7 @@ impl VmSpec {
         } else if options.disks.keep_root {
             Some("it keeps its root disk")
         } else {
-            options.program.attached.then_some("a client is attached to it")
+            (options.program.attached && options.policy.attempt.is_none()).then_some("a client is attached to it")
         }
     }
 
@@ -196,6 +199,7 @@ pub fn settle(vm: &mut VmRecord, before: StartId, nodes: usize) {
         (service.fencing, service.healthy) = (if fails_over { Fencing::On } else { Fencing::Off }, None);
     } else if vm.phase == VmPhase::Running {
         (service.has_run, service.lost_on) = (true, None);
+        service.suspended = None;
         if fails_over && service.fencing == Fencing::Off {
             service.fencing = Fencing::Requested;
         }
@@ -270,6 +274,9 @@ pub fn expire(vm: &mut VmRecord, start: StartId, reason: &str, now: Wall) -> Out
 pub fn update(vm: &mut VmRecord, revision: u64, spec: &VmSpec, stay_on: Option<NodeId>, now: Wall) -> Outcome {
     if vm.desired == VmDesired::Deleted {
         return refused(vm, "is being deleted");
+    }
+    if vm.suspended().is_some() {
+        return refused(vm, "is suspended: resume it, or discard its memory with `muster vm stop`");
     }
     if vm.revision() != revision {
         return refused(vm, "was updated by somebody else meanwhile; try again");

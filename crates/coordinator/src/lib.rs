@@ -19,6 +19,7 @@ pub mod limits;
 mod pattern;
 mod request;
 mod settings;
+pub mod share;
 mod state;
 mod subscription;
 mod transactions;

@@ -53,3 +53,12 @@ pub const TRANSACTIONAL_IDS_CHECK: Millis = Millis(3_600_000);
 pub const TRANSACTIONAL_IDS_CHECK_STEP: usize = 1_024;
 /// ... and the time between its steps.
 pub const TRANSACTIONAL_IDS_CHECK_PAUSE: Millis = Millis(50);
+
+/// Members of a share group.
+pub const SHARE_MEMBERS_MAX: usize = 1_000;
+/// Topics that one member of a share group subscribes to.
+pub const SHARE_TOPICS_MAX: usize = 100;
+/// Partitions that one share group reads.
+pub const SHARE_PARTITIONS_MAX: usize = 10_000;
+/// Size of the share groups of one coordinator, above which it takes no new members or partitions.
+pub const SHARE_GROUPS_BYTES_MAX: usize = 32 << 20;

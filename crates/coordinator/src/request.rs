@@ -14,6 +14,9 @@ pub use consumer::{ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatReply,
 /// What is asked of a coordinator. Encodable, because it may be forwarded.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum GroupsRequest {
+    /// Since cluster version 4.
+    #[n(30)]
+    Share(#[n(0)] Box<crate::share::ShareRequest>),
     #[n(0)]
     Join(#[n(0)] Join),
     #[n(1)]
@@ -204,6 +207,8 @@ pub struct TopicCommit {
 /// What came of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum GroupsReply {
+    #[n(30)]
+    Share(#[n(0)] crate::share::ShareReply),
     #[n(0)]
     Joined(#[n(0)] Joined),
     #[n(1)]

@@ -313,6 +313,7 @@ impl NodeCore {
     pub(crate) fn split(&mut self) -> (View<'_>, &mut Controllers, &mut LocalControllers) {
         let view = View {
             config: &self.config,
+            confirmed: self.replicas.clocks.confirmed(self.now),
             now: self.now,
             metadata: &self.replicas.metadata,
             peers: &self.peers,

@@ -17,6 +17,8 @@ use crate::{CoreConfig, Effect, Request, Target};
 pub(crate) struct View<'a> {
     pub config: &'a CoreConfig,
     pub now: Now,
+    /// The time that a majority of clocks confirms, if enough of them are known.
+    pub confirmed: Option<base::Wall>,
     pub metadata: &'a Metadata,
     pub peers: &'a Peers,
     pub leaders: &'a Leaders,

@@ -53,6 +53,11 @@ pub fn expire() {
     });
 }
 
+/// Ends the commands that a clone has inherited, whose clients know only the original.
+pub fn close_all() {
+    COMMANDS.update(Vec::clear);
+}
+
 /// Gives clients time to fetch their exit codes.
 pub fn wait_until_closed(limit: Duration) {
     drop(COMMANDS.wait_at_most(limit, Vec::is_empty));

@@ -17,11 +17,18 @@ const STARTING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until too many checks in a row have failed, and returns what the last one said.
 pub fn until_unhealthy(check: &HealthCheck, on_first_success: impl Fn()) -> String {
+    let setup = crate::setup::current().map(std::ptr::from_ref);
     let (began, interval) = (Instant::now(), Duration::from_millis(check.interval_ms));
     let (mut succeeded, mut failures) = (false, 0);
     loop {
         let starting = !succeeded && began.elapsed() < Duration::from_millis(check.start_period_ms);
         std::thread::sleep(if starting { interval.min(STARTING_INTERVAL) } else { interval });
+        if setup != crate::setup::current().map(std::ptr::from_ref) {
+            return "the check belongs to the original of this clone".to_owned();
+        }
+        if crate::cloning::is_halted() {
+            continue;
+        }
         match run(check) {
             Ok(()) => {
                 failures = 0;

@@ -17,6 +17,7 @@ macro_rules! say {
 mod boot;
 mod children;
 mod clock;
+mod cloning;
 mod cmdline;
 mod command;
 mod commands;

@@ -18,7 +18,7 @@ const SETTINGS: [(&str, &str); 3] = [
     ("ipv6/conf/eth0/disable_ipv6", "1"),
 ];
 
-pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
+pub fn set_name(hostname: &str, aliases: &[String]) -> Result<(), Error> {
     rustix::system::sethostname(hostname.as_bytes()).cannot("set the host name")?;
     let names = [&[hostname.to_owned()], aliases].concat().join(" ");
     for (path, content) in [
@@ -31,6 +31,11 @@ pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
             say!("cannot write {path}: {error}");
         }
     }
+    Ok(())
+}
+
+pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
+    set_name(hostname, aliases)?;
     for (name, value) in SETTINGS {
         let _ = std::fs::write(format!("/proc/sys/net/{name}"), value);
     }

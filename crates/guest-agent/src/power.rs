@@ -30,6 +30,10 @@ pub fn is_shutting_down() -> bool {
 pub fn shut_down(why: &'static str, grace: Duration) {
     let steps = move || {
         say!("{why}");
+        // The programs of a suspended guest must not act again: their saved selves would repeat it.
+        if crate::cloning::is_halted() {
+            off();
+        }
         volumes::thaw_all();
         program::stop(grace);
         if is_init() {

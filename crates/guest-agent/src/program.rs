@@ -45,8 +45,13 @@ pub fn start(setup: &Setup) -> Result<(), Exit> {
     PROGRAM.update(|program| (program.status.ready, program.logging) = (true, true));
     let follow = move || {
         streams::pump(&output, &child, log);
-        PROGRAM.update(|program| program.logging = false);
+        if is(&child) {
+            PROGRAM.update(|program| program.logging = false);
+        }
         let Exit { code, reason } = child.wait();
+        if !is(&child) {
+            return;
+        }
         let reason = format!("the program {reason}");
         // Syncing can take minutes, during which the VM must not pass for a working one.
         if code != 0 && !power::is_shutting_down() {
@@ -64,6 +69,15 @@ pub fn awaiting_client() -> Option<&'static Process> {
     setup::current().filter(|setup| setup.attached && PROGRAM.lock().child.is_none()).map(|setup| &setup.program)
 }
 
+/// Lets the program of a clone's original run on as an ordinary process.
+pub fn disown() {
+    PROGRAM.update(|program| {
+        program.child = None;
+        program.logging = false;
+        program.status = Status::default();
+    });
+}
+
 /// Makes `child` the program.
 pub fn supervise(child: &Arc<Child>) -> Result<(), Error> {
     PROGRAM.lock().child = Some(Arc::clone(child));
@@ -74,14 +88,14 @@ pub fn is(child: &Arc<Child>) -> bool {
     PROGRAM.lock().child.as_ref().is_some_and(|own| Arc::ptr_eq(own, child))
 }
 
-fn check_health() -> Result<(), Error> {
+pub fn check_health() -> Result<(), Error> {
     let Some(check) = setup::current().and_then(|setup| setup.health.as_ref()) else { return Ok(()) };
     if check.only_reports.is_some() {
-        return threads::start(|| report_health(check.clone()));
+        return threads::start(|| report_health(check));
     }
     threads::start(move || {
         let detail = health::until_unhealthy(check, || PROGRAM.update(|program| program.status.healthy = true));
-        if power::is_shutting_down() || has_ended() {
+        if is_replaced(check) || power::is_shutting_down() || has_ended() {
             return;
         }
         PROGRAM.update(|program| program.status.unhealthy = Some(detail.clone()));
@@ -92,8 +106,14 @@ fn check_health() -> Result<(), Error> {
     })
 }
 
+/// Whether the check belongs to the original of this clone.
+fn is_replaced(check: &HealthCheck) -> bool {
+    setup::current().and_then(|setup| setup.health.as_ref()).is_none_or(|current| !std::ptr::eq(current, check))
+}
+
 /// Follows the program's health without acting on it, as Docker does.
-fn report_health(mut check: HealthCheck) {
+fn report_health(own: &HealthCheck) {
+    let mut check = own.clone();
     let recover = || {
         PROGRAM.update(|program| {
             program.status.healthy = true;
@@ -102,7 +122,7 @@ fn report_health(mut check: HealthCheck) {
     };
     loop {
         let detail = health::until_unhealthy(&check, recover);
-        if power::is_shutting_down() || has_ended() {
+        if is_replaced(own) || power::is_shutting_down() || has_ended() {
             return;
         }
         PROGRAM.update(|program| program.status.unhealthy = Some(detail));
@@ -179,6 +199,10 @@ pub fn flush_log(limit: Duration) {
 
 pub fn watch(seen: &Status, log_offset: u64) -> Result<Answer, Refusal> {
     setup::current().ok_or_else(|| Refusal::new(ErrorCode::NotFound, "the guest is not set up"))?;
+    // A clone must not pass for ready with the status of its original.
+    if crate::cloning::is_halted() && PROGRAM.lock().status.exit.is_none() {
+        return Err(Refusal::new(ErrorCode::Busy, "the guest is halted"));
+    }
     PROGRAM.update(|program| {
         program.log.discard_before(log_offset);
         program.host_away = false;

@@ -77,6 +77,8 @@ fn answer(request: Request) -> Result<Answer, Refusal> {
         Request::Stop { grace_ms } => power::shut_down(power::HOST_ASKS, Duration::from_millis(grace_ms)),
         Request::SetClock { earliest_us, latest_us } => clock::set(earliest_us, latest_us)?,
         Request::Freeze { volume, limit_ms } => volumes::freeze(volume, Duration::from_millis(limit_ms))?,
+        Request::Halt => crate::cloning::halt(),
+        Request::Continue => crate::cloning::release(),
         Request::Thaw { volume } => volumes::thaw(volume)?,
         Request::Grow { volume, bytes } => volumes::grow(volume, bytes)?,
     }

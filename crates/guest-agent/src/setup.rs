@@ -4,42 +4,62 @@ use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
-use std::sync::OnceLock;
 
 use guest_protocol::Setup;
 use rustix::process::{Resource, Rlimit, setrlimit};
 
 use crate::error::{Context, Error};
 use crate::spawn::setup_failed;
+use crate::threads::Monitor;
 use crate::users::User;
-use crate::{is_init, network, program, root, secrets, volumes};
+use crate::{cloning, is_init, network, program, root, secrets, volumes};
 
 /// Servers expect more than the kernel's 1,024.
 const OPEN_FILES: Rlimit = Rlimit { current: Some(65_536), maximum: Some(1 << 20) };
 
-static SETUP: OnceLock<Setup> = OnceLock::new();
+static SETUP: Monitor<Option<&'static Setup>> = Monitor::new(None);
+static APPLYING: Monitor<()> = Monitor::new(());
 
 pub fn current() -> Option<&'static Setup> {
-    SETUP.get()
+    *SETUP.lock()
 }
 
-/// Only the first call has an effect: each daemon that takes the guest over sends the same again.
+/// Takes effect once, and once more in a clone. Each daemon that takes the guest over sends the same again.
 pub fn apply(mut setup: Setup) {
+    let _turn = APPLYING.lock();
+    let original = current();
+    if original.is_some_and(|original| original.clone_seed == setup.clone_seed) {
+        // The previous daemon may have died while it saved the guest.
+        return cloning::release();
+    }
     secrets::add_variables(&mut setup);
-    let Some(setup) = SETUP.set(setup).ok().and_then(|()| current()) else { return };
-    let prepared = prepare(setup).map_err(setup_failed);
-    if let Err(exit) = prepared.and_then(|()| program::start(setup)) {
+    let setup = *SETUP.lock().insert(Box::leak(Box::new(setup)));
+    let inherits_program = original.is_some() && !setup.attached && setup.program.arguments.is_empty();
+    if original.is_some() && !inherits_program {
+        program::disown();
+    }
+    let prepared = if original.is_some() { cloning::take_identity(setup) } else { prepare_system(setup) };
+    let started = prepared.and_then(|()| prepare_files(setup)).map_err(setup_failed).and_then(|()| {
+        cloning::release();
+        if inherits_program { program::check_health().map_err(setup_failed) } else { program::start(setup) }
+    });
+    if let Err(exit) = started {
         say!("{}", exit.reason);
+        program::disown();
         program::finish(exit);
     }
 }
 
-fn prepare(setup: &Setup) -> Result<(), Error> {
+fn prepare_system(setup: &Setup) -> Result<(), Error> {
     if is_init() {
         root::switch(setup.root)?;
         network::configure(&setup.hostname, setup.aliases.as_deref().unwrap_or_default())?;
     }
     let _ = setrlimit(Resource::Nofile, OPEN_FILES);
+    Ok(())
+}
+
+fn prepare_files(setup: &Setup) -> Result<(), Error> {
     // An unknown user is reported when the program starts: one of the files may still define it.
     let user = User::find(&setup.program.user).or_else(|_| User::find(""))?;
     volumes::mount_all(&setup.volumes, &user)?;

@@ -18,6 +18,9 @@ const FIFREEZE: libc::Ioctl = 0xc004_5877;
 const FITHAW: libc::Ioctl = 0xc004_5878;
 const EXT4_IOC_RESIZE_FS: libc::Ioctl = 0x4008_6610;
 
+/// From linux/random.h.
+const RNDRESEEDCRNG: libc::Ioctl = 0x5207;
+
 /// Makes the child the leader of a session, with its standard input as the controlling terminal if `terminal`.
 pub fn in_own_session_as(command: &mut Command, user: User, terminal: bool) {
     // SAFETY: between fork and exec the closure only makes system calls, on memory that it owns. It does not allocate.
@@ -70,6 +73,12 @@ pub fn kill(pid: i32, signal: i32) {
 pub fn freeze(file_system: &File) -> io::Result<()> {
     // SAFETY: the request ignores its argument.
     check(unsafe { libc::ioctl(file_system.as_raw_fd(), FIFREEZE, 0) })
+}
+
+/// Makes the kernel's generator use at once what was written to `random`.
+pub fn reseed(random: &File) -> io::Result<()> {
+    // SAFETY: the request ignores its argument.
+    check(unsafe { libc::ioctl(random.as_raw_fd(), RNDRESEEDCRNG, 0) })
 }
 
 pub fn thaw(file_system: &File) -> io::Result<()> {

@@ -67,6 +67,11 @@ pub enum Request {
         #[n(1)]
         bytes: u64,
     },
+    /// Halts all programs, so that none runs in a clone before its set-up. [`Request::Setup`] continues them too.
+    #[n(9)]
+    Halt,
+    #[n(10)]
+    Continue,
 }
 
 /// What is done with a command.

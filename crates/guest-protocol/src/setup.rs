@@ -34,6 +34,9 @@ pub struct Setup {
     /// Further names of the guest in its `/etc/hosts`.
     #[n(22)]
     pub aliases: Option<Vec<String>>,
+    /// Random bytes for a clone. A guest that has other ones, or none, takes this set-up in place of its own.
+    #[n(23)]
+    pub clone_seed: Option<[u8; 32]>,
 }
 
 /// A secret of the program.

@@ -146,6 +146,7 @@ pub(crate) fn config(file: &Section, layers: usize) -> Result<(ImageConfig, Vec<
     }
     let defaults = file.config.unwrap_or_default();
     let config = ImageConfig {
+        template: None,
         entrypoint: defaults.entrypoint.unwrap_or_default(),
         command: defaults.cmd.unwrap_or_default(),
         env: defaults.env.unwrap_or_default(),

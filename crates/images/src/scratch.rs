@@ -27,6 +27,12 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    /// The file, for a writer that keeps track of its length itself.
+    #[must_use]
+    pub fn file(&self) -> &File {
+        &self.file
+    }
+
     pub(crate) fn new(directory: &Path) -> Result<Scratch> {
         std::fs::create_dir_all(directory)?;
         let (file, path) = NamedTempFile::new_in(directory)?.into_parts();

@@ -26,6 +26,8 @@ pub(crate) struct ConnectionState {
     /// The group whose offsets it has last set without being a member.
     committed_to: Mutex<String>,
     pub(crate) sessions: Mutex<Sessions>,
+    /// The share session that it has opened, which ends with it.
+    pub(crate) share_session: Mutex<Option<Arc<crate::api::share::Session>>>,
     muted_until: Mutex<Option<Instant>>,
     throttled: Counter,
 }
@@ -40,6 +42,7 @@ impl ConnectionState {
             slow_checks: SlowChecks::default(),
             committed_to: Mutex::default(),
             sessions: Mutex::default(),
+            share_session: Mutex::default(),
             muted_until: Mutex::default(),
             throttled,
         }

@@ -3,7 +3,6 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use base::ClusterVersion;
 use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -73,6 +72,8 @@ pub(crate) enum DecodeError {
     Codec(CodecError),
     #[error("a topic's name is null or not UTF-8")]
     TopicName,
+    #[error("the name of a group or member is not UTF-8")]
+    ShareRequest,
     #[error("{0:?} has no handler")]
     NoHandler(ApiKey),
 }
@@ -224,8 +225,8 @@ async fn route_login(
     let version = context.version;
     Ok(Some(match api {
         ApiKey::ApiVersions => {
-            let coordinators = shared.broker.metadata().too_early(ClusterVersion::V3).is_none();
-            context.answer(api::api_versions::answer(version, &decode(body, version)?, coordinators))
+            let active = shared.broker.metadata().cluster_version;
+            context.answer(api::api_versions::answer(version, &decode(body, version)?, active))
         }
         ApiKey::SaslHandshake => sasl.handshake(context, decode(body, version)?).await,
         ApiKey::SaslAuthenticate => sasl.authenticate(context, decode(body, version)?).await,
@@ -286,6 +287,19 @@ async fn route(request: Admitted<'_>, client: Client) -> Result<PendingOutcome, 
             request.start(|call, body| groups::consumer_heartbeat::answer(call, client, body))
         }
 
+        // Share groups.
+        api @ (ApiKey::ShareFetch | ApiKey::ShareAcknowledge) => {
+            let body = api::share::decode(api, context.version, request.body).ok_or(DecodeError::ShareRequest)?;
+            Ok(api::share::fetch::answer(request.call, context, client, body).boxed())
+        }
+        // Version 1 differs only in its response.
+        ApiKey::DescribeShareGroupOffsets => {
+            Ok(api::share::offsets::describe(request.call, context, decode(request.body, 0)?).boxed())
+        }
+        ApiKey::ShareGroupHeartbeat => request.start(|call, body| api::share::members::heartbeat(call, client, body)),
+        ApiKey::ShareGroupDescribe => request.start(api::share::members::describe),
+        ApiKey::AlterShareGroupOffsets => request.start(api::share::offsets::alter),
+        ApiKey::DeleteShareGroupOffsets => request.start(api::share::offsets::delete),
         // Requests of the tools that operate a cluster.
         ApiKey::DescribeAcls => request.start(admin::acls::describe),
         ApiKey::CreateAcls => request.start(admin::acls::create),

@@ -82,6 +82,28 @@ const FETCH_PARTITION: &[Field] = &[
 ];
 const FETCH_FORGOTTEN: &[Field] = &[until(12, Text), since(13, Fixed(16)), always(FixedArray(4))];
 
+pub const SHARE_GROUP_HEARTBEAT: &[Field] =
+    &[always(Text), always(Text), always(Fixed(4)), always(Text), always(TextArray)];
+pub const SHARE_FETCH: &[Field] = &[
+    always(Text),
+    always(Text),
+    always(Fixed(6 * 4)),
+    since(2, Fixed(1 + 1)),
+    always(StructArray(SHARE_TOPIC)),
+    always(StructArray(SHARE_FORGOTTEN)),
+];
+pub const SHARE_ACKNOWLEDGE: &[Field] =
+    &[always(Text), always(Text), always(Fixed(4)), since(2, Fixed(1)), always(StructArray(SHARE_TOPIC))];
+const SHARE_TOPIC: &[Field] = &[always(Fixed(16)), always(StructArray(SHARE_PARTITION))];
+const SHARE_PARTITION: &[Field] = &[always(Fixed(4)), always(StructArray(SHARE_BATCH))];
+const SHARE_BATCH: &[Field] = &[always(Fixed(8 + 8)), always(FixedArray(1))];
+const SHARE_FORGOTTEN: &[Field] = &[always(Fixed(16)), always(FixedArray(4))];
+pub const DESCRIBE_SHARE_OFFSETS: &[Field] = &[always(StructArray(SHARE_OFFSETS_GROUP))];
+const SHARE_OFFSETS_GROUP: &[Field] = &[always(Text), always(StructArray(&[always(Text), always(FixedArray(4))]))];
+pub const ALTER_SHARE_OFFSETS: &[Field] = &[always(Text), always(StructArray(SHARE_OFFSETS_TOPIC))];
+const SHARE_OFFSETS_TOPIC: &[Field] = &[always(Text), always(StructArray(&[always(Fixed(4 + 8))]))];
+pub const DELETE_SHARE_OFFSETS: &[Field] = &[always(Text), always(StructArray(&[always(Text)]))];
+
 pub const LIST_OFFSETS: &[Field] =
     &[always(Fixed(4)), since(2, Fixed(1)), always(StructArray(LIST_OFFSETS_TOPIC)), since(10, Fixed(4))];
 const LIST_OFFSETS_TOPIC: &[Field] = &[always(Text), always(StructArray(LIST_OFFSETS_PARTITION))];

@@ -96,6 +96,14 @@ pub(crate) const SUPPORTED: &[Supported] = &[
     from_to(ApiKey::ConsumerGroupDescribe, 0, 1, shape::CONSUMER_GROUP_DESCRIBE),
     from_to(ApiKey::ListConfigResources, 0, 1, shape::LIST_CONFIG_RESOURCES),
     from_to(ApiKey::DescribeTopicPartitions, 0, 0, shape::DESCRIBE_TOPIC_PARTITIONS),
+    // Share groups became generally available with these versions, in Kafka 4.2.
+    from_to(ApiKey::ShareGroupHeartbeat, 1, 1, shape::SHARE_GROUP_HEARTBEAT),
+    from_to(ApiKey::ShareGroupDescribe, 1, 1, shape::CONSUMER_GROUP_DESCRIBE),
+    from_to(ApiKey::ShareFetch, 1, 2, shape::SHARE_FETCH),
+    from_to(ApiKey::ShareAcknowledge, 1, 2, shape::SHARE_ACKNOWLEDGE),
+    from_to(ApiKey::DescribeShareGroupOffsets, 0, 1, shape::DESCRIBE_SHARE_OFFSETS),
+    from_to(ApiKey::AlterShareGroupOffsets, 0, 0, shape::ALTER_SHARE_OFFSETS),
+    from_to(ApiKey::DeleteShareGroupOffsets, 0, 0, shape::DELETE_SHARE_OFFSETS),
 ];
 
 /// One kind of request for the manual.

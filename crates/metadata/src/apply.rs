@@ -122,6 +122,7 @@ impl Metadata {
             }
             Command::Reassign { group, wanted } => self.reassign(context, *group, wanted),
             Command::ConfigureCluster { changes } => self.configure_cluster(context, changes),
+            Command::ConfigureGroup { group, changes } => self.configure_group(group, changes),
             Command::CreateOffsetsTopic => self.create_offsets_topic(context),
             Command::ConfigureBroker { node, changes } => self.configure_broker(*node, changes),
             Command::ChangeAuthority { change } => self.change_authority(change),
@@ -139,6 +140,8 @@ impl Metadata {
             Command::StopVm { name } => self.stop_vm(context, name),
             Command::ChangeAcme { change } => self.change_acme(context, change),
             Command::ChangeApp { name, change } => self.change_app(context, name, change),
+            Command::ChangeJob { name, change } => self.change_job(context, name, change),
+            Command::SuspendVm { guest, image } => self.suspend_vm(context, *guest, image),
             Command::StartVm { name } => self.start_vm(context, name),
             Command::DeleteVm { name } => self.change_vm(context, name, |vm| delete(vm, context.now)),
             Command::AssignVm { vm, node, epoch, placement } => self.assign_vm(context, *vm, *node, *epoch, placement),

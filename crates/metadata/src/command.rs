@@ -233,6 +233,30 @@ pub enum Command {
         #[n(1)]
         change: crate::AppChange,
     },
+    /// Stops a guest, and moves the template that was saved of it from this name to its VM.
+    #[n(155)]
+    SuspendVm {
+        #[n(0)]
+        guest: base::StartId,
+        #[n(1)]
+        image: String,
+    },
+    /// Changes settings of a share group; `None` resets one.
+    #[n(156)]
+    ConfigureGroup {
+        #[n(0)]
+        group: String,
+        #[n(1)]
+        changes: Vec<(String, Option<String>)>,
+    },
+    /// Changes a job or one of its runs.
+    #[n(154)]
+    ChangeJob {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        change: crate::JobChange,
+    },
     /// A step in getting a certificate for the host of an app.
     #[n(153)]
     ChangeAcme {
@@ -744,6 +768,11 @@ pub enum CommandResult {
     },
     #[n(141)]
     Restored,
+    #[n(154)]
+    RunCreated {
+        #[n(0)]
+        run: u64,
+    },
     #[n(20)]
     SchemaRegistered {
         #[n(0)]

@@ -148,18 +148,21 @@ impl Metadata {
             let current = vm.spec.imported_image();
             let previous = vm.previous_spec().and_then(compute::VmSpec::imported_image);
             let other = previous.filter(|previous| current.is_none_or(|current| current.digest != previous.digest));
-            current.into_iter().chain(other).map(move |image| (vm, image))
+            current.into_iter().chain(other).chain(vm.suspended()).map(move |image| (vm, image))
         })
     }
 
-    /// The files that names, VMs, apps or a restore refer to, by digest.
+    /// The files that names, VMs, apps, jobs or a restore refer to, by digest.
     #[must_use]
     pub fn needed_images(&self) -> BTreeMap<&str, &ImageRef> {
         let named = self.images.values().map(|record| &record.image);
         let booted = self.image_users().map(|(_, image)| image).filter(|_| !planted(Plant::ImagesOfVmsNotNeeded));
         let staged = self.restoring().into_iter().flat_map(|staged| &staged.images);
         let revisions = self.apps.values().flat_map(|app| app.revisions.values());
-        let deployed = revisions.filter_map(|revision| revision.spec.vm.imported_image());
+        let deployed = revisions
+            .map(|revision| &revision.spec.vm)
+            .chain(self.jobs.values().map(|job| &job.spec.vm))
+            .filter_map(compute::VmSpec::imported_image);
         named.chain(booted).chain(deployed).chain(staged).map(|image| (image.digest.as_str(), image)).collect()
     }
 

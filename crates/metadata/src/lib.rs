@@ -20,14 +20,17 @@ mod authorities;
 mod backups;
 mod beam;
 mod broker_settings;
+mod circles;
 pub mod cluster_settings;
 mod command;
 mod coordinators;
 mod departures;
 mod domains;
 mod events;
+mod group_settings;
 mod guests;
 mod images;
+mod jobs;
 mod kafka_access;
 mod kv;
 pub mod limits;
@@ -75,6 +78,7 @@ pub use events::{EVENTS, FIELDS};
 pub use images::{
     IMAGE_BUILT_IN, IMAGE_COPIES, IMAGES_MAX, ImageChange, ImageChores, ImageNameError, ImageRecord, valid_image_name,
 };
+pub use jobs::{Admission, JobChange, Prerequisite, RunRequest, RunSelection};
 pub use kafka_access::KafkaRights;
 pub use kv::{KeyChange, KeyChanged, KeyError, KeyRecord, KvStore, LeaseRecord, no_lease, valid_key};
 pub use offsets_topic::OFFSETS_TOPIC;

@@ -71,6 +71,8 @@ pub const SCHEMA_REGISTRY_BYTES_MAX: u64 = 128 << 20;
 
 // ---- Kafka and streams ----
 
+/// Share groups that have settings of their own.
+pub const GROUPS_WITH_SETTINGS_MAX: usize = 1_000;
 /// Bytes of a user's name or client id in a quota.
 pub const QUOTA_NAME_BYTES_MAX: usize = 255;
 

@@ -16,7 +16,7 @@ use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
 use crate::schemas::Change as SchemaChange;
 use crate::{
     AccessChange, AlertChange, AppChange, AuthorityChange, BackupChange, BackupOutcome, BeamChange, Command,
-    CommandResult, ImageChange, RestorePart, SecretChange, SsoChange, UserChange, WebhookChange,
+    CommandResult, ImageChange, JobChange, RestorePart, SecretChange, SsoChange, UserChange, WebhookChange,
 };
 
 const V1: ClusterVersion = ClusterVersion::V1;
@@ -234,7 +234,25 @@ impl Command {
                     row(V3, BOUNDED, Accept, &[])
                 }
             },
+            Command::ConfigureGroup { .. } => row(V4, UNBOUNDED, Refuse, &[]),
+            Command::SuspendVm { .. } => row(V4, BOUNDED, Accept, &[]),
             Command::ChangeAcme { .. } => row(V4, UNBOUNDED.with_copies(1), Accept, &[]),
+            Command::ChangeJob { change, .. } => {
+                // Cancelled runs get outcomes, and so may their attempts.
+                let cancelling_bytes = 32 * base::limits::VMS_MAX as u64;
+                match change {
+                    JobChange::Put { .. } => row(V4, UNBOUNDED, Refuse, &[CreatesPartitions]),
+                    JobChange::Run(_) | JobChange::Tick { .. } => row(V4, UNBOUNDED, Refuse, &[]),
+                    JobChange::Start { settings_bytes, .. } => row(V4, UNBOUNDED.plus(*settings_bytes), Refuse, &[]),
+                    JobChange::Cancel(_) | JobChange::Delete | JobChange::Pause(_) => {
+                        row(V4, BOUNDED.plus(cancelling_bytes), Accept, &[])
+                    }
+                    JobChange::EndPause { .. }
+                    | JobChange::TimeOut(_)
+                    | JobChange::Abandon(_)
+                    | JobChange::Finish { .. } => row(V4, BOUNDED, Accept, &[]),
+                }
+            }
             Command::ChangeApp { change, .. } => match change {
                 AppChange::Deploy { .. } => row(V4, UNBOUNDED, Refuse, &[]),
                 AppChange::Advance { steps, .. } => {
@@ -355,7 +373,7 @@ impl Command {
                     RestorePart::Volume { .. } | RestorePart::Image(_) => row(V3, UNBOUNDED, Refuse, &[]),
                     RestorePart::ImageName(_, record) => row(record.image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::Vm(_, spec, ..) => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
-                    RestorePart::App(..) => row(V4, UNBOUNDED, Refuse, &[]),
+                    RestorePart::App(..) | RestorePart::Job(..) => row(V4, UNBOUNDED, Refuse, &[]),
                     RestorePart::State(_) => row(V3, UNBOUNDED.with_copies(1), Refuse, &[]),
                 },
                 BackupChange::Publish { objects, .. } => {

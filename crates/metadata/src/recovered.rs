@@ -100,6 +100,7 @@ impl Metadata {
         state.tell_of_recovery(context, survival, &losses);
         state.recover_nodes(context, survival);
         let replicas = state.recover_partitions(survival);
+        state.halt_jobs(context);
         state.recover_vms(context, survival.node);
         state.recover_apps(&losses);
         (state, replicas)

@@ -107,7 +107,9 @@ impl Metadata {
         let apps = self.apps.values().filter(move |app| {
             app.specs_in_use().any(|it| it.vm.secrets().chain(it.tls_secret()).any(|used| used == name))
         });
+        let jobs = self.jobs.values().filter(move |job| job.spec.vm.secrets().any(|used| used == name));
         apps.map(|app| ("app", app.name.as_str()))
+            .chain(jobs.map(|job| ("job", job.name.as_str())))
             .chain(vms.map(|vm| ("vm", vm.name.as_str())))
             .chain(hooks.map(|(name, _)| ("webhook", name.as_str())))
     }

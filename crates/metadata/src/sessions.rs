@@ -70,32 +70,3 @@ impl Metadata {
         }
     }
 }
-
-/// `#[cbor(with = "crate::sessions::results")]`: results by sequence, as a map.
-pub(crate) mod results {
-    use std::collections::BTreeMap;
-
-    use imbl::OrdMap;
-    use minicbor::decode::{Decoder, Error as DecodeError};
-    use minicbor::encode::{Encoder, Error as EncodeError, Write};
-    use minicbor::{Decode, Encode};
-
-    use crate::CommandResult;
-
-    pub fn encode<C, W: Write>(
-        results: &OrdMap<u64, CommandResult>,
-        e: &mut Encoder<W>,
-        context: &mut C,
-    ) -> Result<(), EncodeError<W::Error>> {
-        e.map(results.len() as u64)?;
-        for (sequence, result) in results {
-            sequence.encode(e, context)?;
-            result.encode(e, context)?;
-        }
-        Ok(())
-    }
-
-    pub fn decode<C>(d: &mut Decoder<'_>, context: &mut C) -> Result<OrdMap<u64, CommandResult>, DecodeError> {
-        Ok(BTreeMap::<u64, CommandResult>::decode(d, context)?.into_iter().collect())
-    }
-}

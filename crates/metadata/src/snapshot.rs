@@ -67,6 +67,8 @@ struct Snapshot {
     broker_settings: Option<BTreeMap<Option<NodeId>, BrokerSettings>>,
     #[n(66)]
     cluster_settings: Option<BTreeMap<String, String>>,
+    #[n(70)]
+    group_settings: Option<BTreeMap<String, BTreeMap<String, String>>>,
     #[n(34)]
     offsets_topic_id: Option<base::TopicId>,
     #[n(53)]
@@ -81,6 +83,8 @@ struct Snapshot {
     acme: Option<crate::acme::Acme>,
     #[n(67)]
     apps: Option<BTreeMap<String, compute::app::AppRecord>>,
+    #[n(69)]
+    jobs: Option<BTreeMap<String, compute::job::JobRecord>>,
     #[n(8)]
     tokens: BTreeMap<u64, TokenRecord>,
     #[n(50)]
@@ -170,6 +174,7 @@ impl Metadata {
             alerts,
             broker_settings,
             cluster_settings,
+            group_settings,
             offsets_topic_id,
             authorities,
             attachments,
@@ -180,6 +185,7 @@ impl Metadata {
             secrets,
             webhooks,
             apps,
+            jobs,
             acme,
             vms,
             vm_names: _, // Derived from `vms`.
@@ -229,6 +235,8 @@ impl Metadata {
             vms: table(vms),
             acme: Some(crate::acme::Acme::clone(acme)).filter(|it| *it != Default::default()),
             apps: optional_table(apps),
+            group_settings: optional_table(group_settings),
+            jobs: optional_table(jobs),
             access_mode: decoy_seed.map(|seed| (*access_mode, seed)),
             users: optional_table(users),
             access_tokens: optional_table(access_tokens),
@@ -287,6 +295,7 @@ impl From<Snapshot> for Metadata {
             alerts,
             broker_settings,
             cluster_settings,
+            group_settings,
             offsets_topic_id,
             authorities,
             topics,
@@ -323,6 +332,7 @@ impl From<Snapshot> for Metadata {
             revision_base,
             schemas,
             apps,
+            jobs,
             acme,
         } = snapshot;
         let mut once_table = OnceTable::default();
@@ -352,6 +362,8 @@ impl From<Snapshot> for Metadata {
             vms: vms.into_iter().collect(),
             acme: acme.unwrap_or_default().into(),
             apps: apps.into_iter().flatten().collect(),
+            group_settings: group_settings.into_iter().flatten().collect(),
+            jobs: jobs.into_iter().flatten().collect(),
             access: Access {
                 mode: access_mode.map(|(mode, _)| mode).unwrap_or_default(),
                 decoy_seed: access_mode.map(|(_, seed)| seed),

@@ -29,6 +29,8 @@ pub struct Metadata {
     pub broker_settings: OrdMap<Option<NodeId>, BrokerSettings>,
     /// The [settings](crate::cluster_settings) that an operator has changed.
     pub cluster_settings: OrdMap<String, String>,
+    /// The settings of share groups, by group.
+    pub group_settings: OrdMap<String, std::collections::BTreeMap<String, String>>,
     /// The id of the last `__consumer_offsets` that muster created.
     pub offsets_topic_id: Option<TopicId>,
     pub topics: OrdMap<String, TopicRecord>,
@@ -41,6 +43,7 @@ pub struct Metadata {
     pub vm_names: OrdMap<String, VmId>,
     pub acme: std::sync::Arc<crate::acme::Acme>,
     pub apps: OrdMap<String, compute::app::AppRecord>,
+    pub jobs: OrdMap<String, compute::job::JobRecord>,
     pub cluster_keys: OrdMap<u32, crate::ClusterKey>,
     pub secrets: OrdMap<String, crate::SecretRecord>,
     pub webhooks: OrdMap<String, crate::WebhookRecord>,
@@ -289,7 +292,7 @@ pub struct SessionRecord {
     pub incarnation: Incarnation,
     /// Results by sequence, those not acknowledged yet. They share structure as the tables do: each command changes them, and
     /// would otherwise copy them all, with those of the sessions beside it.
-    #[cbor(n(2), with = "crate::sessions::results")]
+    #[cbor(n(2), with = "wire::ord_map")]
     pub results: OrdMap<u64, CommandResult>,
     /// Every sequence up to here was acknowledged: asking again is a mistake.
     #[n(3)]

@@ -287,6 +287,9 @@ impl Metadata {
             Some(OwnTopic::Console { vm }) if self.vm_names.contains_key(vm) => {
                 Some(format!("{name} is the console of VM {vm}: it can be deleted once the VM is"))
             }
+            Some(OwnTopic::Console { vm }) if self.jobs.contains_key(vm) => {
+                Some(format!("{name} is the log of job {vm}, and is deleted with it"))
+            }
             Some(OwnTopic::Samples { cluster }) => {
                 Some(format!("{name} is in use: run `muster beam detach {cluster}` first"))
             }

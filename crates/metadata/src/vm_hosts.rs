@@ -10,6 +10,15 @@ use crate::{Metadata, NodeLifecycle, ZONE_LABEL};
 impl Metadata {
     /// Every node with what is assigned to it, apart from the VM `without`.
     pub fn vm_hosts(&self, without: Option<VmId>, reachable: impl Fn(NodeId) -> bool) -> Vec<Host> {
+        self.hosts_with(|vm| Some(vm.id) != without, reachable)
+    }
+
+    /// Every node with those of its VMs that `counts` accepts.
+    pub(crate) fn hosts_with(
+        &self,
+        counts: impl Fn(&VmRecord) -> bool,
+        reachable: impl Fn(NodeId) -> bool,
+    ) -> Vec<Host> {
         let mut hosts = BTreeMap::new();
         for (node, record) in &self.nodes {
             let member = &record.member;
@@ -27,7 +36,7 @@ impl Metadata {
             };
             hosts.insert(*node, host);
         }
-        for vm in self.vms.values().filter(|vm| Some(vm.id) != without) {
+        for vm in self.vms.values().filter(|vm| counts(vm)) {
             if let Some(host) = vm.assignment.and_then(|assignment| hosts.get_mut(&assignment.node)) {
                 host.add(&vm.name, &vm.spec);
             }

@@ -5,7 +5,7 @@ use base::simulation::{Mark, mark};
 use base::{ClusterVersion, ErrorCode, NodeId, VmEpoch, VmId, VmIncarnation};
 use compute::lifecycle::{self, Outcome};
 use compute::service::{self, Service};
-use compute::{StartId, VmDesired, VmPhase, VmRecord, VmReport, VmSpec, relocation};
+use compute::{StartId, VmDesired, VmPhase, VmRecord, VmReport, VmSpec, relocation, suspension};
 use serde_json::json;
 
 use crate::apply::{Applied, Context, invalid, not_found, refuse};
@@ -73,6 +73,7 @@ impl Metadata {
                 format!("an app is called {name}, and apps share their names with VMs"),
             );
         }
+        self.check_no_job(name)?;
         if self.vms.len() >= VMS_MAX {
             return refuse(ErrorCode::FailedPrecondition, format!("the cluster has {VMS_MAX} VMs, its maximum"));
         }
@@ -107,13 +108,36 @@ impl Metadata {
         self.vms.insert(id, record);
         self.vm_names.insert(name.to_owned(), id);
         // If an earlier VM of this name has left its console topic behind, the new VM continues that topic.
-        self.ensure_own_topic(context, &topic, 1);
+        if spec.attempt().is_none() {
+            self.ensure_own_topic(context, &topic, 1);
+        }
         Ok(CommandResult::VmCreated { vm: id })
+    }
+
+    /// A name for the next VM of an app or job.
+    pub(crate) fn free_vm_name(&self, manager: &str) -> String {
+        let mut names = (self.next.vm + 1..).map(|number| format!("{manager}-{number}"));
+        let is_free = |name: &String| {
+            !self.vm_names.contains_key(name)
+                && !self.apps.contains_key(name)
+                && !self.topics.contains_key(&console_topic(name))
+        };
+        names.find(is_free).expect("there are more numbers than names")
     }
 
     pub(crate) fn stop_vm(&mut self, context: Context, name: &str) -> Applied {
         self.check_no_replica(name)?;
-        self.change_vm(context, name, |vm| lifecycle::stop(vm, context.now))
+        self.change_vm(context, name, |vm| {
+            suspension::discard(vm);
+            lifecycle::stop(vm, context.now)
+        })
+    }
+
+    pub(crate) fn suspend_vm(&mut self, context: Context, guest: StartId, name: &str) -> Applied {
+        let image = self.images.get(name).ok_or_else(|| not_found(format!("there is no image {name}")))?.image.clone();
+        self.change_vm_by_id(context, guest.vm, |vm| suspension::suspend(vm, guest, image, context.now))?;
+        self.images.remove(name);
+        Ok(CommandResult::Done)
     }
 
     pub(crate) fn start_vm(&mut self, context: Context, name: &str) -> Applied {
@@ -297,6 +321,7 @@ impl Metadata {
             }
         }
         self.replica_changed(context, &before);
+        self.attempt_changed(context, &before);
         Ok(CommandResult::Done)
     }
 
@@ -305,6 +330,10 @@ impl Metadata {
     }
 
     pub(crate) fn publish_vm_event(&mut self, context: Context, vm: &VmRecord, name: &str, phase: &str) {
+        // Jobs have events of their own, and may start many VMs a second.
+        if vm.spec.attempt().is_some() && name != "unclean_shutdown" {
+            return;
+        }
         let node = vm.assignment.map(|assignment| assignment.node);
         let node_name = node.and_then(|node| self.nodes.get(&node)).map(|node| node.member.name.clone());
         let mut event = json!({

@@ -193,6 +193,8 @@ impl Metadata {
         } else if let Some((app, _)) = self.app_specs().find(|(_, spec)| mounts(&spec.vm).any(|it| it.id == volume.id))
         {
             return not_now(format!("volume {name} is attached to app {app}: delete or change that app first"));
+        } else if let Some(job) = self.jobs.values().find(|job| mounts(&job.spec.vm).any(|it| it.id == volume.id)) {
+            return not_now(format!("volume {name} is attached to job {}: delete or update that job first", job.name));
         } else if let Some(vm) = users.next() {
             return not_now(format!("volume {name} is attached to VM {}: delete or update that VM first", vm.name));
         } else if self.volume_is_lost(volume) {

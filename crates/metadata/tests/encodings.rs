@@ -139,6 +139,12 @@ fn service_commands() -> Vec<Command> {
         Command::ChangeAcme {
             change: metadata::acme::AcmeChange::Challenge { host: "a.test".into(), answer: "t.k".into() },
         },
+        Command::ChangeJob { name: "tidy".into(), change: metadata::JobChange::Run(metadata::RunRequest::default()) },
+        Command::SuspendVm {
+            guest: compute::StartId { vm, epoch: VmEpoch(6), incarnation: VmIncarnation(7) },
+            image: "saved".into(),
+        },
+        Command::ConfigureGroup { group: "pool".into(), changes: vec![("share.isolation.level".into(), None)] },
         Command::ChangeApp { name: "web".into(), change: metadata::AppChange::Scale(3) },
         Command::DeleteOrphanVm { vm }.sent_by(Some(compute::StartId {
             vm,

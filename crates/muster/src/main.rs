@@ -17,6 +17,7 @@ mod diagnose;
 mod escape;
 mod guest;
 mod image;
+mod job;
 mod lab;
 mod log;
 mod login;
@@ -61,7 +62,7 @@ fn main() -> ExitCode {
         Ok(matches) => matches,
         Err(error) => return terminal::misused(&error, &words),
     };
-    for dispatch in [guest::dispatch, lab::dispatch, diagnose::dispatch] {
+    for dispatch in [guest::dispatch, job::dispatch, lab::dispatch, diagnose::dispatch] {
         if let Some(status) = dispatch(&matches) {
             return status;
         }

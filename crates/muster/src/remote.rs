@@ -24,11 +24,12 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
         .ok_or_else(|| OpError::new(ErrorCode::Internal, "this command has no operation"))?;
     let client = client(matches);
     let mut input = crate::stdin::fill(spec, input, std::io::stdin().lock())?;
-    if let ("vm.create" | "vm.update" | "app.deploy", Some(Value::String(image))) = (spec.name, input.get_mut("image"))
+    if let ("vm.create" | "vm.update" | "app.deploy" | "job.create" | "job.update", Some(Value::String(image))) =
+        (spec.name, input.get_mut("image"))
     {
         *image = image::ensure(&client, image, format)?;
     }
-    let is_deletion = spec.name == "app.delete";
+    let is_deletion = matches!(spec.name, "app.delete" | "job.delete");
     let is_update = matches!(spec.name, "vm.update" | "vm.rollback");
     for (spec, input) in std::iter::once((spec, input)).chain(then) {
         let outcome = match spec.name {
@@ -37,7 +38,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
                 client_config::run(&client, spec, &input)
             }
             "vm.wait" if is_update => vm_state::wait_after_update(&client, spec, &input, format),
-            "app.wait" if is_deletion => {
+            "app.wait" | "job.wait" if is_deletion => {
                 show(&client, spec, &serde_json::json!({ "name": input["name"], "gone": true }), format)
             }
             _ => show(&client, spec, &input, format),

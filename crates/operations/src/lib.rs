@@ -21,6 +21,7 @@ mod group;
 mod guest;
 mod hosts;
 mod image;
+mod job;
 #[cfg(test)]
 mod key_tests;
 mod kv;
@@ -45,6 +46,7 @@ mod secret;
 mod sso;
 mod survey;
 mod task;
+mod template;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -84,7 +86,9 @@ pub use process::{Activity, GetActivity, NodeLoad, Process, ProcessKind, Rank};
 pub use redact::redact;
 pub use sso::admit_subject;
 pub use sso::port::{Issuers, NoIssuers, SsoClient};
+pub use template::SaveVm;
 pub use tls::{CertificateReport, GetCertificate, ServedCertificate, open_authority};
+pub use topic::records::{partition_of, visible_records};
 pub use vault::{NoVault, Vault};
 pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
 pub use vm::metrics::{GetVmSamples, VmSample};
@@ -98,6 +102,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     let mut all = vec![
         audit::operation(),
         doctor::operation(),
+        group::configure::operation(),
         group::delete::operation(),
         group::describe::operation(),
         group::lag::operation(),
@@ -121,12 +126,14 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(volume::operations());
     all.extend(cluster::operations());
     all.extend(image::operations());
+    all.extend(job::operations());
     all.extend(kv::operations());
     all.extend(lease::operations());
     all.extend(lock::operations());
     all.extend(manifest::operations());
     all.extend(node::operations());
     all.extend(process::operations());
+    all.extend(template::operations());
     all.extend(turn::operations());
     all.extend(token::operations());
     all.extend(topic::operations());

@@ -61,3 +61,5 @@ pub const JOIN_TOKEN_TTL_DEFAULT: Millis = Millis(24 * 3_600_000);
 pub const API_LIST_BYTES_MAX: usize = 8 << 20;
 /// Keys in one answer; a longer list comes in several.
 pub const KV_LIST_MAX: usize = 10_000;
+/// The variables of one run of a job together.
+pub const RUN_ENV_BYTES_MAX: usize = 16 << 10;

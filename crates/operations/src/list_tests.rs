@@ -41,6 +41,8 @@ fn every_list_continues_where_its_answer_ended() {
         world.value("topic.create", json!({ "name": format!("t{n}") })).unwrap();
         world.value("vm.create", json!({ "name": format!("vm{n}") })).unwrap();
         world.value("app.deploy", json!({ "name": format!("app{n}") })).unwrap();
+        world.value("job.create", json!({ "name": format!("job{n}"), "command": ["true"] })).unwrap();
+        world.value("job.run", json!({ "name": "job0" })).unwrap();
         world.value("lock.acquire", json!({ "name": format!("lock {n}") })).unwrap();
     }
     let registry = crate::registry().unwrap();
@@ -48,12 +50,15 @@ fn every_list_continues_where_its_answer_ended() {
     for spec in registry.specs() {
         let Some(pages) = spec.pages else { continue };
         paged.push(spec.name);
-        let whole = world.value(spec.name, json!({})).unwrap();
+        let mut input = if spec.requires("name") { json!({ "name": "job0" }) } else { json!({}) };
+        let whole = world.value(spec.name, input.clone()).unwrap();
         assert_eq!(whole["next"], Value::Null, "{}", spec.name);
         assert!(whole[pages.rows].as_array().unwrap().len() >= 5, "{whole}");
         let (mut rows, mut after, mut answers) = (Vec::new(), Value::Null, 0);
         loop {
-            let answer = world.value(spec.name, json!({ "limit": 2, "after": after })).unwrap();
+            input["limit"] = 2.into();
+            input["after"] = after;
+            let answer = world.value(spec.name, input.clone()).unwrap();
             let page = answer[pages.rows].as_array().unwrap();
             assert!((1..=2).contains(&page.len()), "{}: {answer}", spec.name);
             rows.extend(page.clone());
@@ -71,7 +76,18 @@ fn every_list_continues_where_its_answer_ended() {
     }
     assert_eq!(
         paged,
-        ["app.list", "kv.list", "lease.list", "lock.list", "schema.list", "topic.list", "vm.list", "volume.list"]
+        [
+            "app.list",
+            "job.list",
+            "job.runs",
+            "kv.list",
+            "lease.list",
+            "lock.list",
+            "schema.list",
+            "topic.list",
+            "vm.list",
+            "volume.list"
+        ]
     );
 }
 

@@ -11,6 +11,8 @@ pub use crate::guest::output::Output as CommandData;
 pub use crate::image::ImageView;
 pub use crate::image::inspect::Output as ImageDetails;
 pub use crate::image::progress::Step as ImageStep;
+pub use crate::job::view::RunView;
+pub use crate::job::wait::Progress as RunStep;
 pub use crate::lease::grant::Output as GrantedLease;
 pub use crate::manifest::change::{Change as PlannedChange, Step as PlannedStep};
 pub use crate::manifest::plan::Output as Plan;

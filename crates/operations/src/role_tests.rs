@@ -287,3 +287,38 @@ fn the_right_to_a_path_does_not_choose_the_hosts_certificate() {
     let input = json!({ "name": "shop-web", "host": ["example.com/a"], "tls": "secret:shop-pem" });
     assert!(is_denied(&ask(&two_teams(), "operator:shop- operator:host/com.example./a/", "app.deploy", input)));
 }
+
+#[test]
+fn a_job_needs_the_rights_to_all_that_it_uses() {
+    let world = World::new(1);
+    for name in ["shop-in", "bank-in"] {
+        world.value("topic.create", json!({ "name": name })).unwrap();
+    }
+    let create = |mut input: Value| {
+        input["name"] = "shop-copy".into();
+        input["command"] = json!(["cat"]);
+        ask(&world, "operator:shop-", "job.create", input)
+    };
+    for input in [
+        json!({ "each": "bank-in" }),
+        json!({ "each": "shop-in", "output_topic": "bank-in" }),
+        json!({ "each": "shop-in", "dead_letters": "bank-x" }),
+        json!({ "after": ["bank-close"] }),
+        json!({ "priority": 1 }),
+        json!({ "role": ["admin"] }),
+        json!({ "template": "bank-warm" }),
+    ] {
+        assert!(is_denied(&create(input.clone())), "{input}");
+    }
+    create(json!({ "each": "shop-in" })).unwrap();
+    assert_eq!(ask(&world, "viewer:bank-", "job.list", json!({})).unwrap()["jobs"], json!([]));
+    world.value("job.create", json!({ "name": "shop-root", "role": ["admin"], "command": ["true"] })).unwrap();
+    assert!(is_denied(&ask(
+        &world,
+        "operator:shop-",
+        "job.run",
+        json!({ "name": "shop-root", "env": ["LD_PRELOAD=x"] })
+    )));
+    let letters = json!({ "name": "shop-pool", "config": { "errors.deadletterqueue.topic.name": "bank-in" } });
+    assert!(is_denied(&ask(&world, "operator:shop-", "group.configure", letters)));
+}

@@ -22,6 +22,9 @@ pub enum PartitionCommand {
     /// The records before this entry were written by this time, in milliseconds since 1970. From cluster version 4 on.
     #[n(4)]
     Date(#[n(0)] i64),
+    /// A change of a share group that is coordinated here. From cluster version 4 on.
+    #[n(5)]
+    Share(#[n(0)] coordinator::share::ShareCommand),
 }
 
 impl PartitionCommand {

@@ -76,6 +76,12 @@ impl Partition {
         self.state.groups.as_deref()
     }
 
+    /// The share groups that are coordinated here.
+    #[must_use]
+    pub fn share_groups(&self) -> Option<&coordinator::share::ShareGroups> {
+        self.state.share_groups.as_deref()
+    }
+
     /// The transactions that are coordinated here. Those that this partition takes part in are not meant.
     #[must_use]
     pub fn coordinated_transactions(&self) -> Option<&Transactions> {

@@ -64,6 +64,24 @@ pub fn encode_batch_within(
     encode(records, producer, 0, bytes_max.min(LARGE_BATCH_BYTES_MAX))
 }
 
+/// The same for records of a transaction.
+///
+/// # Errors
+/// No records, or a batch above [`LARGE_BATCH_BYTES_MAX`].
+pub fn encode_transactional(records: &[Record], producer: ProducerStamp) -> Result<Bytes, EncodeError> {
+    encode(records, Some(producer), batch::TRANSACTIONAL, LARGE_BATCH_BYTES_MAX)
+}
+
+impl Record {
+    /// An upper bound of its encoded size.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let length = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
+        let headers = self.headers.iter().map(|(name, value)| 10 + name.len() + length(value));
+        size_of_val(self) + length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+}
+
 /// The same with any attributes, and for control batches, which have no sequence.
 pub(crate) fn encode(
     records: &[Record],

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base::hash64;
 use base::simulation::{Plant, planted};
 use bytes::Bytes;
+use coordinator::share::ShareGroups;
 use coordinator::{Groups, GroupsSnapshot, Marker, Transactions, TransactionsSnapshot};
 use minicbor::{Decode, Encode};
 
@@ -27,6 +28,7 @@ pub(crate) struct PartitionState {
     log_digest: u64,
     /// Of a partition that coordinates.
     pub(crate) groups: Option<Box<Groups>>,
+    pub(crate) share_groups: Option<Box<ShareGroups>>,
     pub(crate) coordinated_transactions: Option<Box<Transactions>>,
     /// Of a partition that had some.
     pub(crate) transactions: Option<Box<TransactionTable>>,
@@ -55,6 +57,8 @@ pub struct PartitionSnapshot {
     coordinated_transactions: Option<TransactionsSnapshot>,
     #[n(8)]
     dates: Option<BTreeMap<i64, i64>>,
+    #[n(9)]
+    share_groups: Option<Box<ShareGroups>>,
 }
 
 /// Why an entry cannot be applied. Fatal for the group: it is never skipped.
@@ -97,6 +101,7 @@ impl PartitionState {
             coordinated_transactions,
             transactions,
             dates,
+            share_groups,
         } = self;
         PartitionSnapshot {
             epoch_base: *epoch_base,
@@ -107,6 +112,7 @@ impl PartitionState {
             groups: groups.as_ref().map(|groups| groups.snapshot()),
             transactions: transactions.as_ref().map(|transactions| transactions.snapshot()),
             coordinated_transactions: coordinated_transactions.as_ref().map(|it| it.snapshot()),
+            share_groups: share_groups.clone(),
             dates: Some(dates.clone()).filter(|dates| !dates.is_empty()),
         }
     }
@@ -122,6 +128,7 @@ impl PartitionState {
             transactions,
             coordinated_transactions,
             dates,
+            share_groups,
         } = snapshot;
         let groups = groups.map(|groups| Box::new(Groups::restore(groups)));
         let transactions = transactions.map(|it| Box::new(TransactionTable::restore(it)));
@@ -137,6 +144,7 @@ impl PartitionState {
             coordinated_transactions: coordinated_transactions.map(|it| Box::new(Transactions::restore(it))),
             transactions,
             dates: dates.unwrap_or_default(),
+            share_groups,
         }
     }
 
@@ -155,7 +163,8 @@ impl PartitionState {
         let digest = hash64(&[self.log_digest, u64::from(self.epoch_base), offsets[0], offsets[1], producers, groups]);
         let own = self.transactions.as_ref().and_then(|transactions| transactions.digest());
         let coordinated = self.coordinated_transactions.as_ref().map(|transactions| transactions.digest());
-        own.into_iter().chain(coordinated).fold(digest, |digest, more| hash64(&[digest, more]))
+        let shares = self.share_groups.as_ref().map(|groups| groups.digest());
+        own.into_iter().chain(coordinated).chain(shares).fold(digest, |digest, more| hash64(&[digest, more]))
     }
 
     /// The header of a committed batch, if it continues the partition. Changes nothing.
@@ -199,6 +208,7 @@ impl PartitionState {
             PartitionCommand::Transactions(command) => {
                 self.coordinated_transactions.get_or_insert_default().apply(command);
             }
+            PartitionCommand::Share(command) => self.share_groups.get_or_insert_default().apply(command),
             PartitionCommand::ForgetProducers(offset) => {
                 self.producers.forget_below(offset);
                 self.change_transactions(|it| it.ended.forget_below(offset));

@@ -132,8 +132,8 @@ async fn reconnect(directory: PathBuf, mut pauses: watch::Receiver<bool>, mut li
             && let Ok(status) = control.call(ControlCommand::Status).await
             && let Ok(mut agent) = connect_socket(&directory, AGENT_SOCKET).await
         {
-            // The previous daemon ended just before the guest began, or a write found the disk full and is tried again.
-            if matches!(status.as_str(), "prelaunch" | "paused" | "io-error") {
+            // The previous daemon ended just before the guest began or while it was saved, or a write found the disk full.
+            if matches!(status.as_str(), "prelaunch" | "paused" | "postmigrate" | "io-error") {
                 control.request(ControlCommand::Resume);
             }
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut link, &mut agent).await });

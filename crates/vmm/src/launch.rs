@@ -108,16 +108,22 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
     if spec.cpus > cpus_max {
         return Err(LaunchError::TooManyCpus { hypervisor, max: cpus_max, requested: spec.cpus });
     }
+    let template = spec.options.as_deref().and_then(VmOptions::template);
+    template.map_or(Ok(()), |template| crate::template::check_platform(template, &hypervisor))?;
     let directory = &host.directory(spec.id);
     clear(directory).map_err(LaunchError::io("clear the directory"))?;
     crate::guest::setup::save(directory, spec, &host.node, &host.secrets).await?;
-    let (boot, disks) = prepare(host, spec, progress).await?;
+    let image = fetch_image(host, spec, &progress).await?;
+    let (boot, disks) = prepare(host, spec, image.as_deref(), progress).await?;
+    let template_file = template.and(image.as_deref());
+    template_file.map_or(Ok(()), crate::template::allow_mapping).map_err(LaunchError::io("open the template"))?;
     let guest = Guest {
         directory,
         token: &token(spec.id, spec.epoch, spec.incarnation),
         boot: boot.as_ref(),
         options: spec.options.as_deref(),
         disks: &disks,
+        template: template_file,
         user: None,
         cpus: spec.cpus,
         memory_mib: spec.memory_mib,
@@ -135,34 +141,40 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
         Some(options) => launch.spawn_under_shim(guest, options, log).await?,
         None => launch.spawn(&guest, log)?,
     };
-    let running = launch.begin(host, process).await;
+    let running = launch.begin(host, process, template.zip(template_file)).await;
     disks::opened(disks);
     running
+}
+
+async fn fetch_image(host: &Host, spec: &StartVm, progress: &Progress) -> Result<Option<PathBuf>, LaunchError> {
+    let Some(image) = spec.options.as_ref().and_then(|options| options.image.clone()) else { return Ok(None) };
+    let source = host.image_source.get().ok_or(LaunchError::NoImageSource)?;
+    source(image, progress.clone()).await.map(Some).map_err(LaunchError::ImportedImage)
 }
 
 /// Fetches and creates the files that the guest needs.
 async fn prepare(
     host: &Host,
     spec: &StartVm,
+    image: Option<&Path>,
     progress: Progress,
 ) -> Result<(Option<BootFiles>, Vec<Disk>), LaunchError> {
     let options = spec.options.as_deref();
-    let image = match options.and_then(|options| options.image.as_ref()) {
-        Some(image) => {
-            let source = host.image_source.get().ok_or(LaunchError::NoImageSource)?;
-            Some(source(image.clone(), progress.clone()).await.map_err(LaunchError::ImportedImage)?)
-        }
-        None => None,
-    };
+
     let built_in = if image.is_some() { IMAGE_MINIMAL } else { &spec.image };
     let boot = match Machine::of(options) {
         Machine::Micro => Some(host.images.ensure(built_in, progress).await?),
         Machine::System => None,
     };
     boot.iter().try_for_each(|boot| boot.check_drivers(options))?;
-    let mut disks = disks::prepare(host, spec, image.as_deref()).await?;
-    disks
-        .extend(options.and(boot.as_ref()).map(|boot| Disk::read_only(&boot.modules, guest_protocol::modules::SERIAL)));
+    let mut disks = disks::prepare(host, spec, image).await?;
+    // A clone has the modules of its own kernel.
+    disks.extend(
+        options
+            .filter(|options| options.template().is_none())
+            .and(boot.as_ref())
+            .map(|boot| Disk::read_only(&boot.modules, guest_protocol::modules::SERIAL)),
+    );
     Ok((boot, disks))
 }
 
@@ -224,13 +236,24 @@ impl Launch<'_> {
     }
 
     /// Connects to the hypervisor, and lets the guest begin as soon as it has a lease.
-    async fn begin(mut self, host: &Host, process: Process) -> Result<Running, LaunchError> {
+    async fn begin(
+        mut self,
+        host: &Host,
+        process: Process,
+        template: Option<(&compute::Template, &Path)>,
+    ) -> Result<Running, LaunchError> {
         let directory = self.directory;
         let process = self.process.insert(process);
         self.record.process = Some(process.identity.clone());
         self.record.write(directory).map_err(LaunchError::io("write the record"))?;
         let explain = |failure| explain(&self.hypervisor, failure, directory);
         let connections = connect(directory, process).await.map_err(explain)?;
+        if let Some((template, file)) = template {
+            crate::template::load(directory, template, file)
+                .await
+                .map_err(HypervisorFailure::NotLoaded)
+                .map_err(explain)?;
+        }
         if let Some(shim) = &mut process.shim {
             shim.attach(directory, host.leases.slot(self.spec.id, self.spec.epoch));
         }

@@ -44,6 +44,7 @@ mod running;
 pub mod shim;
 mod supervisor;
 mod sys;
+mod template;
 mod tsc;
 mod usage;
 mod vmm;

@@ -16,6 +16,7 @@ mod hello;
 pub mod journal;
 pub mod limits;
 mod member;
+pub mod ord_map;
 mod peer;
 mod raft;
 mod token;

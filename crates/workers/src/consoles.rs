@@ -15,7 +15,7 @@ use compute::{CONSOLE_PRODUCER_EPOCH, console_producer};
 use futures::stream::FuturesUnordered;
 use metadata::console_topic;
 use stream::{ProducerStamp, Record, encode_batch};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::context::{race, until_ready};
 use crate::limits::{CONSOLE_WAITING_BYTES_MAX, CONSOLE_WAITING_MAX};
@@ -37,6 +37,8 @@ pub struct ConsoleLines {
     pub epoch: VmEpoch,
     pub incarnation: VmIncarnation,
     pub lines: Vec<String>,
+    /// Dropped once these lines and all earlier ones are stored or lost.
+    pub settled: Option<oneshot::Sender<()>>,
 }
 
 pub(crate) async fn run(context: Context, queue: mpsc::Receiver<ConsoleLines>) {
@@ -95,10 +97,11 @@ async fn write_console(context: &Context, mut queue: mpsc::Receiver<WaitingLines
         let mut producer = Producer::new(context, &[vm.0, epoch.0, incarnation.0]);
         let is_of_this_start = |waiting: &mut WaitingLines| waiting.console.incarnation == incarnation;
         while let Some(mut batch) = next.take_if(is_of_this_start) {
-            while batch.console.lines.len() < LINES_PER_BATCH {
+            while batch.console.lines.len() < LINES_PER_BATCH && batch.console.settled.is_none() {
                 next = queue.try_recv().ok();
                 let Some(more) = next.take_if(is_of_this_start) else { break };
                 batch.console.lines.extend(more.console.lines);
+                batch.console.settled = more.console.settled;
                 batch.room.merge(more.room);
             }
             append(context, &mut producer, &batch.console).await;
@@ -113,18 +116,22 @@ async fn write_console(context: &Context, mut queue: mpsc::Receiver<WaitingLines
 async fn append(context: &Context, producer: &mut Producer, console: &ConsoleLines) {
     // The VM may have been deleted meanwhile.
     let Some(vm) = context.metadata().vms.get(&console.vm).cloned() else { return };
-    let topic = console_topic(&vm.name);
+    let topic = console_topic(vm.console_name());
     let Ok(group) = context.only_partition(&topic) else {
         tracing::warn!(vm = vm.name, topic, "console lines lost: the topic is gone");
         return;
     };
     let timestamp = context.now().wall.0;
-    let headers = [("incarnation", console.incarnation.0), ("epoch", console.epoch.0)]
-        .map(|(key, value)| (key.to_owned(), Some(Bytes::from(value.to_string()))));
+    let of_job =
+        vm.spec.attempt().map(|of| [("run", of.run), ("index", of.index.into()), ("attempt", of.number.into())]);
+    let numbers = [("incarnation", console.incarnation.0), ("epoch", console.epoch.0)]
+        .into_iter()
+        .chain(of_job.into_iter().flatten());
+    let headers: Vec<_> = numbers.map(|(key, value)| (key.to_owned(), Some(Bytes::from(value.to_string())))).collect();
     let record = |line: &String| Record {
         key: Some(vm.name.clone().into()),
         value: Some(line.clone().into()),
-        headers: headers.to_vec(),
+        headers: headers.clone(),
         timestamp,
     };
     let mut rest = &console.lines[..];
@@ -132,7 +139,8 @@ async fn append(context: &Context, producer: &mut Producer, console: &ConsoleLin
         let records: Vec<_> = rest[..lines_in_batch(rest)].iter().map(record).collect();
         rest = &rest[records.len()..];
         let mut stamp = producer.stamp();
-        if vm.spec.options.is_some() {
+        // The attempts of a job share a topic, and their epochs are unrelated.
+        if vm.spec.options.is_some() && of_job.is_none() {
             stamp.id = console_producer(console.epoch, stamp.id as u32);
             stamp.epoch = CONSOLE_PRODUCER_EPOCH;
         }
@@ -198,7 +206,13 @@ mod tests {
     }
 
     fn say(vm: u64, line: &str) -> ConsoleLines {
-        ConsoleLines { vm: VmId(vm), epoch: VmEpoch(1), incarnation: VmIncarnation(1), lines: vec![line.to_owned()] }
+        ConsoleLines {
+            vm: VmId(vm),
+            epoch: VmEpoch(1),
+            incarnation: VmIncarnation(1),
+            lines: vec![line.to_owned()],
+            settled: None,
+        }
     }
 
     /// Acknowledges a batch, and returns its lines.

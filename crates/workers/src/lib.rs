@@ -1,5 +1,5 @@
-//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, the cluster's keys, and the topics
-//! that nodes write: the audit trail, consoles and `__consumer_offsets`.
+//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, jobs for records, the cluster's
+//! keys, and the topics that nodes write: the audit trail, consoles and `__consumer_offsets`.
 //!
 //! A worker is an `async` function that acts as a client of its cluster. It reaches everything through [`ports`], so a node
 //! and the simulator run the same code. All workers share one way to do each of these:
@@ -25,6 +25,8 @@ mod certificates;
 mod cluster_keys;
 mod consoles;
 mod context;
+mod dead_letters;
+mod each;
 mod failure;
 mod images;
 pub mod limits;
@@ -36,6 +38,7 @@ mod runners;
 mod services;
 #[cfg(test)]
 mod testing;
+mod transaction;
 mod transfer;
 mod volumes;
 mod webhooks;
@@ -84,6 +87,8 @@ impl Workers {
             ("backups", backups.run().boxed()),
             ("beam", attachments.clone().run().boxed()),
             ("consumer-offsets", offsets_topic::run(context.clone()).boxed()),
+            ("dead-letters", dead_letters::run(context.clone()).boxed()),
+            ("jobs/each", each::run(services.clone(), consoles.clone()).boxed()),
             ("secrets/keys", cluster_keys::run(context.clone(), ports.secrets.clone()).boxed()),
             ("vms/consoles", consoles::run(context.clone(), console_queue).boxed()),
             ("vms/images", images.clone().run().boxed()),

@@ -14,3 +14,12 @@ pub const CONSOLES_WAITING_MAX: usize = 4_096;
 pub const CONSOLE_WAITING_MAX: usize = 1_024;
 /// Bytes of one VM's console that wait for its topic.
 pub const CONSOLE_WAITING_BYTES_MAX: usize = 4 << 20;
+
+/// Standard output of one VM of a job with `--each`.
+pub const EACH_OUTPUT_BYTES_MAX: usize = 4 << 20;
+/// Results, which are the lines of that output.
+pub const EACH_RESULTS_MAX: usize = 20_000;
+/// Size of one such result.
+pub const EACH_RESULT_BYTES_MAX: usize = 1_000_000;
+/// Standard error of that VM that goes to the job's log.
+pub const EACH_LOG_BYTES_MAX: usize = 64 << 10;

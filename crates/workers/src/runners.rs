@@ -1,9 +1,9 @@
 //! Decides when work runs on this node: while the node leads, or while an object is assigned to it.
 //!
-//! Both runners drop work that is no longer this node's. The node may learn of that late, so each effect also needs a fence
+//! The runners drop work that is no longer this node's. The node may learn of that late, so each effect also needs a fence
 //! where it is applied: a term, an epoch or an id in the command, or a barrier just before it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 
 use base::GroupId;
@@ -55,6 +55,30 @@ pub(crate) async fn for_each_assigned<K: Ord + Clone, T: Clone, F: Future<Output
         }
         for handle in ended.values() {
             handle.abort();
+        }
+    }
+}
+
+/// Runs `work` once for each key that `wanted` lists, and drops it when the key is no longer listed. Never returns.
+pub(crate) async fn for_each_wanted<K: Ord + Clone, F: Future<Output = ()>>(
+    context: &Context,
+    wanted: impl Fn() -> BTreeSet<K>,
+    work: impl Fn(K) -> F,
+) {
+    let mut started = BTreeMap::<K, AbortHandle>::new();
+    let mut running = FuturesUnordered::new();
+    loop {
+        let changed = context.wait_for(|| Some(wanted()).filter(|keys| !keys.iter().eq(started.keys())));
+        let keys = race(changed, keep_running(&mut running)).await;
+        for (_, handle) in started.extract_if(.., |key, _| !keys.contains(key)) {
+            handle.abort();
+        }
+        for key in keys {
+            started.entry(key).or_insert_with_key(|key| {
+                let (task, handle) = abortable(work(key.clone()));
+                running.push(task);
+                handle
+            });
         }
     }
 }

@@ -211,6 +211,16 @@ super::table! {
             "A node reports a replica as drained while it has connections.",
         FailedRevisionKept "failed-revision-kept"
             "A revision that does not become ready is not rolled back.",
+        TickRepeated "tick-repeated"
+            "A new leader starts the latest tick of a schedule again.",
+        StaleAttemptAccepted "stale-attempt-accepted"
+            "The result of an attempt counts although its VM was already taken from it.",
+        JobOffsetOutsideTransaction "job-offset-outside-transaction"
+            "A job commits the offset of its input apart from its results.",
+        ShareAcknowledgedEarly "share-acknowledged-early"
+            "A share group confirms an acknowledgement before it is replicated.",
+        ShareLockIgnored "share-lock-ignored"
+            "A share group delivers a record that another member has locked.",
         ReplicaEvicted "replica-evicted"
             "Draining a node stops its replicas like other VMs.",
         ChallengeNotReplicated "challenge-not-replicated"

@@ -22,7 +22,11 @@ impl ImageRef {
     /// The first cluster version at which every node can store it.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        if self.config.health.is_some() { ClusterVersion::V4 } else { ClusterVersion::V3 }
+        if self.config.health.is_some() || self.kind == ImageKind::Template {
+            ClusterVersion::V4
+        } else {
+            ClusterVersion::V3
+        }
     }
 }
 
@@ -37,6 +41,9 @@ pub enum ImageKind {
     /// A qcow2 disk with its own boot loader and kernel.
     #[n(1)]
     System,
+    /// A running VM, which is continued and not booted. Since cluster version 4.
+    #[n(2)]
+    Template,
 }
 
 /// The defaults of a container image, as in the OCI image specification. Empty means not set.
@@ -58,4 +65,34 @@ pub struct ImageConfig {
     /// Docker's `HEALTHCHECK`. Since cluster version 4.
     #[n(6)]
     pub health: Option<Box<super::HealthCheck>>,
+    /// Set for [`ImageKind::Template`].
+    #[n(7)]
+    pub template: Option<Box<Template>>,
+}
+
+/// The contents of a template's file, which begins with the guest's memory.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Template {
+    #[n(0)]
+    pub cpus: u32,
+    #[n(1)]
+    pub memory_mib: u64,
+    /// The hypervisor and the processor on which it was saved. It runs on no other.
+    #[n(2)]
+    pub platform: String,
+    /// QEMU's migration stream, without the memory.
+    #[n(3)]
+    pub state: Extent,
+    /// By serial number, in the order of their devices. The root disk is in qcow2, and the others are raw.
+    #[n(4)]
+    pub disks: Vec<(String, Extent)>,
+}
+
+/// A part of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Extent {
+    #[n(0)]
+    pub offset: u64,
+    #[n(1)]
+    pub bytes: u64,
 }

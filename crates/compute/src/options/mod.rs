@@ -102,6 +102,9 @@ pub struct Policy {
     /// It waits rather than share a node with a VM of its spread group. Only replicas have this.
     #[n(6)]
     pub spread_required: Option<bool>,
+    /// The attempt of a job that it carries out. Since cluster version 4.
+    #[n(7)]
+    pub attempt: Option<crate::job::AttemptOf>,
 }
 
 /// When a VM whose program ended is started again.

@@ -53,6 +53,11 @@ pub trait Topics {
     /// A topic's id and how many partitions it has.
     fn topic(&self, name: &str) -> Option<(TopicId, u32)>;
 
+    /// The settings of a share group.
+    fn share_settings(&self, _group: &str) -> crate::share::ShareSettings {
+        crate::share::ShareSettings::default()
+    }
+
     /// The names of all topics.
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_>;
 
@@ -135,6 +140,12 @@ impl Proposal {
 }
 
 impl Coordinator {
+    /// Whether a group has members or a write under way, even if the tables do not show it yet.
+    #[must_use]
+    pub fn is_forming(&self, group: &str) -> bool {
+        self.groups.contains_key(group) || self.consumers.contains_key(group) || self.held.contains_key(group)
+    }
+
     /// Takes over. Sessions start in full: nobody could send heartbeats meanwhile. `seed` makes member ids unique.
     #[must_use]
     pub fn begin(view: &View<'_>, seed: u64) -> Coordinator {
@@ -295,6 +306,8 @@ impl Coordinator {
             GroupsRequest::MemberOffsets { member, topics, stable } => {
                 self.answers.send(ticket, offsets::of_member(view, &member, topics, stable));
             }
+            // The engine passes these to the coordinator of share groups.
+            GroupsRequest::Share(_) => self.answers.refuse(ticket, GroupError::GroupIdNotFound),
             GroupsRequest::List => self.answers.send(ticket, GroupsReply::Listed(self.list(view))),
             GroupsRequest::State => self.answers.send(ticket, GroupsReply::State(Box::new(view.groups.clone()))),
             GroupsRequest::Describe { group } => {
@@ -430,6 +443,7 @@ fn changes_group(request: &GroupsRequest) -> Option<&str> {
         | GroupsRequest::MemberOffsets { .. }
         | GroupsRequest::List
         | GroupsRequest::State
+        | GroupsRequest::Share(_)
         | GroupsRequest::Describe { .. }
         | GroupsRequest::ConsumerDescribe { .. } => None,
         GroupsRequest::EndTransaction(_) | GroupsRequest::StableOffsets { .. } => None,

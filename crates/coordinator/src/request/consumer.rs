@@ -80,6 +80,8 @@ pub enum GroupKind {
     Classic,
     #[n(1)]
     Consumer,
+    #[n(2)]
+    Share,
 }
 
 impl GroupKind {
@@ -89,6 +91,7 @@ impl GroupKind {
         match self {
             GroupKind::Classic => "classic",
             GroupKind::Consumer => "consumer",
+            GroupKind::Share => "share",
         }
     }
 }

@@ -7,6 +7,7 @@
 mod app_planner;
 pub(crate) mod balance;
 pub(crate) mod handover;
+mod job_planner;
 pub(crate) mod key_erasure;
 pub(crate) mod lag;
 pub(crate) mod leases;

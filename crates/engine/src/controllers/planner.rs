@@ -34,6 +34,7 @@ pub(crate) struct Planner {
     /// How many pending VMs the last run skipped.
     vm_turn: usize,
     apps: super::app_planner::AppPlanner,
+    jobs: super::job_planner::JobPlanner,
 }
 
 impl Planner {
@@ -72,6 +73,15 @@ impl Planner {
         commands.extend(plan_evictions(view.metadata));
         commands.extend(plan_vms(view, DECISIONS_MAX, &mut self.vm_turn));
         commands.extend(self.apps.plan(view));
+        commands.extend(self.jobs.plan(view));
+        // Services come first, and the tables do not yet show the memory that they were just given.
+        if !commands.iter().any(|command| matches!(command, Command::AssignVm { .. })) {
+            commands.extend(
+                view.metadata
+                    .admit_runs(|node| node == view.me() || view.peers.reachable(node, view.now.mono))
+                    .commands,
+            );
+        }
         commands.into_iter().take(DECISIONS_MAX).map(Action::Propose).collect()
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use auth::acl::{AclOperation, ResourceType, Subject};
 use base::{ErrorCode, GroupId, Millis, Now, TopicId, hash64};
+use coordinator::share::{ShareAction, ShareCall, ShareCoordinator, ShareGroups, ShareSettings};
 use coordinator::{
     Action, Coordinator, Groups, GroupsRequest, InTransaction, Marker, Settings, Ticket, Token, Topics,
     TransactionAction, TransactionCoordinator, Transactions, TransactionsRequest, TransactionsView, View,
@@ -32,7 +33,7 @@ pub(crate) struct Coordinating {
 
 /// The coordinator that runs on the leader. It is dropped when the leadership ends.
 pub(crate) enum ActiveCoordinator {
-    Groups(Box<Coordinator>),
+    Groups(Box<Coordinator>, ShareCoordinator),
     Transactions(Box<TransactionCoordinator>),
 }
 
@@ -51,6 +52,10 @@ impl CoordinatorRequest {
     /// end, and deletions make room.
     pub fn is_refused_on_full_disk(&self) -> bool {
         match self {
+            CoordinatorRequest::Groups(GroupsRequest::Share(request)) => match &request.call {
+                ShareCall::Heartbeat(heartbeat) => heartbeat.epoch == 0,
+                call => matches!(call, ShareCall::Exchange(_) | ShareCall::Reset(_)),
+            },
             CoordinatorRequest::Groups(request) => {
                 matches!(
                     request,
@@ -92,6 +97,10 @@ impl Topics for KnownTopics<'_> {
         Some((topic.topic_id, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX)))
     }
 
+    fn share_settings(&self, group: &str) -> ShareSettings {
+        self.0.share_settings(group)
+    }
+
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {
         Box::new(self.0.topics.keys().map(String::as_str))
     }
@@ -110,6 +119,7 @@ impl Topics for KnownTopics<'_> {
 /// The replicated state and the time, as a coordinator sees them during one step.
 pub(crate) struct CoordinatorView<'a> {
     pub groups: Option<&'a Groups>,
+    pub share_groups: Option<&'a ShareGroups>,
     pub transactions: Option<&'a Transactions>,
     pub topics: KnownTopics<'a>,
     pub now: Now,
@@ -119,7 +129,11 @@ impl ActiveCoordinator {
     pub fn begin(kind: CoordinatorKind, view: &CoordinatorView<'_>, seed: u64) -> Self {
         match kind {
             CoordinatorKind::ConsumerGroups => {
-                Self::Groups(Box::new(view.with_groups(|view| Coordinator::begin(view, seed))))
+                let shares = view.share_groups.map(|state| ShareCoordinator::begin(state, view.now.mono));
+                Self::Groups(
+                    Box::new(view.with_groups(|view| Coordinator::begin(view, seed))),
+                    shares.unwrap_or_default(),
+                )
             }
             CoordinatorKind::Transactions => {
                 Self::Transactions(Box::new(view.with_transactions(None, TransactionCoordinator::begin)))
@@ -129,7 +143,11 @@ impl ActiveCoordinator {
 
     pub fn handle(&mut self, view: &CoordinatorView<'_>, event: CoordinatorEvent) -> Vec<CoordinatorAction> {
         match self {
-            Self::Groups(coordinator) => view.with_groups(|view| handle_for_groups(coordinator, view, event)),
+            Self::Groups(coordinator, shares) => {
+                let none = ShareGroups::default();
+                let state = view.share_groups.unwrap_or(&none);
+                view.with_groups(|view| route_to_group(coordinator, shares, state, view, event))
+            }
             Self::Transactions(coordinator) => {
                 let producer_id = match &event {
                     CoordinatorEvent::Request(_, CoordinatorRequest::Transactions { producer_id, .. }) => *producer_id,
@@ -142,7 +160,7 @@ impl ActiveCoordinator {
 
     pub fn wake_at(&self) -> Option<base::Mono> {
         match self {
-            Self::Groups(coordinator) => coordinator.wake_at(),
+            Self::Groups(coordinator, shares) => coordinator.wake_at().into_iter().chain(shares.wake_at()).min(),
             Self::Transactions(coordinator) => coordinator.wake_at(),
         }
     }
@@ -150,10 +168,50 @@ impl ActiveCoordinator {
     /// Ends the coordinator, and returns the tickets that it has not answered.
     pub fn end(self) -> Vec<Ticket> {
         match self {
-            Self::Groups(coordinator) => coordinator.end(),
+            Self::Groups(coordinator, shares) => [coordinator.end(), shares.end()].concat(),
             Self::Transactions(coordinator) => coordinator.end(),
         }
     }
+}
+
+/// Passes an event to the coordinator of share groups, or to that of consumer groups.
+fn route_to_group(
+    consumers: &mut Coordinator,
+    shares: &mut ShareCoordinator,
+    state: &ShareGroups,
+    view: &View<'_>,
+    event: CoordinatorEvent,
+) -> Vec<CoordinatorAction> {
+    let mut actions = Vec::new();
+    let of_shares = match event {
+        CoordinatorEvent::Request(ticket, CoordinatorRequest::Groups(request))
+            if shares.addressee(&request).is_some() =>
+        {
+            let is_taken =
+                shares.addressee(&request).is_some_and(|name| view.groups.exists(name) || consumers.is_forming(name));
+            shares.request(view, state, is_taken, ticket, request)
+        }
+        CoordinatorEvent::Applied(token) if shares.has_proposed(token) => shares.applied(token),
+        CoordinatorEvent::Refused(token) if shares.has_proposed(token) => {
+            shares.refused(token);
+            Vec::new()
+        }
+        event => {
+            let is_tick = matches!(event, CoordinatorEvent::Tick);
+            actions = handle_for_groups(consumers, view, event);
+            if is_tick { shares.tick(view, state) } else { Vec::new() }
+        }
+    };
+    for action in &mut actions {
+        if let CoordinatorAction::Answer(_, Ok(Reply::Groups(reply))) = action {
+            state.add_to(reply, view.topics);
+        }
+    }
+    actions.extend(of_shares.into_iter().map(|action| match action {
+        ShareAction::Propose(token, command) => CoordinatorAction::Propose(token, PartitionCommand::Share(command)),
+        ShareAction::Answer(ticket, reply) => CoordinatorAction::Answer(ticket, Ok(Reply::Groups(reply))),
+    }));
+    actions
 }
 
 fn handle_for_groups(

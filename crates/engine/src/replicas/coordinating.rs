@@ -33,6 +33,7 @@ fn must_be_current(reply: &Reply) -> bool {
         | Reply::Transactions(TransactionsReply::Refused(
             TransactionError::Busy | TransactionError::ConcurrentTransactions,
         )) => false,
+        Reply::Groups(GroupsReply::Share(reply)) => reply.must_be_current(),
         Reply::Groups(GroupsReply::ConsumerHeartbeat(reply)) => reply.assignment.is_some(),
         _ => true,
     }
@@ -169,6 +170,7 @@ impl Replicas {
         let Machine::Partition(partition) = &self.groups.get(&group)?.machine else { return None };
         Some(CoordinatorView {
             groups: partition.groups(),
+            share_groups: partition.share_groups(),
             transactions: partition.coordinated_transactions(),
             topics: KnownTopics(&self.metadata),
             now,

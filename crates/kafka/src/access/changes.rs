@@ -3,6 +3,7 @@
 //! Records, transactions and the life of a group's members are traffic, not changes.
 
 use coordinator::GroupsRequest;
+use coordinator::share::ShareCall;
 use metadata::{Command, Metadata, QuotaName};
 
 /// The objects of a command. `None` for what muster does by itself on behalf of any client.
@@ -15,6 +16,7 @@ pub(crate) fn of_command(metadata: &Metadata, command: &Command) -> Option<Vec<S
         | Command::GrowAssignedTopic { name, .. }
         | Command::ConfigureTopic { name, .. }
         | Command::DeleteTopic { name }
+        | Command::ConfigureGroup { group: name, .. }
         | Command::SetScramCredentials { user: name, .. } => vec![name.clone()],
         Command::Reassign { group, .. } => {
             metadata.partitions.get(group).map(|it| it.topic.clone()).into_iter().collect()
@@ -36,6 +38,10 @@ pub(crate) fn of_command(metadata: &Metadata, command: &Command) -> Option<Vec<S
 
 /// Whether it changes a group from outside: deletes it or its offsets, or removes members.
 pub(crate) fn administers_group(request: &GroupsRequest) -> bool {
+    if let GroupsRequest::Share(request) = request {
+        return matches!(request.call, ShareCall::Reset(_) | ShareCall::DeleteOffsets(_));
+    }
+
     match request {
         GroupsRequest::Delete { .. } | GroupsRequest::DeleteOffsets { .. } => true,
         GroupsRequest::Leave { members, .. } => members.iter().any(|it| it.member.is_empty()),

@@ -30,8 +30,13 @@ pub(crate) fn needs(api: ApiKey) -> Option<Needs> {
         ApiKey::OffsetCommit => &[(Group, Read), (Topic, Read)],
         ApiKey::OffsetFetch | ApiKey::ConsumerGroupDescribe => &[(Group, Describe), (Topic, Describe)],
         ApiKey::DescribeGroups | ApiKey::ListGroups => &[(Group, Describe)],
+        ApiKey::ShareGroupHeartbeat => &[(Group, Read), (Topic, Describe)],
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::AlterShareGroupOffsets => {
+            &[(Group, Read), (Topic, Read)]
+        }
+        ApiKey::ShareGroupDescribe | ApiKey::DescribeShareGroupOffsets => &[(Group, Describe), (Topic, Describe)],
         ApiKey::DeleteGroups => &[(Group, Delete)],
-        ApiKey::OffsetDelete => &[(Group, Delete), (Topic, Read)],
+        ApiKey::OffsetDelete | ApiKey::DeleteShareGroupOffsets => &[(Group, Delete), (Topic, Read)],
 
         ApiKey::InitProducerId => &[(TransactionalId, Write), (Cluster, IdempotentWrite)],
         ApiKey::AddPartitionsToTxn => &[(TransactionalId, Write), (Topic, Write), (Cluster, ClusterAction)],

@@ -1,9 +1,11 @@
-//! AlterConfigs (key 33) and IncrementalAlterConfigs (key 44; KIP-339): change the settings of topics and brokers.
+//! AlterConfigs (key 33) and IncrementalAlterConfigs (key 44; KIP-339): change the settings of topics, groups and brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use auth::acl::{AclOperation, ResourceType};
 use base::limits::REQUEST_DEADLINE_DEFAULT;
+use coordinator::share::ShareSettings;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
@@ -106,6 +108,7 @@ async fn alter(call: &Call, alteration: &Alteration, validate_only: bool) -> Res
     let metadata = call.broker.metadata();
     let commands = match alteration.resource_type {
         TOPIC => vec![of_topic(&metadata, alteration)?],
+        super::describe_configs::GROUP => vec![of_group(call, &metadata, alteration)?],
         BROKER => {
             let node = broker_configs::named(&metadata, &alteration.name)?;
             let list = |key: &str| {
@@ -115,7 +118,7 @@ async fn alter(call: &Call, alteration: &Alteration, validate_only: bool) -> Res
             broker_configs::commands(&metadata, node, changes(&alteration.operations, list)?, alteration.replace)?
         }
         _ => {
-            let message = "only topics and brokers can be changed; the log level (log.level) and the times of groups are \
+            let message = "only topics, share groups and brokers can be changed; the log level (log.level) is \
                            set for all brokers, with --entity-default or `muster cluster configure`";
             return Err(invalid_request(message));
         }
@@ -126,6 +129,30 @@ async fn alter(call: &Call, alteration: &Alteration, validate_only: bool) -> Res
         }
     }
     Ok(())
+}
+
+fn of_group(call: &Call, metadata: &Metadata, alteration: &Alteration) -> Result<Command, Failure> {
+    let group = alteration.name.to_string();
+    let replaced = metadata.group_settings.get(&group).filter(|_| alteration.replace).into_iter().flatten();
+    let changes: Vec<_> =
+        replaced.map(|(key, _)| (key.clone(), None)).chain(changes(&alteration.operations, |_| None)?).collect();
+    if changes.iter().any(|(key, _)| key.starts_with("consumer.")) {
+        return Err(invalid_request(
+            "the times of consumer groups are set for all brokers, with --entity-default or `muster cluster configure`",
+        ));
+    }
+    let settings = metadata
+        .changed_group_settings(&group, &changes)
+        .map_err(|refusal| (ResponseError::InvalidConfig, refusal.message))?;
+    if let Some(topic) = ShareSettings::parse(&settings).unwrap_or_default().dead_letter_topic
+        && !call.caller.may(AclOperation::Write, ResourceType::Topic, &topic)
+    {
+        return Err((
+            ResponseError::TopicAuthorizationFailed,
+            format!("you may not write to the dead-letter topic {topic}"),
+        ));
+    }
+    Ok(Command::ConfigureGroup { group, changes })
 }
 
 fn of_topic(metadata: &Metadata, alteration: &Alteration) -> Result<Command, Failure> {

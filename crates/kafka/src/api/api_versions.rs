@@ -6,7 +6,7 @@ use kafka_protocol::messages::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 
-use crate::api::admin::features::FEATURES;
+use crate::api::admin::features::features;
 use crate::versions::{SUPPORTED, Supported};
 
 /// Since when the answer has features.
@@ -20,8 +20,7 @@ fn finalized((name, level): (&'static str, i16)) -> FinalizedFeatureKey {
     FinalizedFeatureKey::default().with_name(name.into()).with_min_version_level(level).with_max_version_level(level)
 }
 
-/// `coordinators`: whether the active cluster version has them.
-pub(crate) fn answer(version: i16, request: &ApiVersionsRequest, coordinators: bool) -> ApiVersionsResponse {
+pub(crate) fn answer(version: i16, request: &ApiVersionsRequest, active: base::ClusterVersion) -> ApiVersionsResponse {
     let named = |text: &str| {
         let bytes = text.as_bytes();
         let edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
@@ -35,11 +34,11 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest, coordinators: b
     }
     let api_keys = SUPPORTED.iter().map(describe).collect();
     let response = ApiVersionsResponse::default().with_api_keys(api_keys);
-    if version >= FEATURES_SINCE && coordinators {
+    if version >= FEATURES_SINCE && active >= base::ClusterVersion::V3 {
         response
-            .with_supported_features(FEATURES.map(supported).to_vec())
+            .with_supported_features(features(active).map(supported).collect())
             .with_finalized_features_epoch(0)
-            .with_finalized_features(FEATURES.map(finalized).to_vec())
+            .with_finalized_features(features(active).map(finalized).collect())
     } else {
         response
     }

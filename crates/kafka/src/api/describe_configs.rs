@@ -33,6 +33,8 @@ const SOURCE_NODE: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE_LOGGER: i8 = 6;
+/// `ConfigSource.DYNAMIC_GROUP_CONFIG`.
+const SOURCE_GROUP: i8 = 8;
 
 pub(crate) fn answer(call: &Call, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
     let view = call.view(false);
@@ -45,7 +47,7 @@ pub(crate) fn answer(call: &Call, request: &DescribeConfigsRequest) -> DescribeC
             TOPIC => of_topic(&view, &resource.resource_name),
             BROKER => of_broker(call, &view, &resource.resource_name),
             BROKER_LOGGER => broker_configs::named(&view.metadata, &resource.resource_name).map(|_| of_logger()),
-            GROUP => Ok(of_groups(&view.metadata)),
+            GROUP => Ok(of_group(&view.metadata, &resource.resource_name)),
             CLIENT_METRICS => Ok(Vec::new()),
             other => Err((ResponseError::InvalidRequest, format!("there is no resource type {other}"))),
         });
@@ -130,14 +132,20 @@ fn of_logger() -> Vec<DescribeConfigsResourceResult> {
     vec![config("root", ValueType::String, level.into(), SOURCE_LOGGER).with_read_only(true)]
 }
 
-/// The same for all groups.
-fn of_groups(metadata: &Metadata) -> Vec<DescribeConfigsResourceResult> {
+/// The times of consumer groups are the same for all of them.
+fn of_group(metadata: &Metadata, name: &str) -> Vec<DescribeConfigsResourceResult> {
     let times = [cluster_settings::CONSUMER_HEARTBEAT_INTERVAL, cluster_settings::CONSUMER_SESSION_TIMEOUT];
     let described = times.map(|setting| {
         let value = metadata.cluster_number(&setting).to_string().into();
         config(setting.key.trim_start_matches("group."), ValueType::Int, value, SOURCE_DEFAULT).with_read_only(true)
     });
-    described.to_vec()
+    let of_share_group = coordinator::share::SETTINGS.map(|(key, default, accepted)| {
+        let own = metadata.group_settings.get(name).and_then(|settings| settings.get(key));
+        let (value, source) = own.map_or((default, SOURCE_DEFAULT), |value| (value, SOURCE_GROUP));
+        config(key, ValueType::String, value.to_owned().into(), source)
+            .with_documentation(Some(format!("muster accepts {accepted}.").into()))
+    });
+    described.into_iter().chain(of_share_group).collect()
 }
 
 /// The settings of the cluster, which clients change as the defaults of all brokers.

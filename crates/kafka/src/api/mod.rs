@@ -21,6 +21,7 @@ pub(crate) mod list_offsets_v0;
 pub(crate) mod metadata;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
+pub(crate) mod share;
 pub(crate) mod transactions;
 
 use std::collections::HashSet;

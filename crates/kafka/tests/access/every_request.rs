@@ -117,6 +117,21 @@ impl Cases {
         self.check(0, &[(Group, Delete), (Topic, Read)], request).await;
     }
 
+    async fn share_groups(&mut self) {
+        use kafka_protocol::messages as m;
+        let heartbeat = with!(m::ShareGroupHeartbeatRequest, group_id = t(), subscribed_topic_names = Some(vec![t()]));
+        self.check(1, &[(Group, Read), (Topic, Describe)], heartbeat).await;
+        self.check(1, &[(Group, Describe)], with!(m::ShareGroupDescribeRequest, group_ids = vec![t()])).await;
+        let id = uuid::Uuid::from_bytes(kafka::Broker::metadata(&self.node).topics["t"].topic_id.0);
+        let fetch = with!(m::ShareFetchRequest, group_id = Some(t()), member_id = Some(t()), max_records = 1; topics: topic_id = id, partitions = one());
+        self.check(1, &[(Group, Read), (Topic, Read)], fetch).await;
+        self.check(1, &[(Group, Read)], with!(m::ShareAcknowledgeRequest, group_id = Some(t()), member_id = Some(t())))
+            .await;
+        self.check(0, &[(Group, Describe)], with!(m::DescribeShareGroupOffsetsRequest; groups: group_id = t())).await;
+        self.check(0, &[(Group, Read)], with!(m::AlterShareGroupOffsetsRequest, group_id = t())).await;
+        self.check(0, &[(Group, Delete)], with!(m::DeleteShareGroupOffsetsRequest, group_id = t())).await;
+    }
+
     async fn transactions(&mut self) {
         let write = (Txn, Write);
         self.check(4, &[(Txn, Describe)], with!(FindCoordinatorRequest, key_type = 1, coordinator_keys = vec![t()]))
@@ -203,6 +218,7 @@ async fn every_request_needs_its_rights() {
     let seen = [ApiVersionsRequest::KEY, SaslHandshakeRequest::KEY, SaslAuthenticateRequest::KEY].into();
     let mut cases = Cases { node, ann: Client::of(address, "ann").await, seen };
     cases.groups().await;
+    cases.share_groups().await;
     cases.transactions().await;
     cases.cluster().await;
     cases.topics().await;

@@ -48,6 +48,7 @@ impl Metadata {
                 format!("a VM is called {name}, and apps share their names with VMs"),
             );
         }
+        self.check_no_job(name)?;
         match self.apps.get(name) {
             Some(app) => check_not_deleting(app)?,
             None if self.apps.len() >= APPS_MAX => {
@@ -96,8 +97,12 @@ impl Metadata {
         Ok(())
     }
 
-    /// Only its app stops, starts or changes a replica.
+    /// Only its app or job stops, starts or changes a VM that belongs to one.
     pub(crate) fn check_no_replica(&self, vm: &str) -> Result<(), Refusal> {
+        if let Some(of) = self.vm(vm).and_then(|vm| vm.spec.attempt()) {
+            let message = format!("VM {vm} belongs to a job: use `muster job cancel {} {}`", of.job, of.run);
+            return refuse(ErrorCode::FailedPrecondition, message);
+        }
         let Some(app) = self.vm(vm).and_then(|vm| vm.spec.app()) else { return Ok(()) };
         let message = format!("VM {vm} is a replica of app {app}: use `muster app deploy`, `scale` or `restart`");
         refuse(ErrorCode::FailedPrecondition, message)

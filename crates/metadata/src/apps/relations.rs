@@ -1,12 +1,11 @@
 //! Apps that wait for each other, and know each other by short names.
 
-use std::collections::BTreeSet;
-
 use base::VmId;
 use compute::app::{AppRecord, AppSpec};
 
 use crate::Metadata;
 use crate::apply::{Refusal, invalid};
+use crate::circles::leads_back;
 
 impl Metadata {
     /// The app that a guest means by `name`.
@@ -35,17 +34,8 @@ impl Metadata {
     }
 
     pub(super) fn check_no_circle(&self, name: &str, spec: &AppSpec) -> Result<(), Refusal> {
-        let mut seen = BTreeSet::new();
-        let mut open: Vec<&String> = spec.after.iter().collect();
-        while let Some(other) = open.pop() {
-            if other == name {
-                return Err(invalid(format!("app {name} would wait for itself")));
-            }
-            if seen.insert(other)
-                && let Some(app) = self.apps.get(other)
-            {
-                open.extend(&app.spec().after);
-            }
+        if leads_back(name, &spec.after, |other| Some(&self.apps.get(other)?.spec().after)) {
+            return Err(invalid(format!("app {name} would wait for itself")));
         }
         Ok(())
     }

@@ -68,13 +68,7 @@ impl Metadata {
 
     pub(super) fn add_app_replica(&mut self, context: Context, app: &str) -> Applied {
         let spec = self.app_mut(app)?.replica_spec();
-        let mut names = (self.next.vm + 1..).map(|number| format!("{app}-{number}"));
-        let is_free = |name: &String| {
-            !self.vm_names.contains_key(name)
-                && !self.apps.contains_key(name)
-                && !self.topics.contains_key(&console_topic(name))
-        };
-        let name = names.find(is_free).expect("there are more numbers than names");
+        let name = self.free_vm_name(app);
         let created = self.create_vm(context, &name, &spec)?;
         let vm = self.vm_names[&name];
         let app = self.app_mut(app)?;

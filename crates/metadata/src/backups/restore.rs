@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::{ErrorCode, GroupId, NodeId, TopicId};
 use bytes::Bytes;
 use compute::app::AppSpec;
+use compute::job::JobSpec;
 use compute::{ImageRef, VmSpec, VolumeChange, VolumeRecord, VolumeTask, lifecycle};
 use minicbor::{Decode, Encode};
 use serde_json::json;
@@ -36,6 +37,9 @@ pub struct Restoring {
     /// Since cluster version 4.
     #[n(6)]
     pub apps: Option<Vec<(String, Box<AppSpec>)>>,
+    /// Since cluster version 4.
+    #[n(7)]
+    pub jobs: Option<Vec<(String, Box<JobSpec>)>>,
 }
 
 /// One thing to be staged.
@@ -74,6 +78,8 @@ pub enum RestorePart {
     State(#[cbor(n(0), with = "wire::blob")] Bytes),
     #[n(6)]
     App(#[n(0)] String, #[n(1)] Box<AppSpec>),
+    #[n(7)]
+    Job(#[n(0)] String, #[n(1)] Box<JobSpec>),
 }
 
 fn taken(what: &str, name: &str) -> Applied {
@@ -128,6 +134,7 @@ impl Metadata {
             RestorePart::Vm(name, _) if self.vm_names.contains_key(&name) => return taken("VM", &name),
             RestorePart::Vm(name, spec) => self.staged().vms.push((name, spec)),
             RestorePart::App(name, spec) => self.staged().apps.get_or_insert_default().push((name, spec)),
+            RestorePart::Job(name, spec) => self.staged().jobs.get_or_insert_default().push((name, spec)),
             RestorePart::State(bytes) => self.staged().state.push(bytes),
         }
         Ok(CommandResult::BackupStep { id: context.index })
@@ -147,7 +154,9 @@ impl Metadata {
         let saved = (!staged.state.is_empty()).then(|| Metadata::decode(&staged.state.concat())).transpose();
         let saved = saved.or_else(|_| refuse(ErrorCode::Corrupt, "the saved state of the cluster cannot be read"))?;
         let apps = staged.apps.unwrap_or_default();
-        if staged.vms.len() + apps.len() + saved.as_ref().map_or(0, |saved| saved.attachments.len()) > objects as usize
+        let jobs = staged.jobs.unwrap_or_default();
+        if staged.vms.len() + apps.len() + jobs.len() + saved.as_ref().map_or(0, |saved| saved.attachments.len())
+            > objects as usize
         {
             return refuse(ErrorCode::InvalidArgument, "more is staged than the command says");
         }
@@ -174,6 +183,11 @@ impl Metadata {
         }
         for (name, spec) in apps {
             self.change_app(context, &name, &AppChange::Deploy { after: 0, spec, count: 0 })?;
+        }
+        for (name, spec) in jobs {
+            let starts_by_itself = spec.schedule.is_some() || spec.each.is_some();
+            self.change_job(context, &name, &crate::JobChange::Put { version: None, spec })?;
+            self.change_job(context, &name, &crate::JobChange::Pause(starts_by_itself))?;
         }
         self.make_topic_ids_unique(context);
         Arc::make_mut(&mut self.backups).job = None;

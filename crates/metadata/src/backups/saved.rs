@@ -56,10 +56,12 @@ impl Metadata {
             alerts: self.alerts.clone(),
             broker_settings: self.broker_settings.clone(),
             cluster_settings: self.cluster_settings.clone(),
+            group_settings: self.group_settings.clone(),
             topics: self.topics.clone(),
             attachments: self.attachments.clone(),
             vms: self.vms.clone(),
             apps: self.apps.clone(),
+            jobs: self.jobs.clone(),
             vm_names: self.vm_names.clone(),
             volumes: self.volumes.clone(),
             images: self.images.clone(),
@@ -104,12 +106,14 @@ impl Metadata {
             alerts: _,
             broker_settings: _,
             cluster_settings: _,
+            group_settings: _,
             offsets_topic_id: _,
             topics: _,
             partitions: _,
             coordinators: _,
             vms: _,
             apps: _,
+            jobs: _,
             vm_names: _,
             cluster_keys: _,
             access: _,
@@ -165,6 +169,7 @@ impl Metadata {
             kv,
             vms,
             apps,
+            jobs,
             volumes,
             images,
             secrets,
@@ -185,6 +190,7 @@ impl Metadata {
             alerts: _,
             broker_settings: _,
             cluster_settings: _,
+            group_settings: _,
             offsets_topic_id: _,
             partitions: _,
             coordinators: _,
@@ -213,6 +219,7 @@ impl Metadata {
             ("leases", kv.leases.len()),
             ("VMs", vms.len()),
             ("apps", apps.len()),
+            ("jobs", jobs.len()),
             ("volumes", volumes.len()),
             ("images", images.len()),
             ("secrets", secrets.len()),
@@ -239,6 +246,7 @@ impl Metadata {
         let Metadata {
             cluster_settings,
             broker_settings,
+            group_settings,
             kv,
             schemas,
             secrets,
@@ -258,6 +266,7 @@ impl Metadata {
             topics: _,
             vms: _,
             apps: _,
+            jobs: _,
             vm_names: _,
             volumes: _,
             images: _,
@@ -303,6 +312,7 @@ impl Metadata {
         self.schemas = schemas;
         self.schemas.skip_ids();
         self.secrets = secrets;
+        self.group_settings.extend(group_settings);
         self.acls = acls;
         self.quotas = quotas;
         self.sso = sso.or(self.sso.take());

@@ -137,7 +137,48 @@ pub fn at_version_4(state: &Metadata) -> Metadata {
             &CommandEnvelope::new(None, wall, Command::ChangeApp { name: "cart".into(), change }),
         );
     }
+    tell_of_a_job(&mut state);
     state
+}
+
+/// One run succeeds, one is skipped, one fails after a retry, and one is cancelled.
+fn tell_of_a_job(state: &mut Metadata) {
+    use compute::job::{JobSpec, Overlap, Tick};
+    use metadata::JobChange;
+    let apply = |state: &mut Metadata, command| {
+        state
+            .apply(state.applied + 1, &CommandEnvelope::new(None, Wall(BEGIN + 1_000 * state.applied as i64), command));
+    };
+    let change = |state: &mut Metadata, change| apply(state, Command::ChangeJob { name: "tidy".into(), change });
+    let vm = compute::VmSpec {
+        cpus: 1,
+        memory_mib: 128,
+        image: "minimal".into(),
+        node: None,
+        options: Some(Box::default()),
+    };
+    change(
+        state,
+        JobChange::Put {
+            version: None,
+            spec: Box::new(JobSpec { retries: 1, overlap: Some(Overlap::Skip), ..JobSpec::new(vm) }),
+        },
+    );
+    let version = state.applied;
+    let node = *state.nodes.keys().next().expect("a member");
+    for _ in 0..3 {
+        change(state, JobChange::Run(Default::default()));
+    }
+    change(state, JobChange::Tick { version, tick: Tick { due: None, run: Some(Wall(0)), next: Wall(1) } });
+    for (run, code) in [(1, 0), (2, 3), (2, 3)] {
+        change(state, JobChange::EndPause { run, index: 0 });
+        change(state, JobChange::Start { version, run, index: 0, node, placement: String::new(), settings_bytes: 512 });
+        let compute::StartId { vm, epoch, incarnation } = state.vms.get_max().expect("its VM").1.start_id();
+        for event in [VmReportEvent::Finished { code, reason: String::new() }, VmReportEvent::Removed] {
+            apply(state, Command::ReportVm { node, report: compute::VmReport { vm, epoch, incarnation, event } });
+        }
+    }
+    change(state, JobChange::Delete);
 }
 
 fn of_an_app() -> [AppChange; 6] {

@@ -50,13 +50,14 @@ fn run(of_create: Vec<Arg>) -> Command {
             "Streams input and output, and ends with the command's exit code, or with 125 if muster fails. Ctrl-C is \
              passed on; a second one kills the command. If no node was named and none runs here, a temporary one is used.",
         )
-        .arg(required("image", "IMAGE", "An image of the cluster or of a registry, an archive or a directory").index(1))
+        .arg(required("image", "IMAGE", "An image of the cluster or of a registry, an archive or a directory").index(1).required(false))
         .arg(option("name", "NAME", "The VM's name [default: a random one]"))
         .args(stream_flags())
-        .args(of_create.into_iter().filter(|arg| !SET_BY_RUN.contains(&arg.get_id().as_str())))
+        .groups((!of_create.is_empty()).then(|| clap::ArgGroup::new("origin").args(["image", "template"]).required(true)))
+.args(of_create.into_iter().filter(|arg| !SET_BY_RUN.contains(&arg.get_id().as_str())))
         .after_help(examples(&[
             ("muster run minimal", "a shell in the built-in image"),
-            ("muster run ./rootfs --egress none --timeout 30s -- ./job", "untrusted code"),
+            ("muster run ./rootfs --egress none --timeout 30s -- ./job", "untrusted code"), ("muster run --template python -- python3 job.py", "in a clone, without booting"),
         ]))
 }
 

@@ -13,8 +13,8 @@ const SECTIONS: &[(&str, &[&str])] = &[
     (
         "Use the cluster",
         &[
-            "status", "run", "app", "vm", "image", "volume", "secret", "topic", "group", "schema", "kv", "lock",
-            "lease", "beam",
+            "status", "run", "app", "job", "vm", "image", "template", "volume", "secret", "topic", "group", "schema",
+            "kv", "lock", "lease", "beam",
         ],
     ),
     ("Keep settings in files", &["apply", "diff", "export"]),
@@ -30,6 +30,8 @@ const SECTIONS: &[(&str, &[&str])] = &[
 /// What the commands of a group are for.
 const GROUPS: &[(&str, &str)] = &[
     ("app", "Deploy, scale and update services with several replicas"),
+    ("job", "Run programs to their end: on request, on a schedule, or for each record"),
+    ("template", "Save running VMs, so that clones start without booting"),
     ("vm", "Create, watch and delete virtual machines"),
     ("image", "Pull, import and delete the images that VMs boot"),
     ("volume", "Create, snapshot and delete disks that outlive virtual machines"),

@@ -86,6 +86,7 @@ fn asks_no_node(command: Command) -> Command {
 /// Help, version and misuse, as clap tells of them; also a verb that is only one letter away is suggested, and a deadline for
 /// what asks no node is refused.
 pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) -> Result<ArgMatches, clap::Error> {
+    let words = &*crate::job::name_output_topic(words);
     let new_parser = || command(registry, Detail::ForLine(words));
     let mut parser = new_parser();
     let matches = parser.try_get_matches_from_mut(words);

@@ -35,6 +35,7 @@ const SLOW_START: Duration = Duration::from_secs(5);
 struct RunFlags {
     name: Option<String>,
     image: Option<String>,
+    template: Option<String>,
     keep_root: Option<bool>,
     volume: Option<Vec<String>>,
 }
@@ -44,7 +45,7 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
     let private = no_node.then(PrivateNode::start).transpose()?;
     let api = Api::new(&private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
     let flags = frontends::cli::fields(spec("vm.create"), args)?;
-    let RunFlags { name, image, keep_root, volume } = RunFlags::deserialize(&flags)?;
+    let RunFlags { name, image, template, keep_root, volume } = RunFlags::deserialize(&flags)?;
     if keep_root == Some(true) {
         terminal::complain("warning: --keep-root keeps nothing, because the VM is deleted at the end; use --volume");
     }
@@ -52,7 +53,10 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
         Some(name) => name,
         None => format!("{}run-{}", own_prefix(&api), super::random_id()?),
     };
-    let image = image::ensure(&api.client, &image.unwrap_or_default(), remote::format(args))?;
+    let image = match template {
+        Some(template) => template,
+        None => image::ensure(&api.client, &image.unwrap_or_default(), remote::format(args))?,
+    };
 
     let events = Events::catch()?;
     let lease = api.once(&LeaseGrant { ttl_s: LEASE_TTL_S })?.lease;

@@ -62,6 +62,7 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, Node
         })?;
     }
     let imports = Imports::new(host.handle.clone(), images, store);
+    imports.serve_templates(host.services, host.vmm.clone());
     host.vmm.set_image_source(imports.image_source());
     Ok(Background { attachments, consoles, imports })
 }

@@ -1,5 +1,6 @@
 //! Imports an image from an upload or a registry. An import lasts only as long as its caller reads its progress.
 
+mod templates;
 mod uploads;
 
 use std::sync::Arc;

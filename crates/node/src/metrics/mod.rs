@@ -10,6 +10,7 @@ mod backups;
 mod beam;
 mod cluster;
 mod consensus;
+mod jobs;
 mod lag;
 mod process;
 mod turns;
@@ -71,6 +72,7 @@ impl Scraper {
         lag::write(&mut out, lags);
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
         backups::write(&mut out, &metadata.backups);
+        jobs::write(&mut out, &metadata.jobs.values().collect::<Vec<_>>());
         beam::write(&mut out, &self.attachments.latest_samples());
         tasks(&mut out, &self.supervisor.list());
         self.transport.count_waiting();
@@ -109,6 +111,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     lag::write(&mut out, vec![lag::Lag { records: Some(0), ..Default::default() }]);
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
     backups::write(&mut out, &metadata.backups);
+    jobs::write_example(&mut out);
     beam::write_example(&mut out);
     tasks(&mut out, std::slice::from_ref(task));
     registry.render_into(&mut out);

@@ -335,7 +335,11 @@ impl Parts {
         tasks::start(&tree, "vms/host", ended_by_node(host::watch_hypervisor(vmm.clone(), vm_reports.clone())))?;
         let actions = vms::run_actions(vmm.clone(), vm_action_queue, vm_reports.clone());
         tasks::start(&tree, "vms/actions", ended_by_node(actions))?;
-        tasks::start(&tree, "vms/events", ended_by_node(vms::forward_events(vm_event_queue, vm_reports, consoles)))?;
+        tasks::start(
+            &tree,
+            "vms/events",
+            ended_by_node(vms::forward_events(resources.handle.clone(), vm_event_queue, vm_reports, consoles)),
+        )?;
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(resources.handle.clone(), join_queue)))?;
 
         let core_config = core_config(config, me, &record);

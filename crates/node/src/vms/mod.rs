@@ -28,6 +28,9 @@ const BUSY_RETRY: Duration = Duration::from_millis(50);
 /// How often it is repeated.
 const BUSY_RETRIES: usize = 100;
 
+/// How long the end of a job's attempt waits for its output to be stored.
+const OUTPUT_STORED_WITHIN: Duration = Duration::from_secs(10);
+
 /// Starts the services for VMs. The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
 pub(crate) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     confinement::serve(host);
@@ -182,8 +185,19 @@ pub(crate) fn say_adopted(reports: &mpsc::Sender<Event>, adopted: Vec<AdoptedVm>
     }
 }
 
+/// Reports the end of a job's attempt once its log is complete, because that report deletes the VM.
+async fn report_after_output(report: VmReport, reports: mpsc::Sender<Event>, console: mpsc::Sender<ConsoleLines>) {
+    let VmReport { vm, epoch, incarnation, .. } = report;
+    let (settled, stored) = tokio::sync::oneshot::channel();
+    // Each of these fails only when the node is stopping, or the log takes no lines.
+    let _ = console.send(ConsoleLines { vm, epoch, incarnation, lines: Vec::new(), settled: Some(settled) }).await;
+    let _ = tokio::time::timeout(OUTPUT_STORED_WITHIN, stored).await;
+    let _ = reports.send(Event::Vm(report)).await;
+}
+
 /// Turns events of VMs into reports and console lines.
 pub(crate) async fn forward_events(
+    handle: crate::NodeHandle,
     mut events: mpsc::Receiver<VmEvent>,
     reports: mpsc::Sender<Event>,
     console: mpsc::Sender<ConsoleLines>,
@@ -204,7 +218,7 @@ pub(crate) async fn forward_events(
                     tracing::warn!(%vm, dropped, "console lines lost: the VM writes faster than this node can process");
                 }
                 // A full queue loses lines rather than holding up reports.
-                if console.try_send(ConsoleLines { vm, epoch, incarnation, lines }).is_err() {
+                if console.try_send(ConsoleLines { vm, epoch, incarnation, lines, settled: None }).is_err() {
                     tracing::warn!(%vm, "console lines lost: the VM writes faster than this node can store");
                 }
                 continue;
@@ -231,7 +245,13 @@ pub(crate) async fn forward_events(
             VmEventKind::Removed => VmReportEvent::Removed,
         };
         let report = VmReport { vm, epoch, incarnation, event: reported };
-        if reports.send(Event::Vm(report)).await.is_err() {
+        let ends = matches!(
+            report.event,
+            VmReportEvent::Finished { .. } | VmReportEvent::Exited { .. } | VmReportEvent::Stopped
+        );
+        if ends && handle.metadata().vms.get(&vm).is_some_and(|vm| vm.spec.attempt().is_some()) {
+            tokio::spawn(report_after_output(report, reports.clone(), console.clone()));
+        } else if reports.send(Event::Vm(report)).await.is_err() {
             return;
         }
     }

@@ -36,7 +36,7 @@ async fn run(call: Call<Ports>, rules: Rules) -> Result<AclList, OpError> {
 }
 
 pub(super) fn must_exist(user: &str) -> bool {
-    user != WILDCARD && !["sso:", "token:", "vm:", "app:"].iter().any(|kind| user.starts_with(kind))
+    user != WILDCARD && !["sso:", "token:", "vm:", "app:", "job:"].iter().any(|kind| user.starts_with(kind))
 }
 
 /// Kafka accepts ACLs that never match. A denial of that kind would go unnoticed.

@@ -29,6 +29,7 @@ pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     overdue_backup,
     workloads::vms_down,
     workloads::apps_down,
+    workloads::failed_jobs,
     workloads::certificates_of_apps,
     workloads::lost_volumes,
     workloads::beam_problems,

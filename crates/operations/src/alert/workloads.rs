@@ -71,6 +71,22 @@ pub(super) fn apps_down(facts: &Facts<'_>) -> Vec<Alert> {
     alerts
 }
 
+/// The alert lasts until another run has ended, or the job is paused.
+pub(super) fn failed_jobs(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |job: &compute::job::JobRecord| {
+        let name = &job.name;
+        let summary = format!("job {name}: {}", crate::job::problem(facts.metadata, job)?);
+        Some(alert(
+            "job_failed",
+            name,
+            Warning,
+            &summary,
+            &format!("see `muster job runs {name}` and `muster job logs {name}`"),
+        ))
+    };
+    facts.metadata.jobs.values().filter(|job| !job.paused).filter_map(one).collect()
+}
+
 pub(super) fn certificates_of_apps(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |host: &str| {
         let record = facts.metadata.acme.hosts.get(host)?;

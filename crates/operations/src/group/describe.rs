@@ -19,7 +19,7 @@ struct Output {
     name: String,
     /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Assigning`, `Reconciling` or `Stable`.
     state: String,
-    /// `classic` if its members assign the partitions, `consumer` if the coordinator does.
+    /// `classic` if its members assign the partitions, `consumer` if the coordinator does, `share` for a queue.
     group_protocol: String,
     /// What its members are, such as `consumer` or `connect`; empty if it never had any.
     protocol_type: String,
@@ -33,6 +33,8 @@ struct Output {
     lag: i64,
     members: Vec<MemberView>,
     partitions: Vec<PartitionView>,
+    /// Of a share group: the settings that were changed.
+    settings: BTreeMap<String, String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -56,7 +58,7 @@ struct PartitionView {
     end: Option<i64>,
     /// Records in between.
     lag: Option<i64>,
-    /// The member that reads it.
+    /// The member that reads it; null in a share group, where all do.
     member: Option<String>,
 }
 
@@ -87,10 +89,16 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let asked = ask_every_node(&call, &metadata).await;
     let leaders = crate::topic::leaders(&asked);
     let end = |topic: &str, partition| crate::topic::high_watermark(&metadata, &leaders, topic, partition);
-    let partitions = partitions(&membership.members, &offsets, end);
+    let mut partitions = partitions(&membership.members, &offsets, end);
+    for view in partitions.iter_mut().filter(|_| membership.kind == coordinator::GroupKind::Share) {
+        let progress = membership.deliveries.get(&(view.topic.clone(), view.partition));
+        view.lag = progress.zip(view.end).map(|(progress, end)| progress.lag(end));
+        view.member = None;
+    }
     let coordinator = metadata.coordinator(CoordinatorKind::ConsumerGroups, &group);
     let coordinator = coordinator.and_then(|group| leaders.get(&group));
     Ok(Output {
+        settings: metadata.group_settings.get(&group).cloned().unwrap_or_default(),
         name: group,
         state: membership.state.as_str().to_owned(),
         group_protocol: membership.kind.as_str().to_owned(),
@@ -147,6 +155,9 @@ fn text(output: Output) -> String {
         human::optional(output.coordinator, "-"),
         output.lag
     );
+    if !output.settings.is_empty() {
+        text += &format!("\nsettings     {}", human::pairs(&output.settings));
+    }
     if !output.partitions.is_empty() {
         let row = |it: PartitionView| {
             let [offset, end, lag] = [it.offset, it.end, it.lag].map(|number| human::optional(number, "-"));

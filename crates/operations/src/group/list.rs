@@ -23,7 +23,7 @@ struct GroupEntry {
     name: String,
     /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Assigning`, `Reconciling` or `Stable`.
     state: String,
-    /// `classic` if its members assign the partitions, `consumer` if the coordinator does.
+    /// `classic` if its members assign the partitions, `consumer` if the coordinator does, `share` for a queue.
     group_protocol: String,
     /// What its members are, such as `consumer` or `connect`; empty if it never had any.
     protocol_type: String,

@@ -1,8 +1,9 @@
-//! Who is in a consumer group, in the same form for both group protocols.
+//! Who is in a consumer group, in the same form for all group protocols.
 
 use std::collections::BTreeMap;
 
 use base::ErrorCode;
+use coordinator::share::{Progress, ShareGroup};
 use coordinator::{
     ConsumerDescribed, Described, GroupKind, GroupState, GroupsReply, GroupsRequest, assigned_partitions,
 };
@@ -20,6 +21,8 @@ pub(super) struct Membership {
     pub protocol: Option<String>,
     pub generation: i32,
     pub members: Vec<Member>,
+    /// Of a share group, by topic and partition.
+    pub deliveries: BTreeMap<(String, i32), Progress>,
 }
 
 pub(super) struct Member {
@@ -46,7 +49,28 @@ impl Membership {
                 Err(error) => return Err(error),
             }
         }
-        Err(super::missing(name))
+        let group = super::share_group(call, metadata, name).await?;
+        group.map(|group| Membership::of_share(metadata, group)).ok_or_else(|| super::missing(name))
+    }
+
+    fn of_share(metadata: &Metadata, group: ShareGroup) -> Membership {
+        let all_of = |name: &String| Some((name.clone(), 0..metadata.topics.get(name)?.partitions.len() as i32));
+        let members = group.members.iter().map(|(id, member)| Member {
+            id: id.clone(),
+            instance: None,
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            assigned: pairs(member.topics.iter().filter_map(all_of).collect()),
+        });
+        Membership {
+            kind: GroupKind::Share,
+            state: group.state(),
+            protocol_type: "share".to_owned(),
+            protocol: None,
+            generation: group.epoch,
+            members: members.collect(),
+            deliveries: group.partitions.into_iter().map(|(key, it)| ((it.topic.clone(), key.index), it)).collect(),
+        }
     }
 
     fn of_classic(Described { state, record }: Described) -> Membership {
@@ -63,6 +87,7 @@ impl Membership {
             protocol_type: record.protocol_type,
             protocol: record.protocol,
             generation: record.generation,
+            deliveries: BTreeMap::new(),
             members: members.collect(),
         }
     }
@@ -83,6 +108,7 @@ impl Membership {
             protocol_type: "consumer".to_owned(),
             protocol: Some(group.assignor_name),
             generation: group.group_epoch,
+            deliveries: BTreeMap::new(),
             members: members.collect(),
         }
     }

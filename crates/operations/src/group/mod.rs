@@ -1,6 +1,7 @@
 //! Consumer groups: who reads topics together, and how far they are.
 
 use base::ErrorCode;
+use coordinator::share::{ShareCall, ShareGroup, ShareReply};
 use coordinator::{GroupError, GroupsReply, GroupsRequest, Listed};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
@@ -12,6 +13,8 @@ use serde::Deserialize;
 use crate::Ports;
 use crate::common::{ask_core, failure, unexpected};
 
+pub(crate) mod configure;
+pub(crate) mod declared;
 pub(crate) mod delete;
 pub(crate) mod describe;
 pub(crate) mod lag;
@@ -51,6 +54,18 @@ async fn ask(
         Reply::Groups(GroupsReply::Refused(refused)) => Err(refusal(name, &refused)),
         Reply::Groups(reply) => Ok(reply),
         _ => Err(unexpected()),
+    }
+}
+
+/// The share group of that name, if there is one.
+async fn share_group(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<Option<ShareGroup>, OpError> {
+    if metadata.cluster_version < base::ClusterVersion::V4 {
+        return Ok(None);
+    }
+    match ask(call, metadata, name, ShareCall::Describe.to(name)).await {
+        Ok(GroupsReply::Share(ShareReply::Described(group))) => Ok(Some(group)),
+        Err(error) if error.code != ErrorCode::NotFound => Err(error),
+        _ => Ok(None),
     }
 }
 

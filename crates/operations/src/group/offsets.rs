@@ -35,11 +35,17 @@ pub(crate) struct Progress {
     group: String,
     topic: String,
     topic_id: TopicId,
+    /// Only a reset may move a share group.
+    resets: bool,
 }
 
 impl Progress {
     pub fn new(group: String, topic: &TopicRecord) -> Progress {
-        Progress { group, topic: topic.name.clone(), topic_id: topic.topic_id }
+        Progress { group, topic: topic.name.clone(), topic_id: topic.topic_id, resets: false }
+    }
+
+    pub fn for_reset(group: String, topic: &TopicRecord) -> Progress {
+        Progress { resets: true, ..Progress::new(group, topic) }
     }
 
     /// Everything below these offsets was read, by partition.
@@ -67,7 +73,14 @@ impl Progress {
             let deadline = now.mono.plus(base::limits::REQUEST_DEADLINE_DEFAULT);
             (_, metadata) = command_again(call, deadline, create).await?;
         }
-        let request = GroupsRequest::Commit(Commit { member, topics });
+        let is_share_group = self.resets
+            && (super::share_group(call, &metadata, &self.group).await?.is_some()
+                || metadata.group_settings.contains_key(&self.group));
+        let request = if is_share_group {
+            coordinator::share::ShareCall::Reset(topics).to(&self.group)
+        } else {
+            GroupsRequest::Commit(Commit { member, topics })
+        };
         match super::ask(call, &metadata, &self.group, request).await? {
             GroupsReply::Done => Ok(()),
             _ => Err(unexpected()),

@@ -78,7 +78,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     };
     let offsets: BTreeMap<usize, i64> = try_join_all(wanted.into_iter().map(locate)).await?.into_iter().collect();
     if !input.dry_run {
-        Progress::new(input.name.clone(), topic).commit(&call, offsets.clone()).await?;
+        Progress::for_reset(input.name.clone(), topic).commit(&call, offsets.clone()).await?;
     }
     Ok(Output { name: input.name, topic: input.topic, offsets, dry_run: input.dry_run })
 }

@@ -89,6 +89,11 @@ async fn enter(call: &Call<Ports>, name: &str) -> Result<(NodeId, VmId), OpError
     let metadata = call.context.core.metadata();
     let vm = metadata.vms.get(&id).ok_or_else(|| crate::vm::missing(&metadata, name))?;
     crate::vm::roles::require_all(call, &vm.spec)?;
+    if let Some(job) = vm.spec.attempt().and_then(|of| metadata.jobs.get(&of.job))
+        && let Some(each) = &job.spec.each
+    {
+        crate::job::authorize_topics(call, &job.name, each)?;
+    }
     Ok((node, id))
 }
 

@@ -66,7 +66,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let record = super::find(&metadata, &input.name)?;
-    let ImageConfig { entrypoint, command, env, user, workdir, stop_signal, health } = record.image.config.clone();
+    let ImageConfig { entrypoint, command, env, user, workdir, stop_signal, health, template: _ } =
+        record.image.config.clone();
     let health_check = health.as_deref().map(crate::vm::settings_view::health_check);
     let (image, vms) =
         (super::view(&call, &metadata, &input.name, record), super::users(&call, &metadata, &record.image));

@@ -43,7 +43,7 @@ pub fn is_like_a_path(name: &str) -> bool {
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct ImageView {
     name: String,
-    /// `container`, which boots with muster's kernel, or `system`, which has its own.
+    /// `container`, which boots with muster's kernel, `system`, which has its own, or `template`.
     kind: String,
     /// Of its file.
     digest: String,
@@ -59,12 +59,13 @@ pub struct ImageView {
     age_ms: u64,
 }
 
-fn view(call: &Call<Ports>, metadata: &Metadata, name: &str, record: &ImageRecord) -> ImageView {
+pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, name: &str, record: &ImageRecord) -> ImageView {
     ImageView {
         name: name.to_owned(),
         kind: match record.image.kind {
             ImageKind::Container => "container",
             ImageKind::System => "system",
+            ImageKind::Template => "template",
         }
         .into(),
         digest: record.image.digest.clone(),
@@ -106,6 +107,10 @@ pub(crate) fn resolve(metadata: &Metadata, name: &str) -> Result<Option<ImageRef
 
 /// Whether the caller may boot the image. [`resolve`] would show them the names of other images.
 pub(crate) fn authorize(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<(), OpError> {
+    // A clone can read all that the original had in its memory.
+    if metadata.images.get(name).is_some_and(|record| record.image.kind == ImageKind::Template) {
+        return rpc::require(&call.principal, Role::Operator, name);
+    }
     if name == IMAGE_BUILT_IN || call.principal.may_everywhere(Role::Viewer) {
         return Ok(());
     }

@@ -12,8 +12,22 @@ use crate::Ports;
 use crate::common::latest;
 
 /// Keys that come first, in this order.
-const LEADING: [&str; 12] =
-    ["cluster", "topics", "volumes", "vms", "apps", "users", "name", "state", "image", "user", "path", "partitions"];
+const LEADING: [&str; 14] = [
+    "cluster",
+    "topics",
+    "groups",
+    "volumes",
+    "vms",
+    "apps",
+    "jobs",
+    "users",
+    "name",
+    "state",
+    "image",
+    "user",
+    "path",
+    "partitions",
+];
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -57,7 +71,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<BTreeMap<String, Value>,
             manifest.insert(kind.list.to_owned(), if kind.is_single() { entries.remove(0) } else { entries.into() });
         }
     }
-    let programs = manifest.iter_mut().filter(|(list, _)| matches!(list.as_str(), "vms" | "apps"));
+    let programs = manifest.iter_mut().filter(|(list, _)| matches!(list.as_str(), "vms" | "apps" | "jobs"));
     for vm in programs.filter_map(|(_, entries)| entries.as_array_mut()).flatten() {
         match input.with_values {
             true => rpc::require(&call.principal, Role::Operator, name_of(vm))?,

@@ -1,4 +1,4 @@
-//! Manifests: files that declare settings, topics, volumes, VMs, apps, users and ACLs (docs/contribute/design/interfaces.md).
+//! Manifests: files that declare settings, topics, volumes, VMs, apps, jobs, users and ACLs (docs/contribute/design/interfaces.md).
 //!
 //! What an entry means is up to its noun, in a file `declared.rs` beside the noun's operations.
 
@@ -18,19 +18,21 @@ use serde_json::Value;
 
 pub(crate) use self::change::Change;
 pub(crate) use self::planner::Planner;
-use crate::{Ports, acl, app, cluster, secret, topic, user, vm, volume};
+use crate::{Ports, acl, app, cluster, group, job, secret, topic, user, vm, volume};
 
 /// Stands for a value that may be a secret. In a manifest it means the value that the VM has.
 pub(crate) const HIDDEN: &str = "(hidden)";
 
 /// In the order of an exported file.
-const KINDS: [&Kind; 8] = [
+const KINDS: [&Kind; 10] = [
     &cluster::declared::KIND,
     &topic::declared::KIND,
+    &group::declared::KIND,
     &volume::declared::KIND,
     &secret::declared::KIND,
     &vm::declared::KIND,
     &app::declared::KIND,
+    &job::declared::KIND,
     &user::declared::KIND,
     &acl::declared::KIND,
 ];

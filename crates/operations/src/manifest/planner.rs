@@ -85,11 +85,11 @@ impl Planner<'_> {
     fn phase(&self, kind: &Kind, entry: &Value) -> u8 {
         match (kind.noun, entry["state"] == "absent") {
             ("cluster" | "topic" | "volume" | "secret", false) | ("user", _) => 0,
-            ("acl", false) => 1,
-            ("acl" | "vm" | "app", true) => 2,
+            ("acl", false) | ("group", _) => 1,
+            ("acl" | "vm" | "app" | "job", true) => 2,
             // It may give up a volume that a new VM gets.
             ("vm", false) if self.state.vm(name_of(entry)).is_some() => 3,
-            ("vm" | "app", false) => 4,
+            ("vm" | "app" | "job", false) => 4,
             _ => 5,
         }
     }

@@ -71,7 +71,10 @@ fn shown(bytes: Option<&Bytes>) -> (Option<String>, Encoding) {
 }
 
 /// The records of one batch of `read` with their offsets: none if it ends a transaction or belongs to an aborted one.
-pub(crate) fn visible_records(
+///
+/// # Errors
+/// The batch is damaged, or too large once uncompressed.
+pub fn visible_records(
     read: &PartitionBatches,
     header: &BatchHeader,
     batch: &Bytes,
@@ -81,7 +84,8 @@ pub(crate) fn visible_records(
 }
 
 /// Which partition a record goes to: as Java's producer chooses it, so that records of a key stay together whoever writes them.
-pub(crate) fn partition_of(key: &[u8], partitions: usize) -> u32 {
+#[must_use]
+pub fn partition_of(key: &[u8], partitions: usize) -> u32 {
     (murmur2(key) & 0x7fff_ffff) % u32::try_from(partitions.max(1)).unwrap_or(u32::MAX)
 }
 

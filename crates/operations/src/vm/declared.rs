@@ -35,7 +35,7 @@ fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
         entry["state"] = json!((vm.desired == VmDesired::Stopped).then_some("stopped"));
         concise(entry)
     };
-    vms.filter(|vm| vm.desired != VmDesired::Deleted && vm.spec.owner().is_none() && vm.spec.app().is_none())
+    vms.filter(|vm| vm.desired != VmDesired::Deleted && vm.spec.owner().is_none() && vm.spec.manager().is_none())
         .map(entry)
         .collect()
 }
@@ -182,8 +182,15 @@ pub(crate) fn complete(
 ) -> Result<VmSpec, OpError> {
     let (before, default) = (describe(&planner.state, current), default_spec(default_options()));
     let removed = to_unset(&before, entry);
-    input["cpus"] = entry.get("cpus").cloned().unwrap_or(default.cpus.into());
-    input["image"] = entry.get("image").cloned().unwrap_or(default.image.into());
+    input["template"].take();
+    input["image"] = entry.get("image").or(entry.get("template")).cloned().unwrap_or(default.image.into());
+    let image = if input["image"] == before["image"] && !has_newer_image(planner, current) {
+        current.imported_image()
+    } else {
+        input["image"].as_str().and_then(|name| planner.state.images.get(name)).map(|record| &record.image)
+    };
+    let cpus = image.and_then(|image| image.config.template.as_ref()).map_or(default.cpus, |template| template.cpus);
+    input["cpus"] = entry.get("cpus").cloned().unwrap_or(cpus.into());
     let renews_image = has_newer_image(planner, current) && !(current.keeps_root() && entry["keep_root"] == true);
     // Naming them again would need roles for them.
     for field in ["image", "volume", "secret"] {

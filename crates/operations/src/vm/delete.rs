@@ -31,9 +31,9 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
-    // The name of a replica can have a prefix that its app's name lacks.
-    if let Some(app) = crate::common::latest(&call).await?.vm(&input.name).and_then(|vm| vm.spec.app()) {
-        rpc::require(&call.principal, rpc::Role::Operator, app)?;
+    // The name of a VM can have a prefix that the name of its app or job lacks.
+    if let Some((_, manager)) = crate::common::latest(&call).await?.vm(&input.name).and_then(|vm| vm.spec.manager()) {
+        rpc::require(&call.principal, rpc::Role::Operator, manager)?;
     }
     let left = super::change(&call, &input.name, Command::DeleteVm { name: input.name.clone() }).await?;
     Ok(Output { name: input.name, gone: left.is_none() })

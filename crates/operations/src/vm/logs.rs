@@ -48,6 +48,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<ConsoleLine>, OpEr
     if follows_nothing || !metadata.topics.contains_key(&topic) {
         // It may have been created through another node a moment ago.
         metadata = crate::common::latest(&call).await?;
+        if let Some(of) = metadata.vm(&input.name).and_then(|vm| vm.spec.attempt()) {
+            let error = OpError::not_found(format!("VM {} writes to the log of its job", input.name));
+            return Err(error.hint(format!("see `muster job logs {} {}`", of.job, of.run)));
+        }
         if !metadata.topics.contains_key(&topic) {
             return Err(super::missing(&metadata, &input.name));
         }

@@ -36,6 +36,7 @@ pub(crate) mod settings_view;
 mod silence;
 pub(crate) mod start;
 pub(crate) mod stop;
+mod suspend;
 pub(crate) mod update;
 pub(crate) mod wait;
 
@@ -52,6 +53,8 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
         rollback::operation(),
         start::operation(),
         stop::operation(),
+        suspend::suspend(),
+        suspend::resume(),
         update::operation(),
         wait::operation(),
     ]
@@ -65,7 +68,7 @@ pub struct VmView {
     /// `Pending`, `Starting`, `Booting`, `Running`, `Restarting`, `Stopping`, `Stopped`, `Failed` or `Deleting`, as last reported.
     #[schemars(with = "String")]
     pub phase: ReportedPhase,
-    /// The phase, or `Unknown` while its node is unreachable or cannot renew its lease.
+    /// The phase, `Suspended`, or `Unknown` while its node is unreachable or cannot renew its lease.
     pub state: String,
     /// How long its node has been unreachable; null unless the state is `Unknown` and that time is known.
     pub unreachable_ms: Option<u64>,
@@ -134,7 +137,14 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
         name: vm.name.clone(),
         phase: ReportedPhase::Known(vm.phase),
         desired: format!("{:?}", vm.desired).to_lowercase(),
-        state: if silence.is_some() { UNKNOWN } else { vm.phase.as_str() }.into(),
+        state: if silence.is_some() {
+            UNKNOWN
+        } else if vm.phase == compute::VmPhase::Stopped && vm.suspended().is_some() {
+            "Suspended"
+        } else {
+            vm.phase.as_str()
+        }
+        .into(),
         unreachable_ms: silence.as_ref().and_then(|silence| silence.ms),
         reason: match &silence {
             Some(silence) => format!("{}; last known as {}", silence.reason, vm.phase.as_str().to_lowercase()),
@@ -157,7 +167,7 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
         pinned_to: vm.spec.node.map(|node| node_name(metadata, node)),
         placement: vm.placement.clone(),
         restarts: vm.restarts,
-        console_topic: metadata::console_topic(&vm.name),
+        console_topic: metadata::console_topic(vm.console_name()),
         age_ms: age_ms(call, vm.created),
         phase_ms: age_ms(call, vm.changed),
     }
@@ -171,6 +181,9 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VmRecor
 /// There is no such VM.
 pub(crate) fn missing(metadata: &Metadata, name: &str) -> OpError {
     let error = OpError::not_found(format!("there is no VM {name:?}"));
+    if metadata.jobs.contains_key(name) {
+        return error.hint(format!("it is a job; `muster job inspect {name}` lists its VMs"));
+    }
     if metadata.apps.contains_key(name) {
         return error.hint(format!("it is an app; `muster app inspect {name}` lists its VMs"));
     }

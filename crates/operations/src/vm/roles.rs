@@ -33,8 +33,8 @@ pub(super) fn texts(roles: Option<&[Grant]>) -> Vec<String> {
 
 /// A caller who decides what runs in a VM can use its roles, and so must already have them.
 pub(crate) fn require_all(call: &Call<Ports>, spec: &VmSpec) -> Result<(), OpError> {
-    if let Some(app) = spec.app() {
-        rpc::require(&call.principal, rpc::Role::Operator, app)?;
+    if let Some((_, manager)) = spec.manager() {
+        rpc::require(&call.principal, rpc::Role::Operator, manager)?;
     }
     for grant in spec.roles().unwrap_or_default() {
         rpc::require(&call.principal, grant.role, &grant.prefix).map_err(|error| {

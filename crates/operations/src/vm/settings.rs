@@ -39,6 +39,9 @@ pub(crate) struct Settings {
     /// The image to boot; by default `minimal`. The command line also takes a path or a reference such as `nginx:1.27`.
     #[schemars(length(min = 1, max = 255))]
     image: Option<String>,
+    /// Start as a clone of this template, in place of booting an image.
+    #[schemars(length(min = 1, max = 255))]
+    template: Option<String>,
     /// Virtual CPUs; by default 1.
     #[schemars(range(min = 1, max = 256))]
     cpus: Option<u32>,
@@ -103,7 +106,12 @@ enum Failover {
 /// How the command line takes these settings.
 pub(crate) fn with_flags(operation: Operation<Ports>) -> Operation<Ports> {
     let wait = FollowUp { flag: "wait", operation: "vm.wait", help: "Wait until it runs, showing its progress" };
-    operation.trailing("command").short(SHORT).local(LOCAL).follow_up(wait)
+    with_setting_flags(operation).follow_up(wait)
+}
+
+/// The same without `--wait`.
+pub(crate) fn with_setting_flags(operation: Operation<Ports>) -> Operation<Ports> {
+    operation.trailing("command").short(SHORT).local(LOCAL)
 }
 
 /// The options of a VM for which none were given.
@@ -121,6 +129,9 @@ pub(crate) fn default_memory_mib(spec: &VmSpec) -> u64 {
         None => MINIMAL_MEMORY_MIB,
         Some(ImageKind::Container) => 256,
         Some(ImageKind::System) => 1_024,
+        Some(ImageKind::Template) => {
+            spec.options.as_deref().and_then(VmOptions::template).map_or(0, |it| it.memory_mib)
+        }
     }
 }
 
@@ -131,7 +142,7 @@ impl Settings {
         volumes
             .chain(self.program.secrets())
             .try_for_each(|name| rpc::require(&call.principal, Role::Operator, name))?;
-        self.image.iter().try_for_each(|image| crate::image::authorize(call, metadata, image))
+        self.image.iter().chain(&self.template).try_for_each(|image| crate::image::authorize(call, metadata, image))
     }
 
     /// Whether `setting` gets a value that is checked against the current one, which must not be unset first.
@@ -155,12 +166,22 @@ impl Settings {
     /// `spec` with these settings.
     pub fn apply(self, metadata: &Metadata, mut spec: VmSpec) -> Result<VmSpec, OpError> {
         let mut options = spec.options.take().unwrap_or_else(default_options);
-        if let Some(image) = &self.image {
+        if let Some(name) = &self.template {
+            if self.image.as_ref().is_some_and(|image| image != name) {
+                return Err(OpError::field("template", "cannot be combined with an image"));
+            }
+            crate::template::find(metadata, name)?;
+        }
+        if let Some(image) = self.image.as_ref().or(self.template.as_ref()) {
             options.image = crate::image::resolve(metadata, image)?;
             spec.image.clone_from(image);
         }
         if let Some(node) = &self.node {
             spec.node = Some(find_node(metadata, node)?);
+        }
+        if let Some(template) = options.template() {
+            spec.cpus = template.cpus;
+            spec.memory_mib = template.memory_mib;
         }
         set(&mut spec.cpus, self.cpus);
         set(&mut spec.memory_mib, self.memory_mib);
@@ -172,6 +193,7 @@ impl Settings {
         set(&mut options.cloud_init, self.cloud_init.map(Some));
         check_whole(&options)?;
         spec.options = Some(options);
+        crate::template::check_clone(&spec)?;
         let tie = spec.no_failover(compute::LEASE_NODES_MIN);
         match tie.filter(|_| self.failover == Some(Failover::Yes)) {
             Some(tie) => Err(OpError::field("failover", format!("is not possible for this VM: {tie}"))),

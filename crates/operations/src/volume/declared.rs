@@ -88,8 +88,10 @@ fn node_of_its_vm(planner: &Planner<'_>, volume: &str) -> Option<NodeId> {
     let named = |entry: &Value| find_node(state, entry["node"].as_str()?).ok();
     let declared = |name: &str| named(items(&manifest[KIND.list]).find(|entry| name_of(entry) == name)?);
     let of_volume = |name: &str| state.volumes.get(name).map(|volume| volume.node).or_else(|| declared(name));
-    let vm =
-        items(&manifest["vms"]).chain(items(&manifest["apps"])).find(|vm| mounted(vm).any(|name| name == volume))?;
+    let vm = ["vms", "apps", "jobs"]
+        .into_iter()
+        .flat_map(|list| items(&manifest[list]))
+        .find(|vm| mounted(vm).any(|name| name == volume))?;
     named(vm)
         .or_else(|| mounted(vm).take(compute::VM_VOLUMES_MAX).find_map(of_volume))
         .or_else(|| Some(state.vm(name_of(vm)).filter(|vm| vm.spec.keeps_root())?.assignment?.node))

@@ -72,6 +72,7 @@ const SETTINGS: &[Setting] = &[
     ),
     setting("compression.zstd.level", Number(-131_072, 22), Int, "3"),
     setting(DELETE_RETENTION_MS, Number(0, i64::MAX), Long, "86400000"),
+    setting("errors.deadletterqueue.group.enable", Choice(&["false", "true"]), ValueType::Boolean, "false"),
     setting("file.delete.delay.ms", Number(0, i64::MAX), Long, "60000"),
     setting("flush.messages", Number(1, i64::MAX), Long, "9223372036854775807"),
     setting("flush.ms", Number(0, i64::MAX), Long, "9223372036854775807"),

@@ -37,6 +37,8 @@ pub(crate) struct Guest<'a> {
     pub(crate) boot: Option<&'a BootFiles>,
     /// If present, a shim runs the hypervisor and gives it console and network as descriptors.
     pub(crate) options: Option<&'a VmOptions>,
+    /// The file of the template of which it is a clone.
+    pub(crate) template: Option<&'a Path>,
     pub(crate) disks: &'a [Disk],
     /// The user and group id to change to before the guest begins.
     pub(crate) user: Option<u32>,

@@ -31,6 +31,10 @@ const VERSION_MIN: (u32, u32) = (7, 1);
 /// The first that has `-run-with user=` in place of `-runas`.
 const VERSION_RUN_WITH: (u32, u32) = (9, 1);
 
+/// The first that can map a file privately without opening it for writing.
+const VERSION_READ_ONLY_MEMORY: (u32, u32) = (8, 2);
+/// The name of the guest's memory in a migration stream.
+pub(crate) const MEMORY_BLOCK: &str = "microvm.ram";
 /// How much of an error message of QEMU is quoted.
 const SAID_CHARS_MAX: usize = 200;
 
@@ -69,6 +73,9 @@ pub(crate) fn detect(path: Option<&Path>) -> Result<Hypervisor, DetectError> {
 pub(crate) fn command(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command {
     let mut command = Command::new(&hypervisor.path);
     command.args(arguments(hypervisor.accelerator, guest)).current_dir(guest.directory).stdin(Stdio::null());
+    if let Some(file) = guest.template {
+        command.args(clone_arguments(&hypervisor.version, file, guest.memory_mib));
+    }
     if guest.options.is_some() {
         command.args(confinement(&hypervisor.version, hypervisor.has_sandbox, guest.user));
     }
@@ -114,6 +121,22 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
     arguments
 }
 
+/// Maps the template's memory copy-on-write, as in QEMU's docs/system/vm-templating.rst, and waits for the rest of its state.
+fn clone_arguments(version: &str, template: &Path, memory_mib: u64) -> [OsString; 6] {
+    let access = if release(version) < VERSION_READ_ONLY_MEMORY { "" } else { "readonly=on,rom=off," };
+    let mut memory =
+        OsString::from(format!("memory-backend-file,id={MEMORY_BLOCK},size={memory_mib}M,share=off,{access}mem-path="));
+    memory.push(qemu_disks::escaped(template));
+    [
+        "-object".into(),
+        memory,
+        "-M".into(),
+        format!("memory-backend={MEMORY_BLOCK}").into(),
+        "-incoming".into(),
+        "defer".into(),
+    ]
+}
+
 /// By default TCG keeps up to 1 GiB of translated code, which is more than a VM's memory limit allows.
 fn bounded(accelerator: Accelerator, machine: Machine) -> &'static str {
     match (accelerator, machine) {
@@ -156,7 +179,7 @@ fn parse_version(said: &str) -> Option<String> {
 }
 
 /// Major and minor number of a version such as `7.2.22`.
-fn release(version: &str) -> (u32, u32) {
+pub(crate) fn release(version: &str) -> (u32, u32) {
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }

@@ -4,11 +4,11 @@ use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
-use compute::{HostLimits, ImageKind, VmOptions};
+use compute::{Extent, HostLimits, ImageKind, VmOptions};
 
 use crate::disks::Disk;
 
-/// A second monitor, through which QEMU is handed the files that it copies volumes to.
+/// A second monitor, through which QEMU is handed the files that it copies disks and state to.
 pub(crate) const DISKS_SOCKET: &str = "disks.sock";
 /// Disks take PCI slots from here on, so that their number does not change the name of the network interface.
 const FIRST_SLOT: usize = 0x10;
@@ -25,7 +25,7 @@ impl Machine {
     pub(crate) fn of(options: Option<&VmOptions>) -> Machine {
         match options.and_then(|options| options.image.as_ref()).map(|image| image.kind) {
             Some(ImageKind::System) => Machine::System,
-            Some(ImageKind::Container) | None => Machine::Micro,
+            Some(ImageKind::Container | ImageKind::Template) | None => Machine::Micro,
         }
     }
 
@@ -66,7 +66,7 @@ pub(crate) fn arguments(machine: Machine, disks: &[Disk], limits: &HostLimits) -
         }
         arguments.extend(["-drive".into(), drive(disk, limits), "-device".into(), device.into()]);
     }
-    if disks.iter().any(|disk| disk.volume.is_some()) {
+    if machine == Machine::Micro || disks.iter().any(|disk| disk.volume.is_some()) {
         let socket = format!("socket,id=disks,path={DISKS_SOCKET},server=on,wait=off");
         arguments.extend(["-chardev", &socket, "-mon", "chardev=disks,mode=control"].map(OsString::from));
     }
@@ -88,17 +88,28 @@ fn drive(disk: &Disk, limits: &HostLimits) -> OsString {
     if rates.iter().any(|(_, rate)| rate.is_some()) {
         text += ",throttling.group=vm";
     }
+    let part = |prefix, Extent { offset, bytes }| format!(",{prefix}offset={offset},{prefix}size={bytes}");
+    if let (Some(extent), None) = (disk.extent, &disk.backing) {
+        text += &part("", extent);
+    }
     let mut drive = OsString::from(text + ",file.driver=file,file.filename=");
     drive.push(escaped(&disk.path));
     if let Some(backing) = &disk.backing {
-        drive.push(",backing.driver=qcow2,backing.file.driver=file,backing.file.filename=");
+        drive.push(",backing.driver=qcow2");
+        match disk.extent {
+            None => drive.push(",backing.file.driver=file,backing.file.filename="),
+            Some(extent) => drive.push(
+                part("backing.file.", extent)
+                    + ",backing.file.driver=raw,backing.file.file.driver=file,backing.file.file.filename=",
+            ),
+        }
         drive.push(escaped(backing));
     }
     drive
 }
 
 /// In the value of an option, a comma is written twice.
-fn escaped(path: &Path) -> OsString {
+pub(super) fn escaped(path: &Path) -> OsString {
     let parts: Vec<&[u8]> = path.as_os_str().as_bytes().split(|byte| *byte == b',').collect();
     OsString::from_vec(parts.join(&b",,"[..]))
 }

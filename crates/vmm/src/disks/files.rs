@@ -28,7 +28,7 @@ pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
 }
 
 /// Fails unless the file system of `path` can take `bytes` more.
-pub(super) fn check_space(path: &Path, bytes: u64) -> io::Result<()> {
+pub(crate) fn check_space(path: &Path, bytes: u64) -> io::Result<()> {
     if free_bytes(path)? < bytes.saturating_add(FREE_BYTES_MIN) {
         return Err(ErrorKind::StorageFull.into());
     }

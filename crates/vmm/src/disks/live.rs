@@ -4,7 +4,7 @@
 //! detached. So the guest waits only for the last writes, however large the volume is. A guest that does not cooperate gets
 //! a copy as a power cut would leave it.
 
-use std::fs::{File, Metadata};
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -18,15 +18,14 @@ use tokio::time::timeout;
 
 use super::copy::CopyProgress;
 use super::files;
-use super::monitor::{Monitor, said};
-use super::store::{Key, POLL};
+use super::mirror::{Mirror, STEP_WITHIN};
+use super::monitor::Monitor;
+use super::store::POLL;
 use crate::Vmm;
 use crate::backend::qemu_disks::volume_node;
 
 /// After this time the guest thaws by itself, even if this process has died.
 const FROZEN_MAX: Duration = Duration::from_secs(30);
-/// How long QEMU may take for anything but the first pass over the volume.
-const STEP_WITHIN: Duration = Duration::from_secs(120);
 
 /// Who has a volume open.
 pub(super) enum Holder<'a> {
@@ -51,7 +50,7 @@ impl<'a> Writer<'a> {
     /// Asks the hypervisors, because a VM's settings may have changed since it started.
     pub(super) async fn find(vmm: &'a Vmm, users: &[VmId], id: u64) -> Holder<'a> {
         for &vm in users {
-            let turn = vmm.host.volumes.lock(Key::Monitor(vm)).await;
+            let turn = vmm.host.volumes.monitor_turn(vm).await;
             let Ok(mut monitor) = Monitor::connect(&vmm.host.directory(vm)).await else { continue };
             let Ok(Value::Array(drives)) = monitor.execute("query-block", json!({})).await else { continue };
             let Some(drive) = drives.iter().find(|drive| drive["inserted"]["node-name"] == volume_node(id)) else {
@@ -84,37 +83,24 @@ impl<'a> Writer<'a> {
 
     pub(super) async fn copy(&mut self, disk: &Path, target: &Path, progress: &CopyProgress) -> io::Result<()> {
         // An earlier process may have left a mirror behind.
-        self.clean_up().await;
+        self.mirror().clean_up().await;
         let about = disk.metadata()?;
         let file = files::create(target, about.len()).await?;
         files::check_space(target, about.blocks() * 512)?;
         let copied = async {
-            self.start_mirror(&file).await?;
+            self.mirror().start(&file).await?;
             self.first_pass(target, &about, progress).await?;
             self.finish_frozen().await
         };
         let outcome = copied.await;
-        self.clean_up().await;
+        self.mirror().clean_up().await;
         outcome
-    }
-
-    async fn start_mirror(&mut self, target: &File) -> io::Result<()> {
-        let set = self.monitor.pass_file(target).await?;
-        let file = json!({ "driver": "file", "filename": format!("/dev/fdset/{set}"), "locking": "off" });
-        let node = json!({ "node-name": self.job, "driver": "raw", "discard": "unmap", "file": file });
-        let added = self.monitor.execute("blockdev-add", node).await;
-        self.monitor.execute("remove-fd", json!({ "fdset-id": set })).await?;
-        added?;
-        let mirror = json!({
-            "job-id": self.job, "device": self.device(), "target": self.job, "sync": "full", "auto-dismiss": false,
-        });
-        self.monitor.execute("blockdev-mirror", mirror).await.map(drop)
     }
 
     /// Returns when the mirror has caught up, or the guest writes so fast that it will not.
     async fn first_pass(&mut self, target: &Path, source: &Metadata, progress: &CopyProgress) -> io::Result<()> {
         loop {
-            let job = self.state().await?;
+            let job = self.mirror().state().await?;
             let overtaken = job["current-progress"].as_u64() > Some(source.len() + source.blocks() * 512);
             if job["status"] == "ready" || overtaken {
                 return Ok(());
@@ -130,13 +116,7 @@ impl<'a> Writer<'a> {
     async fn finish_frozen(&mut self) -> io::Result<()> {
         let limit_ms = FROZEN_MAX.as_millis() as u64;
         let frozen = self.call_guest(Request::Freeze { volume: self.index, limit_ms }).await;
-        let detach = async {
-            self.reach("ready").await?;
-            // For a mirror that is ready, this copies what is left and keeps the guest on its own file.
-            self.monitor.execute("block-job-cancel", json!({ "device": self.job })).await?;
-            self.reach("concluded").await
-        };
-        let outcome = timeout(STEP_WITHIN, detach).await;
+        let outcome = timeout(STEP_WITHIN, self.mirror().detach()).await;
         let thawed = self.call_guest(Request::Thaw { volume: self.index }).await;
         if let Err(refusal) = frozen.and(thawed) {
             tracing::warn!(vm = %self.vm, reason = refusal.message, "the copy lacks what the guest had not synced");
@@ -144,35 +124,12 @@ impl<'a> Writer<'a> {
         outcome.map_err(|_| io::Error::other("the VM writes faster than the volume can be copied; stop it first"))?
     }
 
-    /// Each step fails if there is nothing to undo.
-    async fn clean_up(&mut self) {
-        if self.monitor.execute("job-cancel", json!({ "id": self.job })).await.is_ok() {
-            let _ = timeout(STEP_WITHIN, self.reach("concluded")).await;
-        }
-        let _ = self.monitor.execute("job-dismiss", json!({ "id": self.job })).await;
-        let _ = self.monitor.execute("blockdev-del", json!({ "node-name": self.job })).await;
-    }
-
-    async fn reach(&mut self, status: &str) -> io::Result<()> {
-        while self.state().await?["status"] != status {
-            tokio::time::sleep(POLL).await;
-        }
-        Ok(())
-    }
-
-    /// The mirror's job, or the error with which it has ended.
-    async fn state(&mut self) -> io::Result<Value> {
-        let jobs = self.monitor.execute("query-jobs", json!({})).await?;
-        let job = jobs.as_array().into_iter().flatten().find(|job| job["id"] == self.job);
-        let job = job.ok_or_else(|| io::Error::other("QEMU has dropped the copy"))?;
-        match job["error"].as_str().filter(|_| job["status"] == "concluded") {
-            Some(error) => Err(said(error)),
-            None => Ok(job.clone()),
-        }
-    }
-
     async fn call_guest(&self, request: Request) -> Result<Answer, Refusal> {
         self.vmm.guest(self.vm)?.call(request).await
+    }
+
+    fn mirror(&mut self) -> Mirror<'_> {
+        Mirror { device: self.device(), job: &self.job, monitor: &mut self.monitor }
     }
 
     fn device(&self) -> String {

@@ -7,8 +7,10 @@ mod copy;
 mod files;
 mod incoming;
 mod live;
-mod monitor;
+mod mirror;
+pub(crate) mod monitor;
 mod root;
+pub(crate) mod saved;
 mod seed;
 mod store;
 mod tasks;
@@ -25,7 +27,7 @@ use self::store::Reservation;
 pub(crate) use self::store::VolumeStore;
 use crate::event::StartVm;
 use crate::launch::Host;
-pub(crate) use files::{find_tool, unless_missing};
+pub(crate) use files::{check_space, find_tool, unless_missing};
 
 /// Which disk of a guest could not be made ready.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +58,8 @@ pub(crate) struct Disk {
     pub(crate) serial: String,
     /// The qcow2 file with the blocks that this one lacks.
     pub(crate) backing: Option<PathBuf>,
+    /// The disk, or its backing file if it has one, is only this part of a template.
+    pub(crate) extent: Option<compute::Extent>,
     /// It is discarded when the guest ends, so it is never synced.
     pub(crate) ephemeral: bool,
     pub(crate) volume: Option<Reservation>,
@@ -69,20 +73,32 @@ impl Disk {
 
     pub(crate) fn writable(path: impl Into<PathBuf>, serial: &str) -> Disk {
         let (path, serial) = (path.into(), serial.to_owned());
-        Disk { path, format: Format::Raw, read_only: false, serial, backing: None, ephemeral: false, volume: None }
+        Disk {
+            path,
+            format: Format::Raw,
+            read_only: false,
+            serial,
+            backing: None,
+            extent: None,
+            ephemeral: false,
+            volume: None,
+        }
     }
 }
 
 /// Creates what a start of the VM needs, and lists its disks. `image` is the file of its image.
 pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -> Result<Vec<Disk>, DiskError> {
     let Some(options) = &spec.options else { return Ok(Vec::new()) };
+    if let Some((template, file)) = options.template().zip(image) {
+        return saved::of_clone(&host.directory(spec.id), template, file).await.map_err(DiskError::Root);
+    }
     let mut disks = Vec::new();
     if let Some((image, file)) = options.image.as_ref().zip(image) {
         let directory = host.directory(spec.id);
         let root = root::prepare(&directory, &options.disks, image, file).await;
         disks.push(root.map_err(DiskError::Root)?);
         disks.push(match image.kind {
-            ImageKind::Container => Disk::read_only(file, "image"),
+            ImageKind::Container | ImageKind::Template => Disk::read_only(file, "image"),
             ImageKind::System => {
                 seed::prepare(&directory, spec, options.cloud_init.as_deref()).await.map_err(DiskError::Seed)?
             }

@@ -1,4 +1,4 @@
-//! The QMP monitor for work on volumes. Unlike the supervisor's it can pass files, which a confined QEMU may not open.
+//! The QMP monitor for work on volumes and templates. Unlike the supervisor's it can pass files, which a confined QEMU may not open.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -22,14 +22,14 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 const QUOTED_CHARS_MAX: usize = 200;
 
 /// QEMU serves one at a time.
-pub(super) struct Monitor {
+pub(crate) struct Monitor {
     lines: Lines,
     writer: OwnedWriteHalf,
     last_id: u64,
 }
 
 impl Monitor {
-    pub(super) async fn connect(directory: &Path) -> io::Result<Monitor> {
+    pub(crate) async fn connect(directory: &Path) -> io::Result<Monitor> {
         let (reader, writer) = connect_socket(directory, DISKS_SOCKET).await?.into_split();
         let mut monitor = Monitor { lines: Lines::new(reader), writer, last_id: 0 };
         tokio::time::timeout(ANSWERED_WITHIN, monitor.lines.next()).await??;
@@ -37,23 +37,51 @@ impl Monitor {
         Ok(monitor)
     }
 
-    pub(super) async fn execute(&mut self, command: &str, arguments: Value) -> io::Result<Value> {
+    pub(crate) async fn execute(&mut self, command: &str, arguments: Value) -> io::Result<Value> {
         self.send(command, &arguments, None)?;
         tokio::time::timeout(ANSWERED_WITHIN, self.answer()).await?
     }
 
     /// Returns the id of the descriptor set under which QEMU has the file.
-    pub(super) async fn pass_file(&mut self, file: &File) -> io::Result<u64> {
-        self.send("add-fd", &json!({}), Some(file))?;
+    pub(crate) async fn pass_file(&mut self, file: &File) -> io::Result<u64> {
+        self.send("add-fd", &json!({}), Some(file.as_fd()))?;
         let answer = tokio::time::timeout(ANSWERED_WITHIN, self.answer()).await??;
         answer["fdset-id"].as_u64().ok_or_else(|| said("no id for the file"))
     }
 
+    /// Begins `migrate` or `migrate-incoming`, and returns the other end of its stream.
+    pub(crate) async fn begin_migration(&mut self, command: &str) -> io::Result<std::os::unix::net::UnixStream> {
+        let (near, far) = std::os::unix::net::UnixStream::pair()?;
+        near.set_read_timeout(Some(ANSWERED_WITHIN))?;
+        near.set_write_timeout(Some(ANSWERED_WITHIN))?;
+        self.send("getfd", &json!({ "fdname": "state" }), Some(far.as_fd()))?;
+        tokio::time::timeout(ANSWERED_WITHIN, self.answer()).await??;
+        self.execute(command, json!({ "uri": "fd:state" })).await?;
+        Ok(near)
+    }
+
+    /// Waits for the end of a migration whose stream has ended.
+    pub(crate) async fn finish_migration(&mut self) -> io::Result<()> {
+        let poll = async {
+            loop {
+                let state = self.execute("query-migrate", json!({})).await?;
+                match state["status"].as_str() {
+                    Some("completed") => return Ok(()),
+                    Some(status @ ("failed" | "cancelled")) => {
+                        return Err(said(state["error-desc"].as_str().unwrap_or(status)));
+                    }
+                    _ => tokio::time::sleep(Duration::from_millis(2)).await,
+                }
+            }
+        };
+        tokio::time::timeout(ANSWERED_WITHIN, poll).await?
+    }
+
     /// Commands are short and answered one by one, so the socket always has room.
-    fn send(&mut self, command: &str, arguments: &Value, file: Option<&File>) -> io::Result<()> {
+    fn send(&mut self, command: &str, arguments: &Value, file: Option<std::os::fd::BorrowedFd<'_>>) -> io::Result<()> {
         self.last_id += 1;
         let text = json!({ "execute": command, "arguments": arguments, "id": self.last_id }).to_string();
-        let (file, mut space) = (file.map(AsFd::as_fd), [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         if file.is_some() {
             control.push(SendAncillaryMessage::ScmRights(file.as_slice()));
@@ -75,6 +103,6 @@ impl Monitor {
 }
 
 /// An error message of QEMU.
-pub(super) fn said(error: &str) -> io::Error {
+pub(crate) fn said(error: &str) -> io::Error {
     files::from_message(format!("QEMU: {}", error.chars().take(QUOTED_CHARS_MAX).collect::<String>()))
 }

@@ -12,7 +12,7 @@ use compute::{Disks, ImageKind, ImageRef, ROOT_BYTES_DEFAULT};
 use super::{Disk, Format, files};
 
 /// A root disk that lasts for one start. A kept one has this name until it is complete.
-const FRESH: &str = "root.disk";
+pub(super) const FRESH: &str = "root.disk";
 /// Followed by a hash of the image's digest: changes make sense only on top of the image that they were made to.
 const KEPT: &str = "kept-root-";
 
@@ -34,12 +34,12 @@ pub(super) async fn prepare(directory: &Path, disks: &Disks, image: &ImageRef, f
     let mut bytes = disks.root_bytes.unwrap_or(ROOT_BYTES_DEFAULT).next_multiple_of(1 << 20);
     if image.kind == ImageKind::System {
         (disk.format, disk.backing) = (Format::Qcow2, Some(file.to_owned()));
-        bytes = bytes.max(virtual_bytes(file)?);
+        bytes = bytes.max(virtual_bytes(file, 0)?);
     }
     let exists = path.try_exists()?;
     match (exists, disk.format) {
         (true, Format::Raw) => files::grow(path, bytes).await?,
-        (true, Format::Qcow2) if virtual_bytes(path)? < bytes => qemu_img("resize", path, bytes).await?,
+        (true, Format::Qcow2) if virtual_bytes(path, 0)? < bytes => qemu_img("resize", path, bytes).await?,
         (true, Format::Qcow2) => {}
         (false, Format::Raw) => files::create_ext4(&fresh, bytes, disks.keep_root).await?,
         (false, Format::Qcow2) => {
@@ -60,7 +60,7 @@ pub(crate) fn has_kept_root(directory: &Path) -> bool {
     files.any(|file| file.file_name().to_string_lossy().starts_with(KEPT))
 }
 
-async fn qemu_img(verb: &str, path: &Path, bytes: u64) -> io::Result<()> {
+pub(super) async fn qemu_img(verb: &str, path: &Path, bytes: u64) -> io::Result<()> {
     let bytes = bytes.to_string();
     let mut arguments = [verb, "-q", "-f", "qcow2"].map(OsStr::new).to_vec();
     arguments.extend([path.as_os_str(), bytes.as_ref()]);
@@ -68,10 +68,10 @@ async fn qemu_img(verb: &str, path: &Path, bytes: u64) -> io::Result<()> {
 }
 
 /// The size of the disk in a qcow2 file, which must refer to no other file. Offsets: QEMU's docs/interop/qcow2.txt.
-fn virtual_bytes(path: &Path) -> io::Result<u64> {
+pub(super) fn virtual_bytes(path: &Path, offset: u64) -> io::Result<u64> {
     const EXTERNAL_DATA_FILE: u64 = 1 << 2;
     let mut header = [0; 80];
-    File::open(path)?.read_exact_at(&mut header, 0)?;
+    File::open(path)?.read_exact_at(&mut header, offset)?;
     let field = |at: usize| u64::from_be_bytes(std::array::from_fn(|byte| header[at + byte]));
     let (version, backing, size, incompatible) = (header[7], field(8), field(24), field(72));
     if !header.starts_with(b"QFI\xfb") || backing != 0 || (version > 2 && incompatible & EXTERNAL_DATA_FILE != 0) {

@@ -47,6 +47,11 @@ pub(crate) struct Reservation {
 }
 
 impl VolumeStore {
+    /// Waits for a VM's second monitor, which serves one client at a time.
+    pub(crate) async fn monitor_turn(&self, vm: base::VmId) -> OwnedMutexGuard<()> {
+        self.lock(Key::Monitor(vm)).await
+    }
+
     pub(crate) fn new(root: PathBuf) -> VolumeStore {
         VolumeStore { root, locks: Mutex::default() }
     }

@@ -70,9 +70,10 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     Ok(Setup {
         hostname: hostname.clone(),
         aliases: program.aliases,
+        clone_seed: options.template().map(|_| random_seed()).transpose()?,
         root: match options.image.as_ref().map(|image| image.kind) {
             None => Root::Initrd,
-            Some(ImageKind::Container) => Root::Overlay,
+            Some(ImageKind::Container | ImageKind::Template) => Root::Overlay,
             Some(ImageKind::System) => Root::System,
         },
         volumes: mounts
@@ -105,6 +106,14 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
             start_period_ms: check.start_period_ms,
         }),
     })
+}
+
+fn random_seed() -> Result<[u8; 32], LaunchError> {
+    let mut seed = [0; 32];
+    getrandom::fill(&mut seed)
+        .map_err(|error| io::Error::other(error.to_string()))
+        .map_err(LaunchError::io("get random bytes"))?;
+    Ok(seed)
 }
 
 /// As with Docker, another entrypoint also discards the image's command.

@@ -15,6 +15,8 @@ use crate::image::ImageError;
 /// Why a guest was not started. Show it with [`chain`](crate::error::chain): an [`ImageError`] may have a source.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LaunchError {
+    #[error("it was saved under {saved}, and this node has {here}; create the template again on such a node")]
+    OtherPlatform { saved: String, here: String },
     #[error(transparent)]
     NoHypervisor(#[from] DetectError),
     #[error("{hypervisor} runs at most {max} CPUs, not {requested}")]
@@ -59,6 +61,8 @@ impl LaunchError {
 /// How a hypervisor failed after it was spawned. The text follows the hypervisor's name.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HypervisorFailure {
+    #[error("could not load the template: {0}")]
+    NotLoaded(std::io::Error),
     #[error("exited immediately{}", .0.map(|status| format!(" ({status})")).unwrap_or_default())]
     Exited(Option<ExitStatus>),
     #[error("did not open its control socket within {limit:?}: {error}")]

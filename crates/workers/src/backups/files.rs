@@ -13,12 +13,13 @@ use crate::Result;
 use crate::ports::Block;
 use crate::transfer::{self, Destination, Download, Source};
 
-/// Whether a name refers to the image, or a VM or app boots it.
+/// Whether a name refers to the image, or a VM, app or job boots it.
 pub(super) fn is_in_use(metadata: &Metadata, digest: &str) -> bool {
     let named = metadata.images.values().map(|record| &record.image);
     let booted = metadata.vms.values().filter_map(|vm| vm.spec.imported_image());
     let deployed = metadata.app_specs().filter_map(|(_, spec)| spec.vm.imported_image());
-    named.chain(booted).chain(deployed).any(|image| image.digest == digest)
+    let of_jobs = metadata.jobs.values().filter_map(|job| job.spec.vm.imported_image());
+    named.chain(booted).chain(of_jobs).chain(deployed).any(|image| image.digest == digest)
 }
 
 /// Stores each block as a chunk.

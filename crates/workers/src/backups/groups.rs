@@ -6,7 +6,7 @@ use base::limits::COORDINATOR_PARTITIONS;
 use base::{ErrorCode, GroupId, Millis, TopicId};
 use coordinator::{
     Commit, CommittedOffset, GroupState, GroupsReply, GroupsRequest, Listed, Member, TopicCommit, TransactionState,
-    TransactionsReply, TransactionsRequest,
+    TransactionsReply, TransactionsRequest, share,
 };
 use engine::{Reply, Request};
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -125,8 +125,9 @@ impl Backups {
                 let partitions = offsets.iter().filter_map(|(number, (offset, metadata))| {
                     // A consumer of uncommitted records may have been further than the backup.
                     let offset = saved.partitions.get(usize::try_from(*number).ok()?)?.end.min(*offset);
+                    let expires = (metadata == crate::each::OFFSET_NOTE).then_some(i64::MAX);
                     let metadata = metadata.clone();
-                    Some((*number, CommittedOffset { offset, leader_epoch: -1, metadata, committed, expires: None }))
+                    Some((*number, CommittedOffset { offset, leader_epoch: -1, metadata, committed, expires }))
                 });
                 let commit = TopicCommit {
                     topic: staged.name.clone(),
@@ -152,7 +153,14 @@ impl Backups {
             .coordinator(CoordinatorKind::ConsumerGroups, group)
             .ok_or_else(Failure::unexpected_reply)?;
         let member = Member { group: group.to_owned(), generation: -1, ..Member::default() };
-        match self.ask_coordinator(coordinator, GroupsRequest::Commit(Commit { member, topics })).await? {
+        let is_share_group =
+            topics.iter().flat_map(|topic| topic.partitions.values()).any(|it| it.metadata == share::OFFSET_NOTE);
+        let request = if is_share_group && self.context.metadata().cluster_version >= base::ClusterVersion::V4 {
+            share::ShareCall::Reset(topics).to(group)
+        } else {
+            GroupsRequest::Commit(Commit { member, topics })
+        };
+        match self.ask_coordinator(coordinator, request).await? {
             GroupsReply::Done => Ok(()),
             other => Err(refusal(other).during(&format!("restore the offsets of group {group:?}"))),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{ErrorCode, NodeId};
 use compute::app::{AppRecord, AppSpec};
+use compute::job::JobSpec;
 use compute::{ImageRef, VmDesired, VmRecord, VmSpec, VolumeRecord};
 use metadata::{ImageRecord, Metadata};
 use operations::{RestoreOptions, Restored};
@@ -30,6 +31,7 @@ pub(super) struct Plan<'a> {
     pub image_names: Vec<(&'a String, &'a ImageRecord)>,
     pub vms: Vec<(String, VmSpec)>,
     pub apps: Vec<(String, AppSpec)>,
+    pub jobs: Vec<(String, JobSpec)>,
     pub notes: Vec<String>,
 }
 
@@ -124,7 +126,7 @@ impl<'a> Planner<'a> {
         }
         // The VMs of `muster run` end with their client.
         for vm in self.saved.vms.values().filter(|vm| vm.spec.owner().is_none() && vm.desired != VmDesired::Deleted) {
-            if vm.spec.app().is_none()
+            if vm.spec.manager().is_none()
                 && let Err(failure) = self.vm(plan, vm, vm.name.clone())
             {
                 plan.notes.push(failure.message);
@@ -144,7 +146,29 @@ impl<'a> Planner<'a> {
                 Err(failure) => plan.notes.push(failure.message),
             }
         }
+        self.jobs(plan);
         Ok(())
+    }
+
+    /// Runs are left out, because the original cluster may have carried them out since.
+    fn jobs(&self, plan: &mut Plan<'a>) {
+        for (name, job) in self.saved.jobs.iter().filter(|(_, job)| !job.deleting) {
+            match self.settings(plan, "job", &job.spec.vm, name, name) {
+                Ok(vm) => plan.jobs.push((name.clone(), JobSpec { vm, ..job.spec.clone() })),
+                Err(failure) => {
+                    plan.notes.push(failure.message);
+                    continue;
+                }
+            }
+            if job.spec.schedule.is_some() || job.spec.each.is_some() {
+                plan.notes.push(format!(
+                    "job {name} is paused; run `muster job resume {name}` once its original no longer runs"
+                ));
+            }
+            if !job.open.is_empty() && job.spec.each.is_none() {
+                plan.notes.push(format!("the open runs of job {name} ({}) are not restored", job.open.len()));
+            }
+        }
     }
 
     fn vm(&self, plan: &mut Plan<'a>, vm: &'a VmRecord, name: String) -> Result<()> {
@@ -176,6 +200,7 @@ impl<'a> Planner<'a> {
         if let Some(options) = &mut spec.options {
             options.policy.owner = None;
             options.policy.app = None;
+            options.policy.attempt = None;
             options.policy.spread_required = None;
         }
         spec.node = saved.node.and_then(|node| self.namesake(node));

@@ -73,7 +73,8 @@ impl Restore<'_> {
     async fn run(self) -> Result<BackupStep> {
         let backup = self.summary.name.clone();
         self.progress.unless_cancelled(self.copy_data()).await?;
-        let objects = (self.plan.vms.len() + self.plan.apps.len() + self.saved.attachments.len()) as u32;
+        let objects =
+            (self.plan.vms.len() + self.plan.apps.len() + self.plan.jobs.len() + self.saved.attachments.len()) as u32;
         self.backups.change(BackupChange::Publish { job: self.job, backup: backup.clone(), objects }).await?;
         self.note_what_remains();
         let done = self.progress.done(format!("{} is restored from backup {backup}", self.subject()));
@@ -153,6 +154,10 @@ impl Restore<'_> {
         for (name, mut spec) in self.plan.apps.clone() {
             remount(&mut spec.vm);
             self.stage(RestorePart::App(name, Box::new(spec))).await?;
+        }
+        for (name, mut spec) in self.plan.jobs.clone() {
+            remount(&mut spec.vm);
+            self.stage(RestorePart::Job(name, Box::new(spec))).await?;
         }
         Ok(volume_ids)
     }

@@ -14,7 +14,7 @@ use crate::call::Call;
 pub(crate) const PROTOCOL_RELEASE: &str = "4.1-IV1";
 
 /// From cluster version 3 on. All others are at level 0, which means off.
-pub(crate) const FEATURES: [(&str, i16); 3] = [
+const FEATURES: [(&str, i16); 3] = [
     // Groups can use the consumer protocol (KIP-848).
     ("group.version", 1),
     // Kafka's number for `PROTOCOL_RELEASE`.
@@ -23,6 +23,10 @@ pub(crate) const FEATURES: [(&str, i16); 3] = [
     ("transaction.version", 2),
 ];
 
+pub(crate) fn features(active: ClusterVersion) -> impl Iterator<Item = (&'static str, i16)> {
+    FEATURES.into_iter().chain((active >= ClusterVersion::V4).then_some(("share.version", 1)))
+}
+
 /// All updates succeed, or none.
 pub(crate) fn update(call: &Call, request: &UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     if let Err(denied) = call.caller.authorize_cluster() {
@@ -30,7 +34,9 @@ pub(crate) fn update(call: &Call, request: &UpdateFeaturesRequest) -> UpdateFeat
     }
     let (code, message) = code_and_message(match call.broker.metadata().too_early(ClusterVersion::V3) {
         Some(reason) => Err((ResponseError::InvalidUpdateVersion, reason)),
-        None => request.feature_updates.iter().try_for_each(check),
+        None => {
+            request.feature_updates.iter().try_for_each(|update| check(update, call.broker.metadata().cluster_version))
+        }
     });
     let updated = request.feature_updates.iter().filter(|_| code == 0);
     let results =
@@ -39,9 +45,9 @@ pub(crate) fn update(call: &Call, request: &UpdateFeaturesRequest) -> UpdateFeat
     response.with_results(results.collect())
 }
 
-fn check(update: &FeatureUpdateKey) -> Result<(), Failure> {
+fn check(update: &FeatureUpdateKey, active: ClusterVersion) -> Result<(), Failure> {
     let name = update.feature.as_str();
-    let level = FEATURES.iter().find(|(known, _)| *known == name).map_or(0, |(_, level)| *level);
+    let level = features(active).find(|(known, _)| *known == name).map_or(0, |(_, level)| level);
     if update.max_version_level == level {
         return Ok(());
     }

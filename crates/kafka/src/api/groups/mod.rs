@@ -43,7 +43,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// For responses that can say more than a code.
-    fn message(&self) -> Option<StrBytes> {
+    pub(crate) fn message(&self) -> Option<StrBytes> {
         match self {
             Failure::Refused(refusal) => Some(refusal.to_string().into()),
             Failure::Denied(_) => Some(NOT_AUTHORIZED.into()),
@@ -62,7 +62,7 @@ impl Failure {
 
 pub(crate) type Answer = Result<GroupsReply, Failure>;
 
-fn unexpected(_: GroupsReply) -> Failure {
+pub(crate) fn unexpected(_: GroupsReply) -> Failure {
     Failure::Failed(ErrorCode::Internal)
 }
 

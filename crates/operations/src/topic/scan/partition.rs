@@ -83,7 +83,7 @@ impl<'a> PartitionScan<'a> {
             for (offset, record) in records.iter().filter(|(offset, _)| (from..to).contains(offset)) {
                 self.pass(*offset..offset + 1);
                 self.reached_ms = Some(record.timestamp);
-                unpacked_bytes += size(record);
+                unpacked_bytes += record.size();
                 if self.query.filter.matches(record) {
                     let found = Match::new(self.partition, *offset, record, self.query.preview_bytes);
                     found_bytes += found.weight;
@@ -108,10 +108,4 @@ impl<'a> PartitionScan<'a> {
             Order::Oldest => self.unread.start = offsets.end,
         }
     }
-}
-
-fn size(record: &stream::Record) -> usize {
-    let length = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, bytes::Bytes::len);
-    let headers = record.headers.iter().map(|(name, value)| 1 + name.len() + length(value));
-    size_of_val(record) + length(&record.key) + length(&record.value) + headers.sum::<usize>()
 }

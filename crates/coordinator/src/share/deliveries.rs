@@ -1,0 +1,195 @@
+//! The records of one partition that a group has not finished, as ranges of offsets.
+//!
+//! ```text
+//!  new ──▶ locked ── accept ──────────────────────────────▶ finished
+//!           ▲  │ └── reject, or the last delivery ──▶ dead ──▲
+//!           │  ▼ release, or the lock expires
+//!        available
+//! ```
+//!
+//! Kafka limits the distance from the oldest unfinished record. Here only their number is limited, so a slow record holds up
+//! no other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::Mono;
+use base::simulation::{Plant, planted};
+
+use super::{Acknowledgement, DeadCause, Offer, Pending, Progress, ShareSettings, Verdict};
+
+#[derive(Clone, Debug)]
+struct Lock {
+    member: Arc<str>,
+    until: Mono,
+}
+
+#[derive(Clone, Debug)]
+struct Span {
+    records: Pending,
+    lock: Option<Lock>,
+}
+
+#[derive(Debug)]
+pub(super) struct Deliveries {
+    pub topic: String,
+    next: i64,
+    /// By their first offsets.
+    spans: BTreeMap<i64, Span>,
+}
+
+impl Span {
+    fn is_available(&self) -> bool {
+        (self.lock.is_none() || planted(Plant::ShareLockIgnored)) && self.records.dead.is_none()
+    }
+
+    /// Applies a verdict, and returns whether the records are finished.
+    fn settle(&mut self, verdict: Verdict, settings: &ShareSettings, now: Mono) -> bool {
+        let lock = self.lock.take();
+        match verdict {
+            Verdict::Accept | Verdict::Skip => return true,
+            Verdict::Renew => self.lock = lock.map(|lock| Lock { until: now.plus(settings.lock_duration), ..lock }),
+            Verdict::Undo => self.records.deliveries -= 1,
+            Verdict::Reject => self.records.dead = Some(DeadCause::Rejected),
+            Verdict::Release if self.records.deliveries < settings.deliveries_max => {}
+            Verdict::Release => self.records.dead = Some(DeadCause::DeliveredTooOften),
+        }
+        self.records.dead.is_some() && settings.dead_letter_topic.is_none()
+    }
+}
+
+impl Deliveries {
+    pub fn new(Progress { topic, next, pending }: Progress) -> Deliveries {
+        Deliveries {
+            topic,
+            next,
+            spans: pending.into_iter().map(|records| (records.first, Span { records, lock: None })).collect(),
+        }
+    }
+
+    pub fn progress(&self) -> Progress {
+        Progress {
+            topic: self.topic.clone(),
+            next: self.next,
+            pending: self.spans.values().map(|span| span.records).collect(),
+        }
+    }
+
+    /// Makes `offset` a border between spans.
+    fn split(&mut self, offset: i64) {
+        if let Some((_, span)) = self.spans.range_mut(..offset).next_back()
+            && offset < span.records.end
+        {
+            let second = Span { records: Pending { first: offset, ..span.records }, lock: span.lock.clone() };
+            span.records.end = offset;
+            self.spans.insert(offset, second);
+        }
+    }
+
+    /// The number of new records that may be delivered.
+    fn room(&self, offer: &Offer, settings: &ShareSettings) -> i64 {
+        let pending: i64 = self.spans.values().map(|span| span.records.end - span.records.first).sum();
+        (i64::from(settings.pending_max) - pending).min(offer.end - self.next)
+    }
+
+    pub fn has_available(&self, offer: &Offer, settings: &ShareSettings) -> bool {
+        self.spans.range(..offer.end).any(|(_, span)| span.is_available()) || self.room(offer, settings) > 0
+    }
+
+    /// Drops the records that retention has deleted, and dead ones that have no topic to go to. Returns whether there were any.
+    pub fn prune(&mut self, log_start: i64, settings: &ShareSettings) -> bool {
+        self.split(log_start);
+        let is_obsolete = |first: &i64, span: &mut Span| match span.records.dead {
+            Some(_) => settings.dead_letter_topic.is_none(),
+            None => *first < log_start && span.lock.is_none(),
+        };
+        let has_changed = self.spans.extract_if(.., is_obsolete).count() > 0 || self.next < log_start;
+        self.next = self.next.max(log_start);
+        has_changed
+    }
+
+    /// Locks up to `wanted` records, the oldest first.
+    pub fn acquire(
+        &mut self,
+        member: &str,
+        offer: &Offer,
+        mut wanted: i64,
+        settings: &ShareSettings,
+        now: Mono,
+    ) -> Vec<Pending> {
+        let mut acquired = Vec::new();
+        let mut from = 0;
+        while wanted > 0 && from < offer.end {
+            let again =
+                self.spans.range(from..offer.end).find(|(_, span)| span.is_available()).map(|(_, span)| span.records);
+            let mut records = again.unwrap_or_else(|| Pending {
+                first: self.next,
+                end: self.next + self.room(offer, settings),
+                deliveries: 0,
+                dead: None,
+            });
+            // A record that crashes its consumer must not take its neighbours along, so a last delivery has only one.
+            let is_last = records.deliveries > 1 && records.deliveries.saturating_add(1) >= settings.deliveries_max;
+            if records.end <= records.first || (is_last && !acquired.is_empty()) {
+                break;
+            }
+            if is_last {
+                wanted = 1;
+            }
+            records.end = records.end.min(records.first + wanted).min(offer.end);
+            records.deliveries = records.deliveries.saturating_add(1);
+            self.split(records.end);
+            self.spans.insert(
+                records.first,
+                Span { records, lock: Some(Lock { member: member.into(), until: now.plus(settings.lock_duration) }) },
+            );
+            self.next = self.next.max(records.end);
+            wanted -= records.end - records.first;
+            from = records.end;
+            acquired.push(records);
+        }
+        acquired
+    }
+
+    fn holds(&self, member: &str, &Acknowledgement { mut first, end, .. }: &Acknowledgement) -> bool {
+        while first < end {
+            let span = self.spans.range(..=first).next_back().map(|(_, span)| span);
+            match span.filter(|span| {
+                first < span.records.end && span.lock.as_ref().is_some_and(|lock| *lock.member == *member)
+            }) {
+                Some(span) => first = span.records.end,
+                None => return false,
+            }
+        }
+        true
+    }
+
+    /// Applies all acknowledgements, or returns false and applies none.
+    pub fn acknowledge(&mut self, member: &str, all: &[Acknowledgement], settings: &ShareSettings, now: Mono) -> bool {
+        let is_valid =
+            |it: &Acknowledgement| it.first < it.end && (it.verdict == Verdict::Skip || self.holds(member, it));
+        if !all.iter().all(is_valid) || !all.is_sorted_by(|earlier, later| earlier.end <= later.first) {
+            return false;
+        }
+        for &Acknowledgement { first, end, verdict } in all {
+            self.split(first);
+            self.split(end);
+            self.spans.extract_if(first..end, |_, span| span.settle(verdict, settings, now)).for_each(drop);
+            if first <= self.next {
+                self.next = self.next.max(end);
+            }
+        }
+        true
+    }
+
+    /// Ends the locks that have expired, and those of `member`. Returns whether there were any.
+    pub fn release(&mut self, member: Option<&str>, settings: &ShareSettings, now: Mono) -> bool {
+        let mut has_changed = false;
+        self.spans.retain(|_, span| {
+            let ends = span.lock.as_ref().is_some_and(|lock| lock.until <= now || Some(&*lock.member) == member);
+            has_changed |= ends;
+            !(ends && span.settle(Verdict::Release, settings, now))
+        });
+        has_changed
+    }
+}

@@ -1,0 +1,98 @@
+//! Deliveries against a model with one state for each record, and the settings.
+
+use base::{Millis, Mono, SplitMix64, TopicId};
+
+use super::deliveries::Deliveries;
+use super::*;
+
+const RECORDS: usize = 60;
+
+fn offer(end: i64) -> Offer {
+    Offer {
+        partition: SharePartition { topic_id: TopicId([1; 16]), index: 0 },
+        topic: "t".into(),
+        log_start: 0,
+        end,
+        initial: 0,
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Record {
+    deliveries: u16,
+    holder: Option<&'static str>,
+    finished: bool,
+}
+
+#[test]
+fn ranges_behave_like_single_records() {
+    let settings = ShareSettings { deliveries_max: 3, pending_max: 20, ..ShareSettings::default() };
+    for seed in 0..200 {
+        let mut random = SplitMix64::new(seed);
+        let mut deliveries = Deliveries::new(Progress::default());
+        let mut model = [Record::default(); RECORDS];
+        while !model.iter().all(|record| record.finished) {
+            let member = ["a", "b"][random.below(2) as usize];
+            for records in
+                deliveries.acquire(member, &offer(RECORDS as i64), random.below(8) as i64, &settings, Mono(0))
+            {
+                for record in &mut model[records.first as usize..records.end as usize] {
+                    assert!(!record.finished && record.holder.replace(member).is_none(), "seed {seed}: {records:?}");
+                    record.deliveries += 1;
+                    assert_eq!(record.deliveries, records.deliveries);
+                }
+            }
+            let first = random.below(RECORDS as u64) as usize;
+            let end = RECORDS.min(first + 1 + random.below(3) as usize);
+            let verdict = [Verdict::Accept, Verdict::Release, Verdict::Reject][random.below(3) as usize];
+            let is_valid = model[first..end].iter().all(|record| record.holder == Some(member));
+            let acknowledgement = Acknowledgement { first: first as i64, end: end as i64, verdict };
+            assert_eq!(deliveries.acknowledge(member, &[acknowledgement], &settings, Mono(0)), is_valid, "seed {seed}");
+            for record in model[first..end].iter_mut().filter(|_| is_valid) {
+                record.holder = None;
+                record.finished = verdict != Verdict::Release || record.deliveries == 3;
+            }
+            assert_eq!(
+                deliveries.progress().lag(RECORDS as i64),
+                model.iter().filter(|it| !it.finished).count() as i64
+            );
+            assert!(deliveries.progress().lag(0) <= 20);
+        }
+    }
+}
+
+#[test]
+fn a_renewed_lock_outlasts_its_neighbours() {
+    let settings = ShareSettings::default();
+    let at = |seconds: u64| Mono(0).plus(Millis(seconds * 1_000));
+    let mut deliveries = Deliveries::new(Progress::default());
+    deliveries.acquire("a", &offer(3), 3, &settings, at(0));
+    assert!(deliveries.acknowledge(
+        "a",
+        &[Acknowledgement { first: 1, end: 2, verdict: Verdict::Renew }],
+        &settings,
+        at(20)
+    ));
+    assert!(!deliveries.release(None, &settings, at(29)));
+    assert!(deliveries.release(None, &settings, at(30)));
+    let again = deliveries.acquire("b", &offer(3), 3, &settings, at(30));
+    assert_eq!(again.iter().map(|it| (it.first, it.end, it.deliveries)).collect::<Vec<_>>(), [(0, 1, 2), (2, 3, 2)]);
+}
+
+#[test]
+fn settings_have_their_stated_defaults_and_bounds() {
+    let parse = |key: &str, value: &str| ShareSettings::parse([(&key.to_owned(), &value.to_owned())]);
+    for (key, default, accepted) in SETTINGS {
+        assert_eq!(parse(key, default), Ok(ShareSettings::default()));
+        if let Some((low, high)) = accepted.split_once(" to ") {
+            let [low, high] = [low, high].map(|bound| bound.parse::<u64>().unwrap());
+            let is_refused = |number: u64| matches!(parse(key, &number.to_string()), Err(SettingError::Value { .. }));
+            assert_eq!([low - 1, low, high, high + 1].map(is_refused), [true, false, false, true], "{key}");
+        }
+    }
+    assert_eq!(
+        parse("share.auto.offset.reset", "by_duration:P1DT1H").unwrap().start,
+        StartPosition::Ago(Millis(90_000_000))
+    );
+    assert!(parse("share.auto.offset.reset", "by_duration:P").is_err());
+}

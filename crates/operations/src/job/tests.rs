@@ -1,0 +1,110 @@
+//! Jobs against the cluster's tables. The tests play the planner and the node.
+
+use std::sync::Arc;
+
+use compute::VmReportEvent;
+use serde_json::{Value, json};
+
+use crate::Core;
+use crate::testing::World;
+
+fn create(world: &Arc<World>, name: &str, mut settings: Value) -> Result<Value, rpc::OpError> {
+    settings["name"] = name.into();
+    settings["command"] = json!(["true"]);
+    world.value("job.create", settings)
+}
+
+fn run(world: &Arc<World>, name: &str, settings: Value) {
+    create(world, name, settings).unwrap();
+    world.value("job.run", json!({ "name": name })).unwrap();
+}
+
+/// Returns the jobs that have VMs afterwards.
+fn admit(world: &World) -> Vec<String> {
+    for command in world.metadata().admit_runs(|_| true).commands {
+        world.apply(command);
+    }
+    world.metadata().vms.values().map(|vm| vm.console_name().to_owned()).collect()
+}
+
+fn finish_oldest(world: &World, code: i32) {
+    let base::StartId { vm, epoch, incarnation } = world.metadata().vms.values().next().unwrap().start_id();
+    for event in [VmReportEvent::Finished { code, reason: String::new() }, VmReportEvent::Removed] {
+        world.apply(metadata::Command::ReportVm {
+            node: base::NodeId(1),
+            report: compute::VmReport { vm, epoch, incarnation, event },
+        });
+    }
+}
+
+fn shows(world: &Arc<World>, name: &str, text: &str) {
+    let shown = world.shown("job.runs", json!({ "name": name }));
+    assert!(shown.contains(text), "{shown}");
+}
+
+#[test]
+fn a_large_urgent_run_is_not_starved_by_small_ones() {
+    let world = World::new(1);
+    let mib = world.metadata().vm_hosts(None, |_| true)[0].memory_mib;
+    run(&world, "impossible", json!({ "memory_mib": 2 * mib, "priority": 9 }));
+    run(&world, "small", json!({ "memory_mib": mib / 3, "count": 9, "parallel": 9 }));
+    assert_eq!(admit(&world), ["small", "small"]);
+    run(&world, "large", json!({ "memory_mib": 2 * mib / 3, "priority": 1 }));
+    finish_oldest(&world, 0);
+    assert_eq!(admit(&world), ["small"]);
+    shows(&world, "small", "is reserved for a run with a higher priority");
+    shows(&world, "large", "MiB needed");
+    finish_oldest(&world, 0);
+    assert_eq!(admit(&world), ["large"]);
+}
+
+#[test]
+fn a_run_waits_for_the_job_before_it() {
+    for (code, next, text) in [(0, vec!["load"], "running"), (3, vec![], "run 1 of job fetch did not succeed")] {
+        let world = World::new(1);
+        run(&world, "load", json!({ "after": ["fetch"] }));
+        shows(&world, "load", "fetch, which does not exist");
+        run(&world, "fetch", json!({}));
+        assert_eq!(admit(&world), ["fetch"]);
+        finish_oldest(&world, code);
+        assert_eq!(admit(&world), next);
+        shows(&world, "load", text);
+    }
+}
+
+#[test]
+fn the_history_is_bounded() {
+    let world = World::new(1);
+    create(&world, "many", json!({})).unwrap();
+    for _ in 0..150 {
+        world.apply(metadata::Command::ChangeJob {
+            name: "many".into(),
+            change: metadata::JobChange::Run(Default::default()),
+        });
+    }
+    assert_eq!(world.value("job.cancel", json!({ "name": "many" })).unwrap()["cancelled"], 150);
+    let error = world.value("job.inspect", json!({ "name": "many", "run": 50 })).unwrap_err();
+    assert!(error.message.contains("no longer kept"), "{error}");
+    assert_eq!(world.value("job.inspect", json!({ "name": "many", "run": 51 })).unwrap()["run"]["exit_code"], 130);
+}
+
+#[test]
+fn wrong_settings_are_refused_with_their_reason() {
+    let world = World::new(1);
+    world.value("topic.create", json!({ "name": "in" })).unwrap();
+    create(&world, "other", json!({ "after": ["bad"] })).unwrap();
+    for (settings, reason) in [
+        (json!({ "schedule": "61 * * * *" }), "`schedule` is not valid"),
+        (json!({ "schedule": "0 0 30 2 *" }), "never comes"),
+        (json!({ "schedule": "@daily", "timezone": "Europe/Berln" }), "such as Europe/Berlin"),
+        (json!({ "timezone": "UTC" }), "needs `schedule`"),
+        (json!({ "after": ["other"] }), "would wait for itself, by way of other"),
+        (json!({ "restart": "always" }), "use `retries`"),
+        (json!({ "each": "in", "output_topic": "in" }), "the topic that the job reads"),
+        (json!({ "each": "in", "dead_letters": "muster.audit" }), "only muster"),
+        (json!({ "each": "in", "role": ["viewer"] }), "no network"),
+    ] {
+        let error = create(&world, "bad", settings).unwrap_err();
+        assert!(error.message.contains(reason), "{error}");
+    }
+}

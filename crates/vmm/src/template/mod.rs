@@ -1,0 +1,151 @@
+//! Saves a running guest to one file, and continues clones from it. [`Template`] describes the file.
+
+mod stream;
+
+use std::fs::{File, Permissions};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use base::VmId;
+use compute::{Extent, Template, VmSpec};
+use guest_protocol::Request;
+use serde_json::json;
+use tokio::task::spawn_blocking;
+
+use crate::disks::monitor::Monitor;
+use crate::disks::{check_space, saved};
+use crate::launch::LaunchError;
+use crate::{Hypervisor, Vmm};
+
+/// Each part of the file begins at a multiple of this, and is padded to one of a sector.
+const ALIGNMENT: u64 = 64 << 10;
+const SECTOR_BYTES: u64 = 512;
+
+static PROCESSOR: LazyLock<String> = LazyLock::new(|| {
+    let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let field = |name| {
+        info.lines()
+            .filter_map(|line| line.split_once(':'))
+            .find(|(key, _)| key.trim() == name)
+            .map_or("?", |(_, value)| value.trim())
+    };
+    format!("{} (family {}, model {})", field("model name"), field("cpu family"), field("model"))
+});
+
+/// `microvm` has no versioned machine types. The processor matters under emulation too, because a guest counts its cycles.
+fn platform(hypervisor: &Hypervisor) -> String {
+    let (major, minor) = crate::backend::qemu::release(&hypervisor.version);
+    format!("QEMU {major}.{minor} with {} on {}", hypervisor.accelerator, *PROCESSOR)
+}
+
+pub(crate) fn check_platform(template: &Template, hypervisor: &Hypervisor) -> Result<(), LaunchError> {
+    let here = platform(hypervisor);
+    if template.platform == here {
+        Ok(())
+    } else {
+        Err(LaunchError::OtherPlatform { saved: template.platform.clone(), here })
+    }
+}
+
+/// QEMU before 8.2 opens the file for writing, although it maps it privately.
+pub(crate) fn allow_mapping(file: &Path) -> io::Result<()> {
+    std::fs::set_permissions(file, Permissions::from_mode(0o600))
+}
+
+/// Gives a waiting hypervisor the state of the template's processors and devices.
+pub(crate) async fn load(directory: &Path, template: &Template, file: &Path) -> io::Result<()> {
+    let mut file = File::open(file)?;
+    file.seek(SeekFrom::Start(template.state.offset))?;
+    let mut state = file.take(template.state.bytes);
+    let mut monitor = Monitor::connect(directory).await?;
+    let mut stream = monitor.begin_migration("migrate-incoming").await?;
+    spawn_blocking(move || io::copy(&mut state, &mut stream)).await??;
+    monitor.finish_migration().await
+}
+
+impl Vmm {
+    /// Saves a guest to the empty `file`. If `stays_halted`, its programs then wait for [`Vmm::release`].
+    ///
+    /// # Errors
+    /// The guest does not run here or does not answer, or the disk is full. Its programs then continue.
+    pub async fn save(&self, vm: VmId, spec: &VmSpec, file: &File, stays_halted: bool) -> io::Result<Template> {
+        let hypervisor = self.host.hypervisor().await.map_err(io::Error::other)?;
+        let directory = &self.host.directory(vm);
+        check_space(directory, (spec.memory_mib << 20) + 2 * spec.imported_image().map_or(0, |image| image.bytes))?;
+        let _turn = self.host.volumes.monitor_turn(vm).await;
+        let mut monitor = Monitor::connect(directory).await.map_err(|error| {
+            io::Error::other(format!("{error}; a VM that an older release has started must be restarted first"))
+        })?;
+        let captured = async {
+            self.ask(vm, Request::Halt).await?;
+            monitor.execute("stop", json!({})).await?;
+            let root = saved::copy(&mut monitor, directory, saved::ROOT).await?;
+            io::Result::Ok((root, save_memory(&mut monitor, file, spec.memory_mib << 20).await?))
+        };
+        let captured = captured.await;
+        let continued = monitor.execute("cont", json!({})).await;
+        if !stays_halted {
+            self.release(vm).await;
+        }
+        let packed = async {
+            let (mut root, state) = captured?;
+            continued?;
+            let state = append(file, io::Cursor::new(state)).await?;
+            let mut disks = Vec::new();
+            for serial in saved::SERIALS {
+                let copy = if serial == saved::ROOT {
+                    root.take()
+                } else {
+                    saved::copy(&mut monitor, directory, serial).await?
+                };
+                if let Some(copy) = copy {
+                    check_space(directory, copy.metadata()?.len())?;
+                    let Extent { offset, bytes } = append(file, copy).await?;
+                    disks.push((serial.to_owned(), Extent { offset, bytes: bytes.next_multiple_of(SECTOR_BYTES) }));
+                }
+            }
+            Ok(Template { cpus: spec.cpus, memory_mib: spec.memory_mib, platform: platform(&hypervisor), state, disks })
+        };
+        let outcome = packed.await;
+        if outcome.is_err() {
+            self.release(vm).await;
+        }
+        outcome
+    }
+
+    /// Continues the programs that [`Vmm::save`] has halted.
+    pub async fn release(&self, vm: VmId) {
+        if let Err(error) = self.ask(vm, Request::Continue).await {
+            tracing::warn!(%vm, %error, "cannot continue the guest's programs");
+        }
+    }
+
+    async fn ask(&self, vm: VmId, request: Request) -> io::Result<()> {
+        let call = async { self.guest(vm)?.call(request).await };
+        call.await.map(drop).map_err(|refusal| io::Error::other(refusal.message))
+    }
+}
+
+/// Writes the memory of a stopped guest to the start of `file`, and returns the rest of its state.
+async fn save_memory(monitor: &mut Monitor, file: &File, bytes: u64) -> io::Result<Vec<u8>> {
+    let file = file.try_clone()?;
+    file.set_len(bytes)?;
+    monitor.execute("migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
+    let stream = BufReader::with_capacity(1 << 20, monitor.begin_migration("migrate").await?);
+    let state = spawn_blocking(move || stream::split(stream, &file, bytes)).await?;
+    let finished = monitor.finish_migration().await;
+    state.and_then(|state| finished.map(|()| state))
+}
+
+async fn append(file: &File, mut part: impl Read + Send + 'static) -> io::Result<Extent> {
+    let mut file = file.try_clone()?;
+    let copy = move || {
+        let offset = file.seek(SeekFrom::End(0))?;
+        let bytes = io::copy(&mut part, &mut file)?;
+        file.set_len((offset + bytes).next_multiple_of(ALIGNMENT))?;
+        Ok(Extent { offset, bytes })
+    };
+    spawn_blocking(copy).await?
+}
