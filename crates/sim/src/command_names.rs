@@ -15,12 +15,12 @@ macro_rules! commands {
 }
 
 commands! {
-    AddReplica AdmitNode AssignVm ChangeAccess ChangeAcme ChangeAlert ChangeApp ChangeAuthority ChangeBackups ChangeBeam ChangeImages
-    ChangeSchemas ChangeSecrets ChangeSso ChangeVolume ChangeWebhook ConfigureBroker ConfigureCluster ConfigureTopic
+    AddReplica AdmitNode AssignVm ChangeAccess ChangeAcme ChangeAlert ChangeApp ChangeAuthority ChangeBackups ChangeBeam ChangeImages ChangeJob
+    ChangeSchemas ChangeSecrets ChangeSso ChangeVolume ChangeWebhook ConfigureBroker ConfigureCluster ConfigureGroup ConfigureTopic
     CreateAcls CreateAssignedTopic CreateCoordinators CreateOffsetsTopic CreateToken CreateTopic CreateVm DeleteAcls
     DeleteKeys DeleteOrphanVm DeleteTopic DeleteVm DrainNode EndLease EraseDeletedValues EvictVm ExpireVm ExplainVm
     Fenced FinishVolumeTask ForgetNode ForgetPreviousVmSpec GrantLease GrantOwnedLease GrowAssignedTopic GrowTopic
     HoldVersion NodeLost Once OpenSession PutKey Reassign RemoveNode RemoveReplica ReplaceReplica ReplicaVoter
-    ReportVm RetireReplica RevokeToken SetClusterVersion SetQuotas SetScramCredentials StartAudit StartVm StopVm
+    ReportVm RetireReplica RevokeToken SetClusterVersion SetQuotas SetScramCredentials StartAudit StartVm StopVm SuspendVm
     TrimOutbox UpdateNode UpdateVm
 }

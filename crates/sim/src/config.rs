@@ -231,6 +231,8 @@ pub struct SimConfig {
     pub failover: bool,
     /// With `background`: its only users deploy an app and connect to it.
     pub apps: bool,
+    /// With `background`: its only users run jobs and read a share group.
+    pub batch: bool,
     /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
     pub background: bool,
     pub plant: Option<Mistake>,
@@ -260,6 +262,7 @@ impl SimConfig {
             reassignments: false,
             failover: false,
             apps: false,
+            batch: false,
             background: false,
             plant: None,
             trace: false,

@@ -269,7 +269,7 @@ impl World {
                 if self.queue.now
                     > since
                         + CONVERGE
-                        + if self.cfg.failover || self.cfg.apps { SERVICES } else { 0 }
+                        + if self.cfg.failover || self.cfg.apps || self.cfg.batch { SERVICES } else { 0 }
                         + self.finale.equal_since.map_or(0, |_| WATCH) =>
             {
                 let what = format!("{what}: {}", self.describe());

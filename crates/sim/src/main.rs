@@ -145,6 +145,9 @@ struct WorldArgs {
     /// With --background: its only users deploy an app and connect to it.
     #[arg(long, requires = "background")]
     apps: bool,
+    /// With --background: its only users run jobs and read a share group.
+    #[arg(long, requires = "background", conflicts_with = "apps")]
+    batch: bool,
     /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
     #[arg(long)]
     background: bool,
@@ -169,6 +172,7 @@ impl WorldArgs {
             reassignments,
             failover,
             apps,
+            batch,
             background,
             plant,
         } = self;
@@ -187,6 +191,7 @@ impl WorldArgs {
             reassignments,
             failover,
             apps,
+            batch,
             background,
             plant,
             trace,

@@ -163,6 +163,15 @@ const OF_APPS: &[Plant] = &[
     Plant::ChallengeNotReplicated,
 ];
 
+/// Mistakes that only runs with jobs and share groups can show.
+const OF_BATCH: &[Plant] = &[
+    Plant::TickRepeated,
+    Plant::StaleAttemptAccepted,
+    Plant::JobOffsetOutsideTransaction,
+    Plant::ShareAcknowledgedEarly,
+    Plant::ShareLockIgnored,
+];
+
 /// Mistakes that only runs with background work can show.
 const OF_BACKGROUND: &[Plant] = &[
     Plant::BackupTakesOffsetsLast,
@@ -221,6 +230,16 @@ impl SimConfig {
             // Such runs bring their own outages.
             let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));
             return SimConfig { seconds: 24, faults, clients: Some(0), failover: true, plant, ..SimConfig::new(seed) };
+        }
+        if matches!(mistake, Mistake::Code(plant) if OF_BATCH.contains(&plant)) {
+            return SimConfig {
+                seconds: 30,
+                clients: Some(0),
+                background: true,
+                batch: true,
+                plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
         }
         if matches!(mistake, Mistake::Code(plant) if OF_APPS.contains(&plant)) {
             let faults = FaultSet([Fault::Transfer].into());

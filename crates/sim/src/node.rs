@@ -17,7 +17,7 @@ use crate::vmhost::VmHost;
 /// What every machine has for VMs.
 pub const HOST_MEMORY_MIB: u64 = 16_384;
 /// 2025-01-01T00:00:00Z.
-const WALL_START: i64 = 1_735_689_600_000;
+pub(crate) const WALL_START: i64 = 1_735_689_600_000;
 
 /// What the machine's files say about its membership.
 #[derive(Clone, Debug, PartialEq)]

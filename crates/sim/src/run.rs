@@ -129,6 +129,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         reassignments,
         failover,
         apps,
+        batch,
         background,
         plant,
         trace: _,
@@ -151,6 +152,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *transactions {
         command += " --transactions";
+    }
+    if *batch {
+        command += " --batch";
     }
     if *apps {
         command += " --apps";

@@ -51,7 +51,16 @@ impl VmHost {
     pub fn act(&mut self, action: &VmAction) -> Result<Vec<(Nanos, VmReport)>, String> {
         match action {
             VmAction::Start(start) => {
-                let reports = self.start(start.vm, start.epoch, start.incarnation)?;
+                let mut reports = self.start(start.vm, start.epoch, start.incarnation)?;
+                let ends_by_itself =
+                    start.spec.options.as_ref().is_some_and(|it| it.policy.attempt.is_some() && !it.program.attached);
+                if let Some((ready, last)) =
+                    reports.last().filter(|(_, last)| ends_by_itself && last.event == VmReportEvent::Ready)
+                {
+                    let event =
+                        VmReportEvent::Finished { code: self.random.chance(300_000).into(), reason: String::new() };
+                    reports.push((ready + ms(self.random.between(1, 2_500)), VmReport { event, ..last.clone() }));
+                }
                 self.deadlines.remove(&start.vm);
                 self.renew(start.vm, start.epoch, start.lease);
                 Ok(reports)
@@ -147,7 +156,7 @@ impl VmHost {
         let current = self.running.get(&report.vm) == Some(&(report.epoch, report.incarnation));
         match report.event {
             VmReportEvent::Started | VmReportEvent::Ready => current,
-            VmReportEvent::Exited { .. } => {
+            VmReportEvent::Exited { .. } | VmReportEvent::Finished { .. } => {
                 if current {
                     self.running.remove(&report.vm);
                     self.died += 1;
@@ -165,7 +174,6 @@ impl VmHost {
             VmReportEvent::Failed { .. }
             | VmReportEvent::Removed
             | VmReportEvent::Fenced
-            | VmReportEvent::Finished { .. }
             | VmReportEvent::Health { .. } => true,
         }
     }
@@ -179,7 +187,8 @@ impl VmHost {
     /// A report's time has come, and the process that it was for is gone. The end of a machine, if that is what it tells.
     pub fn happen_unheard(&mut self, due: &VmReport) -> Option<VmReport> {
         let start = (due.epoch, due.incarnation);
-        let ends = matches!(due.event, VmReportEvent::Exited { .. } | VmReportEvent::Stopped);
+        let ends =
+            matches!(due.event, VmReportEvent::Exited { .. } | VmReportEvent::Stopped | VmReportEvent::Finished { .. });
         if !ends || self.running.get(&due.vm) != Some(&start) {
             return None;
         }

@@ -1,7 +1,7 @@
 //! All workers, with every fault.
 
 use base::simulation::Plant;
-use sim::check::background::{alerts, apps, backups, cluster_keys, holders, images, own_topics, webhooks};
+use sim::check::background::{alerts, apps, backups, cluster_keys, holders, images, jobs, own_topics, queue, webhooks};
 use sim::{COMMANDS, FaultSet, Mistake, SimConfig, Stats, commit, plants, replay_command, run, sweep};
 
 fn config(seed: u64) -> SimConfig {
@@ -54,6 +54,18 @@ fn apps_are_updated_and_drained_under_faults() {
     }
 }
 
+fn with_jobs(seed: u64) -> SimConfig {
+    SimConfig { seconds: 20, batch: true, clients: Some(0), ..config(seed) }
+}
+
+#[test]
+fn jobs_and_queues_survive_faults() {
+    let stats = check(&with_jobs(56_000), 3);
+    for what in ["ticks that succeeded", "results compared", "acknowledgements confirmed", "queues drained"] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
 #[test]
 fn background_work_survives_faults() {
     assert_checkers_were_used(&check(&config(50_000), 4));
@@ -65,6 +77,7 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
     let busy = SimConfig { seconds: 15, clients: None, transactions: true, compaction: true, ..config(51_000) };
     let mut stats = check(&busy, 30);
     stats.add(&check(&with_apps(55_000), 60));
+    stats.add(&check(&with_jobs(57_000), 60));
     for nodes in [1, 5] {
         stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
     }
@@ -108,6 +121,11 @@ fn each_mistake_is_caught_by_its_own_checker() {
         (apps::DRAINED, &[ReplicaNotDrained]),
         (apps::CONVERGES, &[FailedRevisionKept]),
         (apps::CERTIFIED, &[ChallengeNotReplicated]),
+        (jobs::TICKS, &[TickRepeated]),
+        (jobs::CURRENT, &[StaleAttemptAccepted]),
+        (jobs::ONCE, &[JobOffsetOutsideTransaction]),
+        (queue::FINAL, &[ShareAcknowledgedEarly]),
+        (queue::EXCLUSIVE, &[ShareLockIgnored]),
         (alerts::ONCE, &[AlertRaisedAgain, SilentNodeClearsAlert]),
         (images::KEPT, &[ImagesCollectedByOldState, ImageCollectedDuringImport, ImagesOfVmsNotNeeded]),
         (holders::ONE_HOLDER, &[HolderNotFenced, FormerHolderStaysConnected]),

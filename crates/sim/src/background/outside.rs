@@ -13,7 +13,7 @@ use super::process::ProcessHandle;
 use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
 use crate::check::background::{
-    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, own_topics,
+    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, jobs, own_topics, queue,
 };
 use crate::time::{Nanos, ms};
 
@@ -38,6 +38,9 @@ pub struct Outside {
 
     pub alerts: Alerts,
     pub apps: apps::Apps,
+    pub queue: queue::Queue,
+    /// The input of each guest that has got records.
+    pub inputs: BTreeMap<base::VmId, Vec<u8>>,
     pub backups: Backups,
     pub holders: Holders,
     pub images: Images,
@@ -81,6 +84,8 @@ impl Shared {
             last_backup: None,
             alerts: Alerts::default(),
             apps: apps::Apps::default(),
+            queue: queue::Queue::default(),
+            inputs: BTreeMap::new(),
             backups: Backups::default(),
             holders: Holders::default(),
             images: Images::default(),
@@ -176,6 +181,8 @@ impl Outside {
         self.check(apps::AVAILABLE, apps::check_available(command, before, after));
         let verdict = self.apps.check_drained(self.now, before, after);
         self.check(apps::DRAINED, verdict);
+        self.check(jobs::TICKS, jobs::check_ticks(before, after));
+        self.check(jobs::CURRENT, jobs::check_attempts(command, before, after));
         self.webhooks.committed(after);
         self.holders.committed(after);
         self.images.committed(after);

@@ -66,6 +66,8 @@ impl WorkerProcess {
         let services = Services::new(context.clone());
         let ports = twins::ports(&port, outside);
         let workers = Workers::new(&context, &services, &ports, ALERT_DELAY);
+        let guests = outside.clone();
+        services.answer(move |call| twins::programs::answer(guests.clone(), call));
         let host = outside.clone();
         services.answer(move |GetHealth| {
             ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, ..HealthReport::default() }))

@@ -39,11 +39,8 @@ fn revision(state: &Metadata, path: &str, stop_first: bool) -> Command {
 }
 
 pub async fn deploy(client: Client) {
-    while client.state().cluster_version < ClusterVersion::V4 {
-        if client.is_closing() {
-            return;
-        }
-        client.pause(50, 100).await;
+    if !client.await_version(ClusterVersion::V4).await {
+        return;
     }
     client.reach(|state| state.apps.is_empty().then(|| revision(state, "/", false))).await;
     while !client.with(|outside| outside.calm) {
@@ -99,7 +96,7 @@ fn unsettled(state: &Metadata) -> Option<String> {
     (!is_settled).then(|| format!("{} of revision {} are wanted: {:?}", app.count, app.target, app.replicas))
 }
 
-async fn drain_a_node(client: &Client) {
+pub(super) async fn drain_a_node(client: &Client) {
     let Some(node) = client.some_member() else { return };
     client.command(Command::DrainNode { node, drain: true }).await;
     client.count("nodes drained under an app");

@@ -41,6 +41,12 @@ pub async fn run(client: Client) {
                     }
                 });
             }
+            (Some((name, _)), 3) => {
+                if let Some(vm) = state.vms.values().find(|vm| vm.name.starts_with(VM)) {
+                    client.command(Command::SuspendVm { guest: vm.start_id(), image: name.clone() }).await;
+                    client.command(Command::StartVm { name: vm.name.clone() }).await;
+                }
+            }
             (Some(_), _) => {
                 if let Some(delete) = delete_vm(&state).filter(|_| client.chance(50)) {
                     client.command(delete).await;

@@ -8,7 +8,10 @@ mod attachments;
 mod backups;
 mod cluster_keys;
 mod images;
+mod jobs;
 mod own_topics;
+mod queue;
+mod topics;
 mod webhooks;
 mod writers;
 
@@ -33,6 +36,12 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
         tasks.spawn(apps::connect(client()).boxed());
         return;
     }
+    if cfg.batch {
+        tasks.spawn(jobs::run(client()).boxed());
+        tasks.spawn(jobs::process_records(client()).boxed());
+        tasks.spawn(queue::run(client()).boxed());
+        return;
+    }
     let clients = [
         administrator::run(client()).boxed(),
         alerts::run(client()).boxed(),
@@ -50,7 +59,7 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     for run in clients {
         let client = client();
         tasks.spawn(Box::pin(async move {
-            if client.await_version().await {
+            if client.await_version(ClusterVersion::V3).await {
                 run.await;
             } else {
                 client.count("clients idle at an old cluster version");
@@ -76,8 +85,8 @@ impl std::ops::Deref for Client {
 
 impl Client {
     /// Returns false if an upgrade keeps the cluster at an old version for the whole run.
-    async fn await_version(&self) -> bool {
-        while self.state().cluster_version < ClusterVersion::V3 {
+    async fn await_version(&self, version: ClusterVersion) -> bool {
+        while self.state().cluster_version < version {
             if self.is_closing() {
                 return false;
             }

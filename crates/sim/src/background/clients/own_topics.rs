@@ -84,7 +84,8 @@ fn print_line(client: &Client, number: u64) -> bool {
     let Some(vm) = outside.state.vm(PRINTER) else { return false };
     let Some(host) = vm.assignment.and_then(|assignment| outside.processes.get(&assignment.node)) else { return false };
     let incarnation = VmIncarnation(vm.epoch.0 + number / LINES_PER_BOOT);
-    let lines = ConsoleLines { vm: vm.id, epoch: vm.epoch, incarnation, lines: vec![number.to_string()] };
+    let lines =
+        ConsoleLines { vm: vm.id, epoch: vm.epoch, incarnation, lines: vec![number.to_string()], settled: None };
     assert!(host.consoles.try_send(lines).is_ok(), "the worker takes no console lines");
     outside.state.topics.contains_key(&console_topic(PRINTER))
 }

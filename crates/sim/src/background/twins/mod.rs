@@ -4,6 +4,7 @@ mod authority;
 mod erlang;
 mod files;
 mod guests;
+pub mod programs;
 mod receivers;
 mod secrets;
 mod store;

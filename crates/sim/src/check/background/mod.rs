@@ -7,7 +7,9 @@ pub mod backups;
 pub mod cluster_keys;
 pub mod holders;
 pub mod images;
+pub mod jobs;
 pub mod own_topics;
+pub mod queue;
 pub mod tables;
 pub mod webhooks;
 
