@@ -46,6 +46,7 @@ const stale = { stale: true };
 export const SOURCES = [
   source("Topic", "topic.list", (it) => it.topics, page("topics"), stale),
   source("App", "app.list", (it) => it.apps, page("apps"), stale),
+  source("Job", "job.list", (it) => it.jobs, page("jobs"), stale),
   source("VM", "vm.list", (it) => it.vms, page("vms"), stale),
   source("Node", "node.list", (it) => it.nodes, page("nodes")),
   source("Consumer group", "group.list", (it) => it.groups, page("groups")),

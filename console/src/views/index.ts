@@ -8,8 +8,11 @@ import { Cluster } from "./erlang/Cluster";
 import { Clusters } from "./erlang/Clusters";
 import { Group } from "./groups/Group";
 import { Groups } from "./groups/Groups";
+import { Job } from "./jobs/Job";
+import { Jobs } from "./jobs/Jobs";
 import { Keys } from "./keys/Keys";
 import { Tasks } from "./tasks/Tasks";
+import { Templates } from "./templates/Templates";
 import { Topic } from "./topics/Topic";
 import { Topics } from "./topics/Topics";
 import { User } from "./users/User";
@@ -55,7 +58,16 @@ export const views: View[] = [
   },
   { path: "keys", title: "Keys and locks", icon: "keys", section: "Data", needs: "kv.list", list: Keys },
   { path: "apps", title: "Apps", icon: "apps", section: "Compute", needs: "app.list", list: Apps, detail: App },
+  { path: "jobs", title: "Jobs", icon: "jobs", section: "Compute", needs: "job.list", list: Jobs, detail: Job },
   { path: "vms", title: "Virtual machines", icon: "vms", section: "Compute", needs: "vm.list", list: Vms, detail: Vm },
+  {
+    path: "templates",
+    title: "Templates",
+    icon: "templates",
+    section: "Compute",
+    needs: "template.list",
+    list: Templates,
+  },
   {
     path: "volumes",
     title: "Volumes",

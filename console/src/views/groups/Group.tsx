@@ -73,6 +73,11 @@ export function Group({ name }: { name: string }) {
       >
         Delete
       </OperationButton>
+      {live.data.group_protocol === "share" && (
+        <OperationButton operation="group.configure" input={{ name }}>
+          Configure
+        </OperationButton>
+      )}
       {may("group.reset", name) && live.data.partitions[0] && (
         <button type="button" class="primary" onClick={() => setResetting(true)}>
           Reset offsets

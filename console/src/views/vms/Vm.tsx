@@ -91,6 +91,11 @@ export function Vm({ name }: { name: string }) {
   const actions = vm && (
     <>
       <PowerButton {...vm} />
+      {vm.state === "Running" && (
+        <OperationButton operation="vm.suspend" input={{ name }}>
+          Suspend
+        </OperationButton>
+      )}
       <OperationButton operation="vm.update" input={{ name }} fields={MAIN_SETTINGS}>
         Edit
       </OperationButton>

@@ -9,8 +9,15 @@ export type Listed = Output<"vm.list">["vms"][number];
 export const MAIN_SETTINGS = ["image", "cpus", "memory_mib", "command", "publish", "volume"];
 export const hasGuest = (vm: Listed) => ["Booting", "Running", "Stopping"].includes(vm.phase);
 
-export function PowerButton({ name, phase, desired }: Listed) {
+export function PowerButton({ name, phase, desired, state }: Listed) {
   if (desired === "deleted") return null;
+  if (state === "Suspended") {
+    return (
+      <OperationButton operation="vm.resume" input={{ name }}>
+        Resume
+      </OperationButton>
+    );
+  }
   const off = desired === "stopped" || phase === "Stopped" || phase === "Failed";
   return (
     <OperationButton operation={off ? "vm.start" : "vm.stop"} input={{ name }}>
