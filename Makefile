@@ -178,6 +178,8 @@ soak-sim:
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
 		--nodes $$nodes --seconds 90 --clients 1 --failover --keep-going || failed=1; \
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
+		--nodes $$nodes --seconds 30 --background --batch --keep-going || failed=1; \
+		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
 		--nodes $$nodes --seconds 30 --background --transactions --keep-going || failed=1; done; exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some
@@ -200,6 +202,12 @@ soak-consensus:
 	@scripts/setup --tests
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example soak -- $(SOAK)
+
+## make bench-jobs   clones, share groups beside Apache Kafka, a VM per record; or parts: PARTS="clones queues each waiting"
+.PHONY: bench-jobs
+bench-jobs: stock-clients
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example jobs -- $(KAFKA_JARS) $(PARTS)
 
 ## make bench-apps   failed requests during updates, drains and a node's death; the HTTP entrance beside nginx
 .PHONY: bench-apps

@@ -27,7 +27,7 @@ func main() {
 	a := arguments{strings.Split(os.Args[2], ","), os.Args[3], os.Args[4], os.Args[5], os.Args[6], os.Args[7]}
 	f, s := withFranz{a}, withSarama{a}
 	roles := map[string]map[string]func(){
-		"franz-go": {"produce": f.produce, "consume": f.consume, "copy": f.copy, "write": f.write, "read": f.read, "codecs": f.codecs},
+		"franz-go": {"produce": f.produce, "consume": f.consume, "copy": f.copy, "write": f.write, "read": f.read, "codecs": f.codecs, "work": a.work},
 		"sarama":   {"produce": s.produce, "consume": s.consume, "copy": s.copy, "write": s.write, "read": s.read},
 	}
 	roles[os.Args[1]][a.role]()

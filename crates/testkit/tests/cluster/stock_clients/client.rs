@@ -87,6 +87,8 @@ impl<'a> Clients<'a> {
 
     pub fn start(&mut self, role: &str, topic: &str, group: &str, protocol: &str) -> anyhow::Result<Client> {
         let mut command = match self.library {
+            Library::Java if role == "work" => java()?.light_command("ShareClient"),
+            Library::ConfluentKafka if role == "work" => python("with_share_consumer.py")?,
             Library::Java => java()?.light_command("Client"),
             Library::Java3 => Java { jars: installed("java")?.join("3.9") }.light_command("Client"),
             Library::Streams => java()?.light_command("WordCount"),

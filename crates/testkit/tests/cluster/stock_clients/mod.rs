@@ -14,6 +14,7 @@ mod quotas;
 mod racks;
 mod reassignment;
 mod schema_rules;
+mod share_groups;
 mod streams;
 mod tools;
 

@@ -1,0 +1,196 @@
+//! Share groups: verdicts, delivery counts, dead letters, killed nodes and `kafka-share-groups.sh`.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use testkit::{Folder, Record, Shell, wait_until};
+
+use super::LIMIT;
+use super::brokers::Brokers;
+use super::client::{Client, Clients, Library, wait_for};
+
+const TOOL: &str = "consumer.group.ShareGroupCommand";
+const LIBRARIES: [Library; 3] = [Library::Java, Library::ConfluentKafka, Library::FranzGo];
+
+fn configure(brokers: &Brokers, group: &str, more: &str) -> anyhow::Result<()> {
+    let settings = format!("share.auto.offset.reset=earliest,share.record.lock.duration.ms=15000{more}");
+    brokers.tool("ConfigCommand", &format!("--alter --group {group} --add-config {settings}")).map(drop)
+}
+
+fn produce(kcat: &testkit::Kcat, values: &[String]) -> anyhow::Result<()> {
+    kcat.produce(
+        "tasks",
+        values.iter().map(|value| (value.as_bytes(), value.as_bytes())),
+        &[],
+        &["-X", "enable.idempotence=true"],
+    )
+}
+
+fn sorted(lines: impl Iterator<Item = String>) -> Vec<String> {
+    let mut lines: Vec<_> = lines.collect();
+    lines.sort();
+    lines
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn each_verdict_has_its_effect() {
+    Folder::scenario("share-verdicts", |folder| {
+        let brokers = Brokers::start(folder, &["tasks", "dlq.tasks"])?;
+        brokers
+            .tool("ConfigCommand", "--alter --topic dlq.tasks --add-config errors.deadletterqueue.group.enable=true")?;
+        produce(&brokers.kcat(), &["accept", "reject", "release", "renew"].map(str::to_owned))?;
+        let expected = ["accept 1", "reject 1", "release 1", "release 2", "release 3", "renew 1"]
+            .map(|it| format!("{it} confirmed"));
+        let mut clients = Clients::new(Library::Java, &brokers, folder);
+        for (group, library) in ["java", "python", "go"].into_iter().zip(LIBRARIES) {
+            let more = ",share.delivery.count.limit=3,errors.deadletterqueue.topic.name=dlq.tasks,errors.deadletterqueue.copy.record.enable=true";
+            configure(&brokers, group, more)?;
+            let mut member = [clients.of(library).start("work", "tasks", group, "")?];
+            wait_for(&format!("{group} has all deliveries"), &mut member, |member| {
+                ensure!(sorted(member[0].lines().into_iter()) == expected, "{:?}", member[0].lines());
+                Ok(())
+            })?;
+            member[0].stop()?;
+        }
+        wait_until(LIMIT, "each group has written its dead letters", || {
+            let letters = sorted(brokers.kcat().consume("dlq.tasks")?.iter().map(Record::text));
+            ensure!(letters == [["reject"; 3], ["release"; 3]].concat(), "{letters:?}");
+            Ok(())
+        })
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn workers_finish_every_record_while_nodes_are_killed() {
+    Folder::scenario("share-kills", |folder| {
+        let mut brokers = Brokers::start(folder, &["tasks"])?;
+        let mut clients = Clients::new(Library::Java, &brokers, folder);
+        let mut members = Vec::new();
+        for (group, library) in ["java", "python", "go"].into_iter().zip(LIBRARIES) {
+            configure(&brokers, group, "")?;
+            for _ in 0..2 {
+                members.push(clients.of(library).start("work", "tasks", group, "")?);
+            }
+        }
+        let kcat = brokers.kcat();
+        let mut written = 0;
+        let mut round = || {
+            let mut write = || {
+                written += 2_000;
+                produce(&kcat, &(written - 2_000..written).map(|number| format!("accept-{number}")).collect::<Vec<_>>())
+                    .map(|()| written)
+            };
+            let expected = write()?;
+            wait_for("each group has had every record", &mut members, |members| {
+                members.chunks(2).try_for_each(|group| check(group, expected))
+            })?;
+            write().map(drop)
+        };
+        round()?;
+        brokers.without_each_node(&mut round)?;
+        round()?;
+        brokers.wait_printed(TOOL, "--describe --all-groups", |printed| {
+            printed.split(" tasks ").skip(1).filter(|row| row.split(' ').nth(2) == Some("0")).count() == 9
+        })?;
+        wait_for("the last verdicts are printed", &mut members, |members| {
+            members.chunks(2).try_for_each(|group| check(group, written))
+        })
+    });
+}
+
+/// Every record was delivered, and none was accepted twice.
+fn check(group: &[Client], written: usize) -> anyhow::Result<()> {
+    let mut delivered = BTreeSet::new();
+    let mut accepted = BTreeSet::new();
+    for line in group.iter().flat_map(Client::lines) {
+        let value = line.split(' ').next().unwrap_or_default().to_owned();
+        ensure!(!line.ends_with(" confirmed") || accepted.insert(value.clone()), "accepted again: {line}");
+        delivered.insert(value);
+    }
+    ensure!(delivered.len() == written, "{} of {written}: {}", delivered.len(), group[0].log());
+    Ok(())
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn kafkas_tool_shows_resets_and_deletes_a_share_group() {
+    Folder::scenario("share-tool", |folder| {
+        let brokers = Brokers::start(folder, &["tasks"])?;
+        configure(&brokers, "pool", "")?;
+        let mut clients = Clients::new(Library::ConfluentKafka, &brokers, folder);
+        let mut member = clients.start("work", "tasks", "pool", "")?;
+        brokers.kcat().produce("tasks", [(&b"k"[..], &b"accept"[..]); 5], &[], &["-p", "0"])?;
+        let prints =
+            |arguments: &str, text: &str| brokers.wait_printed(TOOL, arguments, |printed| printed.contains(text));
+        prints("--describe --group pool", "pool tasks 0 5 0")?;
+        prints("--list --state", "pool Stable")?;
+        prints("--describe --group pool --members", "tasks:0,1,2")?;
+        member.stop()?;
+        prints("--describe --group pool --state", "Empty")?;
+        brokers.tool(TOOL, "--reset-offsets --group pool --topic tasks --to-earliest --execute")?;
+        wait_for("the records come again", &mut [clients.start("work", "tasks", "pool", "")?], |member| {
+            ensure!(member[0].lines() == ["accept 1 confirmed"; 5], "{:?}", member[0].lines());
+            Ok(())
+        })?;
+        // That member was killed, so its session has to expire.
+        prints("--describe --group pool --state", "Empty")?;
+        prints("--delete-offsets --group pool --topic tasks", "Successful")?;
+        brokers.tool(TOOL, "--delete --group pool")?;
+        brokers.wait_printed(TOOL, "--list", str::is_empty)
+    });
+}
+
+/// Writes the values `accept-0` to `accept-5` in a transaction each, and aborts the odd ones.
+const TRANSACTIONS: &str = r#"
+import sys, confluent_kafka
+producer = confluent_kafka.Producer({"bootstrap.servers": sys.argv[1], "transactional.id": "t"})
+producer.init_transactions()
+for number in range(6):
+    producer.begin_transaction()
+    producer.produce("tasks", f"accept-{number}")
+    producer.flush()
+    producer.abort_transaction() if number % 2 else producer.commit_transaction()
+"#;
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_declared_group_skips_aborted_records_and_continues_after_a_restore() {
+    let start = |folder: &Folder| {
+        let cluster = testkit::Cluster::start(folder, 1)?;
+        anyhow::Ok((Shell::new(folder, &cluster.nodes[0]), Brokers::Muster(cluster)))
+    };
+    let expect = |folder: &Folder, brokers: &Brokers, numbers: &[u32]| {
+        let mut member = [Clients::new(Library::ConfluentKafka, brokers, folder).start("work", "tasks", "pool", "")?];
+        wait_for("the committed records are accepted", &mut member, |member| {
+            ensure!(
+                member[0].lines().into_iter().eq(numbers.iter().map(|it| format!("accept-{it} 1 confirmed"))),
+                "{:?}",
+                member[0].lines()
+            );
+            Ok(())
+        })?;
+        member[0].stop().map(drop)
+    };
+    Folder::scenario("share-declared", |folder| {
+        let (shell, brokers) = start(folder)?;
+        let config = "{share.auto.offset.reset: earliest, share.isolation.level: read_committed}";
+        shell.run(&format!("echo '{{topics: [{{name: tasks}}], groups: [{{name: pool, config: {config}}}]}}' >m.yaml; muster apply -f m.yaml --yes"))?;
+        shell.run(&format!(
+            "{}/bin/python -c '{TRANSACTIONS}' {}",
+            super::client::installed("python")?.display(),
+            brokers.bootstrap()
+        ))?;
+        expect(folder, &brokers, &[0, 2, 4])?;
+        shell.soon_says("muster group lag | tr -s ' '", "pool Empty 0 tasks")?;
+        let store = folder.path().join("store").display().to_string();
+        shell.run(&format!("muster group reset pool --topic tasks --to 2; muster backup create {store}"))?;
+        Folder::scenario("share-restored", |folder| {
+            let (shell, brokers) = start(folder)?;
+            shell.says(&format!("muster backup restore {store}; muster group describe pool"), "protocol     share")?;
+            expect(folder, &brokers, &[2, 4])
+        });
+        Ok(())
+    });
+}
