@@ -6,6 +6,9 @@ use base::{StartId, Wall};
 use crate::lifecycle::{self, Outcome};
 use crate::{ImageKind, ImageRef, Template, VmOptions, VmPhase, VmRecord, VmSpec};
 
+/// Part of the name that the image of a VM has until its suspension is committed.
+pub const NAME_INFIX: &str = ".suspended-";
+
 impl VmOptions {
     /// The template of which the VM is a clone.
     #[must_use]

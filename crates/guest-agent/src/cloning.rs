@@ -32,7 +32,7 @@ pub fn release() {
 }
 
 /// The host has set the clock already. Every guest has the same address in a network of its own.
-pub fn take_identity(setup: &Setup) -> Result<(), Error> {
+pub fn take_identity(original: &Setup, setup: &Setup) -> Result<(), Error> {
     let reseed = || {
         let mut device = OpenOptions::new().write(true).open("/dev/urandom")?;
         device.write_all(&setup.clone_seed.unwrap_or_default())?;
@@ -40,5 +40,8 @@ pub fn take_identity(setup: &Setup) -> Result<(), Error> {
     };
     reseed().cannot("renew the kernel's randomness")?;
     commands::close_all();
+    if original.hostname == setup.hostname && original.aliases == setup.aliases {
+        return Ok(());
+    }
     network::set_name(&setup.hostname, setup.aliases.as_deref().unwrap_or_default())
 }

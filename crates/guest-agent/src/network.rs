@@ -21,21 +21,21 @@ const SETTINGS: [(&str, &str); 3] = [
 pub fn set_name(hostname: &str, aliases: &[String]) -> Result<(), Error> {
     rustix::system::sethostname(hostname.as_bytes()).cannot("set the host name")?;
     let names = [&[hostname.to_owned()], aliases].concat().join(" ");
-    for (path, content) in [
-        ("/etc/hostname", format!("{hostname}\n")),
-        ("/etc/hosts", format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{names}\n")),
-        ("/etc/resolv.conf", format!("nameserver {GATEWAY}\n")),
-    ] {
-        // A kept root disk may be full, and only a guest that runs can be cleaned up.
-        if let Err(error) = replace_file(path, content.as_bytes()) {
-            say!("cannot write {path}: {error}");
-        }
-    }
+    write("/etc/hostname", &format!("{hostname}\n"));
+    write("/etc/hosts", &format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{names}\n"));
     Ok(())
+}
+
+/// A kept root disk may be full, and only a guest that runs can be cleaned up.
+fn write(path: &str, content: &str) {
+    if let Err(error) = replace_file(path, content.as_bytes()) {
+        say!("cannot write {path}: {error}");
+    }
 }
 
 pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
     set_name(hostname, aliases)?;
+    write("/etc/resolv.conf", &format!("nameserver {GATEWAY}\n"));
     for (name, value) in SETTINGS {
         let _ = std::fs::write(format!("/proc/sys/net/{name}"), value);
     }

@@ -78,6 +78,14 @@ pub fn disown() {
     });
 }
 
+/// A clone is judged by its own check.
+pub fn forget_health() {
+    PROGRAM.update(|program| {
+        program.status.healthy = false;
+        program.status.unhealthy = None;
+    });
+}
+
 /// Makes `child` the program.
 pub fn supervise(child: &Arc<Child>) -> Result<(), Error> {
     PROGRAM.lock().child = Some(Arc::clone(child));

@@ -51,6 +51,8 @@ fn on_call(sender: &Arc<Sender>, Numbered { number, body: request }: Numbered<Re
     let reply = move |sender: &Sender, body| sender.send(&Frame::Call(Numbered { number, body }));
     // These never wait, and must work in a guest that cannot start another thread.
     if let Request::Uptime
+    | Request::Halt
+    | Request::Continue
     | Request::SetClock { .. }
     | Request::Stop { .. }
     | Request::Command { action: Action::Signal(_) | Action::Close, .. } = request

@@ -35,10 +35,12 @@ pub fn apply(mut setup: Setup) {
     secrets::add_variables(&mut setup);
     let setup = *SETUP.lock().insert(Box::leak(Box::new(setup)));
     let inherits_program = original.is_some() && !setup.attached && setup.program.arguments.is_empty();
-    if original.is_some() && !inherits_program {
+    if inherits_program {
+        program::forget_health();
+    } else if original.is_some() {
         program::disown();
     }
-    let prepared = if original.is_some() { cloning::take_identity(setup) } else { prepare_system(setup) };
+    let prepared = original.map_or_else(|| prepare_system(setup), |original| cloning::take_identity(original, setup));
     let started = prepared.and_then(|()| prepare_files(setup)).map_err(setup_failed).and_then(|()| {
         cloning::release();
         if inherits_program { program::check_health().map_err(setup_failed) } else { program::start(setup) }

@@ -71,7 +71,8 @@ impl Store {
         if expected.is_some_and(|expected| expected != digest) {
             return Err(invalid("its copy is damaged"));
         }
-        // Hypervisors may run as other users.
+        // A template holds the memory of a guest. Hypervisors open their files before they change their user.
+        fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
         scratch.file.set_permissions(Permissions::from_mode(0o444))?;
         scratch.file.sync_all()?;
         scratch.path.persist(self.path(&digest)?).map_err(|failure| failure.error)?;

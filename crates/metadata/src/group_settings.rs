@@ -13,10 +13,11 @@ use crate::{CommandResult, Metadata};
 impl Metadata {
     #[must_use]
     pub fn share_settings(&self, group: &str) -> ShareSettings {
-        ShareSettings::parse(self.group_settings.get(group).into_iter().flatten()).unwrap_or_default()
+        ShareSettings::stored(self.group_settings.get(group).into_iter().flatten())
     }
 
-    /// A group's settings after the changes; `None` resets one.
+    /// A group's settings after the changes; `None` resets one. This is asked before they are proposed, never while
+    /// they are applied, because releases accept different values.
     ///
     /// # Errors
     /// Names the first wrong setting.
@@ -28,13 +29,7 @@ impl Metadata {
         if group.is_empty() || group.len() > GROUP_ID_BYTES_MAX {
             return Err(invalid(format!("the name of a group has 1 to {GROUP_ID_BYTES_MAX} bytes")));
         }
-        let mut settings = self.group_settings.get(group).cloned().unwrap_or_default();
-        for (key, value) in changes {
-            match value {
-                Some(value) => settings.insert(key.clone(), value.clone()),
-                None => settings.remove(key),
-            };
-        }
+        let settings = self.merged_group_settings(group, changes);
         let parsed = ShareSettings::parse(&settings).map_err(invalid)?;
         if let Some(name) = parsed.dead_letter_topic.filter(|_| changes.iter().any(|(key, _)| key == DEAD_LETTER_TOPIC))
         {
@@ -46,8 +41,19 @@ impl Metadata {
         Ok(settings)
     }
 
+    fn merged_group_settings(&self, group: &str, changes: &[(String, Option<String>)]) -> BTreeMap<String, String> {
+        let mut settings = self.group_settings.get(group).cloned().unwrap_or_default();
+        for (key, value) in changes {
+            match value {
+                Some(value) => settings.insert(key.clone(), value.clone()),
+                None => settings.remove(key),
+            };
+        }
+        settings
+    }
+
     pub(crate) fn configure_group(&mut self, group: &str, changes: &[(String, Option<String>)]) -> Applied {
-        let settings = self.changed_group_settings(group, changes)?;
+        let settings = self.merged_group_settings(group, changes);
         if settings.is_empty() {
             self.group_settings.remove(group);
         } else if self.group_settings.len() < GROUPS_WITH_SETTINGS_MAX || self.group_settings.contains_key(group) {

@@ -105,6 +105,7 @@ fn services() {
 
     let mut fixtures = Fixtures::of(CRATE, "services");
     let service = Service {
+        suspended: None,
         roles_at_start: None,
         revision: 2,
         fencing: compute::Fencing::On,
@@ -284,6 +285,7 @@ fn schemas() {
 
 fn image_changes() -> [metadata::ImageChange; 3] {
     let config = compute::ImageConfig {
+        template: None,
         health: None,
         entrypoint: vec!["entry".into()],
         command: vec!["command".into()],
@@ -437,6 +439,7 @@ fn results() {
         CommandResult::VolumeTask { task: 7 },
         CommandResult::BackupStep { id: 7 },
         CommandResult::Restored,
+        CommandResult::RunCreated { run: 7 },
     ];
     // Each came with the commands that have it.
     let since = |result: &CommandResult| match result {
@@ -449,6 +452,7 @@ fn results() {
         | CommandResult::ReplicaAdded { .. }
         | CommandResult::Refused { .. } => V1,
         CommandResult::KeyPut { .. } | CommandResult::KeysDeleted { .. } | CommandResult::LeaseGranted { .. } => V2,
+        CommandResult::RunCreated { .. } => ClusterVersion::V4,
         CommandResult::BackupStep { .. } | CommandResult::Restored => ClusterVersion::V3,
         CommandResult::SchemaRegistered { .. } | CommandResult::VolumeTask { .. } => ClusterVersion::V3,
     };

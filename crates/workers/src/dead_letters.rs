@@ -84,7 +84,7 @@ impl Writer<'_> {
                 while records.first < records.end {
                     let end = self.write(&progress.topic, partition, records).await?;
                     let acknowledgements =
-                        [(partition, vec![Acknowledgement { first: records.first, end, verdict: Verdict::Skip }])]
+                        [(partition, vec![Acknowledgement { first: records.first, end, verdict: Verdict::Archive }])]
                             .into();
                     self.ask(ShareCall::Exchange(Exchange { acknowledgements, ..Exchange::default() })).await?;
                     records.first = end;
@@ -103,7 +103,8 @@ impl Writer<'_> {
     /// Writes one batch of letters, and returns the offset up to which it got.
     async fn write(&self, topic: &str, partition: SharePartition, records: Pending) -> Result<i64> {
         let settings = self.context.metadata().share_settings(&self.name);
-        let Some(destination) = settings.dead_letter_topic else { return Ok(records.end) };
+        // A letter about a record of the dead-letter topic itself would come back for ever.
+        let Some(destination) = settings.dead_letter_topic.filter(|name| name != topic) else { return Ok(records.end) };
         let mut originals = BTreeMap::new();
         let mut end = records.end;
         if settings.copies_dead_letters {
@@ -145,7 +146,10 @@ impl Writer<'_> {
             }
         }
         let batch = encode_batch_within(&letters, None, LARGE_BATCH_BYTES_MAX)?;
-        self.context.produce(STATE_ANSWER_WITHIN, self.partition_of(&destination, partition.index)?, batch).await?;
+        let group = self.partition_of(&destination, partition.index)?;
+        self.context
+            .produce(STATE_ANSWER_WITHIN, group, crate::write_rules::apply(self.context, group, batch)?)
+            .await?;
         Ok(records.first + letters.len() as i64)
     }
 }

@@ -42,6 +42,7 @@ mod transaction;
 mod transfer;
 mod volumes;
 mod webhooks;
+mod write_rules;
 
 use std::sync::Arc;
 

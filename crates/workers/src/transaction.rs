@@ -18,7 +18,7 @@ use stream::record::encode_transactional;
 use stream::{ProducerStamp, Record};
 
 use crate::retry::Retry;
-use crate::{Context, Failure, Result};
+use crate::{Context, Failure, Result, write_rules};
 
 const TIMEOUT_MS: i32 = 30_000;
 const ANSWER_WITHIN: Millis = Millis(3_000);
@@ -98,19 +98,24 @@ impl<'a> TransactionalProducer<'a> {
     }
 
     async fn write(&self, group: GroupId, records: &[Record]) -> Result<()> {
+        let room = write_rules::batch_room(self.context, group).min(RECORD_BATCH_BYTES_MAX);
         let mut sent = 0;
         while sent < records.len() {
             let mut bytes = 0;
             let fits = |record: &&Record| {
                 bytes += record.size();
-                bytes <= RECORD_BATCH_BYTES_MAX
+                bytes <= room
             };
             let count = records[sent..].iter().take_while(fits).count().max(1);
             let stamp = ProducerStamp { id: self.producer.id, epoch: self.producer.epoch, base_sequence: sent as i32 };
             let produce = Produce {
                 group,
                 acks: Acks::All,
-                batches: vec![encode_transactional(&records[sent..sent + count], stamp)?],
+                batches: vec![write_rules::apply(
+                    self.context,
+                    group,
+                    encode_transactional(&records[sent..sent + count], stamp)?,
+                )?],
             };
             let transaction = Transactional { id: self.id.clone(), joins: true };
             ask(self.context, group, Request::ProduceInTransaction { produce, transaction }).await?;

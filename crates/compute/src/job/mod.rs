@@ -232,9 +232,22 @@ impl JobRecord {
         run.env.clear();
         run.tasks.clear();
         self.ended.insert(self.ended.get_max().map_or(0, |(last, _)| last + 1), run);
-        let attempts = |runs: &OrdMap<u64, Run>| runs.values().map(|run| run.history.len()).sum::<usize>();
-        while self.ended.len() > JOB_RUNS_KEPT || attempts(&self.ended) > JOB_ATTEMPTS_KEPT {
-            self.ended = self.ended.without_min().1;
+        self.trim_history();
+    }
+
+    /// Exit codes outlast the details of attempts, and skipped ticks displace at most half of the other runs.
+    fn trim_history(&mut self) {
+        if self.ended.len() > JOB_RUNS_KEPT {
+            let is_skipped = |run: &Run| run.outcome.as_ref().is_some_and(|outcome| outcome.ending == Ending::Skipped);
+            let drops_skipped = self.ended.values().filter(|run| is_skipped(run)).count() > JOB_RUNS_KEPT / 2;
+            if let Some((&oldest, _)) = self.ended.iter().find(|(_, run)| !drops_skipped || is_skipped(run)) {
+                self.ended.remove(&oldest);
+            }
+        }
+        while self.ended.values().map(|run| run.history.len()).sum::<usize>() > JOB_ATTEMPTS_KEPT
+            && let Some((&oldest, _)) = self.ended.iter().find(|(_, run)| !run.history.is_empty())
+        {
+            self.ended[&oldest].history.clear();
         }
     }
 

@@ -78,9 +78,9 @@ pub struct Attempt {
     pub node: NodeId,
     #[n(4)]
     pub started: Wall,
-    /// Its guest has booted.
+    /// Its VM was deleted, or taken from its node.
     #[n(5)]
-    pub has_run: bool,
+    pub evicted: bool,
     #[n(6)]
     pub timed_out: bool,
     #[n(7)]
@@ -199,7 +199,7 @@ impl Run {
         assert!(task.attempt.is_none(), "a task has one attempt at a time");
         let number = task.ended_attempts() + 1;
         task.attempt =
-            Some(Attempt { vm, index, number, node, started: now, has_run: false, timed_out: false, outcome: None });
+            Some(Attempt { vm, index, number, node, started: now, evicted: false, timed_out: false, outcome: None });
     }
 
     /// The outcome of an attempt, once its VM is sure not to run any more. `vm` is `None` if it is gone.

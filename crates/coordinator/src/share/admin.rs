@@ -10,8 +10,22 @@ use crate::{
     CommittedOffset, GroupError, GroupKind, GroupsCommand, GroupsReply, Listed, TopicCommit, TopicOffsets, Topics,
 };
 
-/// The metadata of such an offset. A restore tells the two kinds of groups apart by it.
-pub const OFFSET_NOTE: &str = "muster share group";
+/// The metadata of such an offset is this and a number. Backups store it.
+const OFFSET_NOTE: &str = "share group; later records that are finished: ";
+
+impl CommittedOffset {
+    /// The records after this offset that are finished, if it is a share group's.
+    #[must_use]
+    pub fn finished_ahead(&self) -> Option<i64> {
+        self.metadata.strip_prefix(OFFSET_NOTE)?.parse().ok()
+    }
+
+    /// The offset from which the lag is counted.
+    #[must_use]
+    pub fn consumed(&self) -> i64 {
+        self.offset.saturating_add(self.finished_ahead().unwrap_or(0))
+    }
+}
 
 impl ShareGroup {
     /// The same without the partitions of deleted topics.
@@ -28,7 +42,7 @@ impl ShareGroup {
             let offset = CommittedOffset {
                 offset: progress.start(),
                 leader_epoch: -1,
-                metadata: OFFSET_NOTE.to_owned(),
+                metadata: format!("{OFFSET_NOTE}{}", progress.next - progress.start() - progress.lag(0)),
                 committed: 0,
                 expires: None,
             };

@@ -33,9 +33,23 @@ struct Span {
 #[derive(Debug)]
 pub(super) struct Deliveries {
     pub topic: String,
+    /// The time since which this leader has not seen the topic.
+    pub orphaned: Option<Mono>,
     next: i64,
     /// By their first offsets.
     spans: BTreeMap<i64, Span>,
+}
+
+/// The records of one fetch, across its partitions.
+pub(super) struct Allowance {
+    left: i64,
+    is_unused: bool,
+}
+
+impl Allowance {
+    pub fn new(records: u32) -> Allowance {
+        Allowance { left: records.into(), is_unused: true }
+    }
 }
 
 impl Span {
@@ -47,6 +61,10 @@ impl Span {
     fn settle(&mut self, verdict: Verdict, settings: &ShareSettings, now: Mono) -> bool {
         let lock = self.lock.take();
         match verdict {
+            Verdict::Archive => {
+                self.lock = lock;
+                return self.records.dead.is_some();
+            }
             Verdict::Accept | Verdict::Skip => return true,
             Verdict::Renew => self.lock = lock.map(|lock| Lock { until: now.plus(settings.lock_duration), ..lock }),
             Verdict::Undo => self.records.deliveries -= 1,
@@ -62,6 +80,7 @@ impl Deliveries {
     pub fn new(Progress { topic, next, pending }: Progress) -> Deliveries {
         Deliveries {
             topic,
+            orphaned: None,
             next,
             spans: pending.into_iter().map(|records| (records.first, Span { records, lock: None })).collect(),
         }
@@ -108,18 +127,18 @@ impl Deliveries {
         has_changed
     }
 
-    /// Locks up to `wanted` records, the oldest first.
+    /// Locks records, the oldest first.
     pub fn acquire(
         &mut self,
         member: &str,
         offer: &Offer,
-        mut wanted: i64,
+        allowance: &mut Allowance,
         settings: &ShareSettings,
         now: Mono,
     ) -> Vec<Pending> {
         let mut acquired = Vec::new();
         let mut from = 0;
-        while wanted > 0 && from < offer.end {
+        while allowance.left > 0 && from < offer.end {
             let again =
                 self.spans.range(from..offer.end).find(|(_, span)| span.is_available()).map(|(_, span)| span.records);
             let mut records = again.unwrap_or_else(|| Pending {
@@ -130,13 +149,13 @@ impl Deliveries {
             });
             // A record that crashes its consumer must not take its neighbours along, so a last delivery has only one.
             let is_last = records.deliveries > 1 && records.deliveries.saturating_add(1) >= settings.deliveries_max;
-            if records.end <= records.first || (is_last && !acquired.is_empty()) {
+            if records.end <= records.first || (is_last && !allowance.is_unused) {
                 break;
             }
             if is_last {
-                wanted = 1;
+                allowance.left = 1;
             }
-            records.end = records.end.min(records.first + wanted).min(offer.end);
+            records.end = records.end.min(records.first + allowance.left).min(offer.end);
             records.deliveries = records.deliveries.saturating_add(1);
             self.split(records.end);
             self.spans.insert(
@@ -144,7 +163,8 @@ impl Deliveries {
                 Span { records, lock: Some(Lock { member: member.into(), until: now.plus(settings.lock_duration) }) },
             );
             self.next = self.next.max(records.end);
-            wanted -= records.end - records.first;
+            allowance.is_unused = false;
+            allowance.left -= records.end - records.first;
             from = records.end;
             acquired.push(records);
         }
@@ -166,8 +186,9 @@ impl Deliveries {
 
     /// Applies all acknowledgements, or returns false and applies none.
     pub fn acknowledge(&mut self, member: &str, all: &[Acknowledgement], settings: &ShareSettings, now: Mono) -> bool {
-        let is_valid =
-            |it: &Acknowledgement| it.first < it.end && (it.verdict == Verdict::Skip || self.holds(member, it));
+        let is_valid = |it: &Acknowledgement| {
+            it.first < it.end && (matches!(it.verdict, Verdict::Skip | Verdict::Archive) || self.holds(member, it))
+        };
         if !all.iter().all(is_valid) || !all.is_sorted_by(|earlier, later| earlier.end <= later.first) {
             return false;
         }
@@ -175,7 +196,7 @@ impl Deliveries {
             self.split(first);
             self.split(end);
             self.spans.extract_if(first..end, |_, span| span.settle(verdict, settings, now)).for_each(drop);
-            if first <= self.next {
+            if verdict == Verdict::Skip && first <= self.next {
                 self.next = self.next.max(end);
             }
         }

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::Mono;
 
-use super::deliveries::Deliveries;
+use super::deliveries::{Allowance, Deliveries};
 use super::{
     Exchange, Exchanged, Offer, Progress, ShareCommand, ShareGroup, ShareHeartbeat, ShareMember, SharePartition,
     ShareReply, ShareSettings,
 };
 use crate::limits::{GROUP_ID_BYTES_MAX, SHARE_MEMBERS_MAX, SHARE_PARTITIONS_MAX, SHARE_TOPICS_MAX};
 use crate::{GroupError, GroupsReply, Ticket, Topics};
+
+/// The state for a missing topic is kept this long, because a restore may be about to bring the topic.
+const ORPHANS_KEPT: base::Millis = base::Millis(86_400_000);
 
 /// The parts of a group that have to be written, and the answers that wait for that.
 #[derive(Debug, Default)]
@@ -150,7 +153,7 @@ impl LiveGroup {
                 self.changes.partitions.insert(*key);
             }
         }
-        let mut wanted = i64::from(exchange.records_max);
+        let mut allowance = Allowance::new(exchange.records_max);
         // Only members get records, so that a group without any can be reset.
         for offer in exchange.offers.iter().filter(|_| self.members.contains_key(member)) {
             if !self.partitions.contains_key(&offer.partition)
@@ -165,8 +168,8 @@ impl LiveGroup {
             if deliveries.prune(offer.log_start, &step.settings) {
                 self.changes.partitions.insert(offer.partition);
             }
-            let acquired = deliveries.acquire(member, offer, wanted, &step.settings, step.now);
-            wanted -= acquired.iter().map(|records| records.end - records.first).sum::<i64>();
+            let acquired = deliveries.acquire(member, offer, &mut allowance, &step.settings, step.now);
+
             if !acquired.is_empty() {
                 result.acquired.insert(offer.partition, acquired);
             }
@@ -178,6 +181,12 @@ impl LiveGroup {
         let silent =
             self.members.extract_if(.., |_, (_, heard)| step.now.since(*heard) >= step.settings.session_timeout);
         self.changes.members.extend(silent.map(|(id, _)| id));
+        let orphans = self.partitions.extract_if(.., |key, deliveries| {
+            let is_gone = step.topics.topic(&deliveries.topic).is_none_or(|(id, _)| id != key.topic_id);
+            deliveries.orphaned = is_gone.then(|| deliveries.orphaned.unwrap_or(step.now));
+            deliveries.orphaned.is_some_and(|since| step.now.since(since) >= ORPHANS_KEPT)
+        });
+        self.changes.partitions.extend(orphans.map(|(key, _)| key));
         for (key, deliveries) in &mut self.partitions {
             if deliveries.release(None, &step.settings, step.now) {
                 self.changes.partitions.insert(*key);

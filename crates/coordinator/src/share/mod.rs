@@ -16,7 +16,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use self::admin::OFFSET_NOTE;
 pub use self::coordinator::{ShareAction, ShareCoordinator};
 pub use self::request::*;
 pub use self::settings::{DEAD_LETTER_TOPIC, SETTINGS, SettingError, ShareSettings, StartPosition};

@@ -39,7 +39,7 @@ pub enum ShareCall {
     Reset(#[n(0)] Vec<TopicCommit>),
     #[n(5)]
     DeleteOffsets(#[n(0)] BTreeSet<String>),
-    /// Lists the records that wait for the dead-letter topic. [`Verdict::Skip`] finishes them.
+    /// Lists the records that wait for the dead-letter topic. [`Verdict::Archive`] finishes them.
     #[n(6)]
     DeadLetters,
 }
@@ -113,6 +113,9 @@ pub enum Verdict {
     /// Only from nodes: there is nothing to deliver at these offsets, whoever has locked them.
     #[n(5)]
     Skip,
+    /// Only from nodes: the dead records among these are in the dead-letter topic. A reset may have revived the others.
+    #[n(6)]
+    Archive,
 }
 
 /// The offsets that a partition's leader can read.

@@ -96,6 +96,15 @@ impl ShareSettings {
         }
     }
 
+    /// The defaults with those stored changes that this release understands.
+    pub fn stored<'a>(changes: impl IntoIterator<Item = (&'a String, &'a String)>) -> ShareSettings {
+        let mut settings = ShareSettings::default();
+        for (key, value) in changes {
+            settings.set(key, value.trim());
+        }
+        settings
+    }
+
     fn set(&mut self, key: &str, value: &str) -> Option<()> {
         let number = |range: RangeInclusive<u64>| value.parse().ok().filter(|number| range.contains(number));
         match (key, value.to_ascii_lowercase().as_str()) {

@@ -2,7 +2,7 @@
 
 use base::{Millis, Mono, SplitMix64, TopicId};
 
-use super::deliveries::Deliveries;
+use super::deliveries::{Allowance, Deliveries};
 use super::*;
 
 const RECORDS: usize = 60;
@@ -33,9 +33,13 @@ fn ranges_behave_like_single_records() {
         let mut model = [Record::default(); RECORDS];
         while !model.iter().all(|record| record.finished) {
             let member = ["a", "b"][random.below(2) as usize];
-            for records in
-                deliveries.acquire(member, &offer(RECORDS as i64), random.below(8) as i64, &settings, Mono(0))
-            {
+            for records in deliveries.acquire(
+                member,
+                &offer(RECORDS as i64),
+                &mut Allowance::new(random.below(8) as u32),
+                &settings,
+                Mono(0),
+            ) {
                 for record in &mut model[records.first as usize..records.end as usize] {
                     assert!(!record.finished && record.holder.replace(member).is_none(), "seed {seed}: {records:?}");
                     record.deliveries += 1;
@@ -66,7 +70,7 @@ fn a_renewed_lock_outlasts_its_neighbours() {
     let settings = ShareSettings::default();
     let at = |seconds: u64| Mono(0).plus(Millis(seconds * 1_000));
     let mut deliveries = Deliveries::new(Progress::default());
-    deliveries.acquire("a", &offer(3), 3, &settings, at(0));
+    deliveries.acquire("a", &offer(3), &mut Allowance::new(3), &settings, at(0));
     assert!(deliveries.acknowledge(
         "a",
         &[Acknowledgement { first: 1, end: 2, verdict: Verdict::Renew }],
@@ -75,7 +79,7 @@ fn a_renewed_lock_outlasts_its_neighbours() {
     ));
     assert!(!deliveries.release(None, &settings, at(29)));
     assert!(deliveries.release(None, &settings, at(30)));
-    let again = deliveries.acquire("b", &offer(3), 3, &settings, at(30));
+    let again = deliveries.acquire("b", &offer(3), &mut Allowance::new(3), &settings, at(30));
     assert_eq!(again.iter().map(|it| (it.first, it.end, it.deliveries)).collect::<Vec<_>>(), [(0, 1, 2), (2, 3, 2)]);
 }
 
@@ -95,4 +99,37 @@ fn settings_have_their_stated_defaults_and_bounds() {
         StartPosition::Ago(Millis(90_000_000))
     );
     assert!(parse("share.auto.offset.reset", "by_duration:P").is_err());
+}
+
+#[test]
+fn a_last_delivery_is_alone_in_its_fetch() {
+    for (counts, expected) in [([4, 4], [1, 0]), ([4, 1], [1, 0]), ([1, 4], [2, 0]), ([1, 1], [2, 2])] {
+        let mut allowance = Allowance::new(9);
+        let acquired = counts.map(|deliveries| {
+            let progress = Progress {
+                next: 2,
+                pending: vec![Pending { first: 0, end: 2, deliveries, dead: None }],
+                ..Progress::default()
+            };
+            Deliveries::new(progress)
+                .acquire("a", &offer(2), &mut allowance, &ShareSettings::default(), Mono(0))
+                .last()
+                .map_or(0, |it| it.end)
+        });
+        assert_eq!(acquired, expected);
+    }
+}
+
+#[test]
+fn a_late_dead_letter_finishes_no_record_after_a_reset() {
+    let settings = ShareSettings::default();
+    let mut deliveries = Deliveries::new(Progress::default());
+    deliveries.acquire("a", &offer(5), &mut Allowance::new(2), &settings, Mono(0));
+    assert!(deliveries.acknowledge(
+        "",
+        &[Acknowledgement { first: 0, end: 5, verdict: Verdict::Archive }],
+        &settings,
+        Mono(0)
+    ));
+    assert_eq!(deliveries.progress().lag(5), 5);
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use base::simulation::{Plant, planted};
-use base::{Millis, Mono, Wall};
+use base::{Millis, Mono, NodeId, Wall};
 use compute::VmPhase;
 use compute::job::{JobRecord, Overlap, Tick};
 use compute::limits::JOB_OPEN_RUNS_MAX;
@@ -14,6 +14,9 @@ use crate::view::View;
 
 /// A last tick that lies further ahead than this came from clocks that were wrong, and does not hold up a new schedule.
 const LAST_TICK_AHEAD_MAX: Millis = Millis(86_400_000);
+
+/// A node that returns has this long to report the programs that have ended meanwhile, before any of them times out.
+const TIME_TO_REPORT: Millis = Millis(5_000);
 
 /// An attempt, or the pause before it.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,10 +32,16 @@ struct Timer {
 pub(super) struct JobPlanner {
     /// When each began; `None` until this leader has planned once.
     timers: Option<BTreeMap<Timer, Mono>>,
+    /// The nodes that were recently unreachable, and when.
+    away: BTreeMap<NodeId, Mono>,
 }
 
 impl JobPlanner {
     pub fn plan(&mut self, view: &View<'_>) -> Vec<Command> {
+        let away =
+            view.metadata.nodes.keys().filter(|&&node| node != view.me() && !view.peers.reachable(node, view.now.mono));
+        self.away.extend(away.map(|&node| (node, view.now.mono)));
+        self.away.retain(|_, at| view.now.mono.since(*at) < TIME_TO_REPORT);
         let repeats_tick = self.timers.is_none() && planted(Plant::TickRepeated);
         let earlier = self.timers.take().unwrap_or_default();
         let timers = self.timers.insert(BTreeMap::new());
@@ -48,7 +57,7 @@ impl JobPlanner {
                 .confirmed
                 .and_then(|now| tick(job, due, now))
                 .map(|tick| JobChange::Tick { version: job.version, tick });
-            let changes = expired(view, job, &mut has_passed).into_iter().chain(replaced(job)).chain(tick);
+            let changes = expired(view, job, &self.away, &mut has_passed).into_iter().chain(replaced(job)).chain(tick);
             commands.extend(changes.map(|change| Command::ChangeJob { name: job.name.clone(), change }));
         }
         commands
@@ -73,7 +82,12 @@ fn replaced(job: &JobRecord) -> Option<JobChange> {
     runs.any(|run| !run.cancelling).then_some(JobChange::Cancel(RunSelection::Before(newest.number)))
 }
 
-fn expired(view: &View<'_>, job: &JobRecord, has_passed: &mut impl FnMut(Timer, Millis) -> bool) -> Vec<JobChange> {
+fn expired(
+    view: &View<'_>,
+    job: &JobRecord,
+    away: &BTreeMap<NodeId, Mono>,
+    has_passed: &mut impl FnMut(Timer, Millis) -> bool,
+) -> Vec<JobChange> {
     let mut changes = Vec::new();
     for run in job.started_runs() {
         for (&index, task) in &run.tasks {
@@ -90,7 +104,8 @@ fn expired(view: &View<'_>, job: &JobRecord, has_passed: &mut impl FnMut(Timer, 
                 ended_attempts: task.ended_attempts(),
                 pausing: task.pausing,
             };
-            if has_passed(timer, span) {
+            if has_passed(timer, span) && task.attempt.as_ref().is_none_or(|attempt| !away.contains_key(&attempt.node))
+            {
                 changes.push(change);
             }
         }

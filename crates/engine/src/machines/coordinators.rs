@@ -54,7 +54,7 @@ impl CoordinatorRequest {
         match self {
             CoordinatorRequest::Groups(GroupsRequest::Share(request)) => match &request.call {
                 ShareCall::Heartbeat(heartbeat) => heartbeat.epoch == 0,
-                call => matches!(call, ShareCall::Exchange(_) | ShareCall::Reset(_)),
+                call => matches!(call, ShareCall::Exchange(_) | ShareCall::Reset(_) | ShareCall::DeadLetters),
             },
             CoordinatorRequest::Groups(request) => {
                 matches!(

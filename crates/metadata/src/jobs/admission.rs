@@ -51,6 +51,14 @@ fn startable(job: &JobRecord) -> impl Iterator<Item = (&Run, u32)> {
     job.open.values().take(runs_max).flat_map(|run| run.startable().map(move |index| (run, index))).take(vms_max)
 }
 
+/// Whether the run is for a tick that the `other` job has too, and that its history still covers.
+fn shares_tick(job: &JobRecord, run: &Run, other: &JobRecord) -> bool {
+    let schedules = job.spec.schedule.as_ref().zip(other.spec.schedule.as_ref());
+    matches!(run.trigger, compute::job::Trigger::Tick(_))
+        && schedules.is_some_and(|(own, other)| own.cron == other.cron && own.timezone == other.timezone)
+        && (other.ended.len() < compute::limits::JOB_RUNS_KEPT || other.ended.values().any(|it| it.due() <= run.due()))
+}
+
 impl Metadata {
     pub fn admit_runs(&self, reachable: impl Fn(NodeId) -> bool) -> Admission {
         let mut admission = Admission::default();
@@ -117,6 +125,16 @@ impl Metadata {
             };
             let is_coming =
                 other.open.values().next().map(Run::due).into_iter().chain(other.next_tick).any(|due| due <= run.due());
+            if !is_coming && shares_tick(job, run, other) {
+                let twin = other.ended.values().find(|it| it.trigger == run.trigger).and_then(|it| it.outcome.as_ref());
+                if twin.is_some_and(|outcome| outcome.ending == Ending::Succeeded) {
+                    continue;
+                }
+                if other.open.values().all(|it| it.trigger != run.trigger) {
+                    return Prerequisite::Failed(format!("job {name} did not succeed for the same tick"));
+                }
+                return Prerequisite::Pending(format!("it waits for a run of job {name}"));
+            }
             match &other.last_result {
                 Some((_, last)) if !is_coming && last.ending == Ending::Succeeded => {}
                 Some((number, _)) if !is_coming && other.open.is_empty() => {

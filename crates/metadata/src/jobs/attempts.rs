@@ -78,8 +78,8 @@ impl Metadata {
         if let Some(attempt) = self.attempt_mut(before) {
             if let Some(vm) = &vm {
                 attempt.node = vm.assignment.map_or(attempt.node, |assignment| assignment.node);
-                attempt.has_run |= vm.phase == VmPhase::Running;
             }
+            attempt.evicted = vm.as_ref().is_none_or(|vm| vm.phase == VmPhase::Pending);
             let attempt = attempt.clone();
             if let Some(outcome) = self.jobs[&of.job].open[&of.run].judge(&attempt, vm.as_ref(), context.now) {
                 self.end_attempt(context, before.id, of, &outcome);

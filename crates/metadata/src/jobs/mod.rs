@@ -191,12 +191,13 @@ impl Metadata {
         Ok(())
     }
 
-    /// Pauses all jobs and cancels their runs after a recovery, because the lost majority may have carried them out.
+    /// Cancels all runs after a recovery and lets none begin by itself, because the lost majority may have carried them out.
     pub(crate) fn halt_jobs(&mut self, context: Context) {
-        for name in self.jobs.clone().keys() {
+        for (name, job) in &self.jobs.clone() {
+            let pauses = job.paused || job.spec.schedule.is_some() || job.spec.each.is_some();
             // Refused only for a job that is being deleted, which is halted already.
             let _ =
-                self.pause_job(context, name, true).and_then(|()| self.cancel_runs(context, name, RunSelection::All));
+                self.pause_job(context, name, pauses).and_then(|()| self.cancel_runs(context, name, RunSelection::All));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{examples, option, switch};
 pub(super) fn apply() -> Command {
     let file = option("file", "FILE", "A manifest in YAML or JSON, or a Compose file; - reads it from standard input");
     Command::new("apply")
-        .about("Make topics, volumes, VMs, apps, users and ACLs match a file")
+        .about("Make topics, volumes, VMs, apps, jobs, users and ACLs match a file")
         .long_about(
             "Checks the whole file, shows the difference, and asks before it changes anything. Objects that the file does not \
              name are left alone; `state: absent` deletes one. Settings that an entry leaves out go back to their defaults. \

@@ -34,6 +34,8 @@ pub(crate) struct Imports {
     store: ImageStore,
     uploads: Arc<Uploads>,
     turns: Arc<Semaphore>,
+    /// A second save of a VM would continue the programs that its suspension has halted.
+    saving: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct CancelOnDrop(Arc<Job>);
@@ -78,7 +80,14 @@ impl operations::Images for Imports {
 
 impl Imports {
     pub fn new(handle: NodeHandle, images: Arc<workers::Images>, store: ImageStore) -> Imports {
-        Imports { handle, images, store, uploads: Arc::default(), turns: Arc::new(Semaphore::new(IMPORTS_MAX)) }
+        Imports {
+            handle,
+            images,
+            store,
+            uploads: Arc::default(),
+            saving: Arc::default(),
+            turns: Arc::new(Semaphore::new(IMPORTS_MAX)),
+        }
     }
 
     /// Gives the hypervisor the file of an image, which may have to be fetched first.

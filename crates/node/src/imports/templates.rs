@@ -20,7 +20,7 @@ impl Imports {
             let imports = imports.clone();
             let vmm = vmm.clone();
             async move {
-                let _turn = imports.turns.acquire().await;
+                let turn = imports.saving.lock().await;
                 imports.handle.request_within(REQUEST_DEADLINE_DEFAULT, Target::Here, Request::Barrier).await?;
                 let vm =
                     imports.handle.metadata().vm_of_guest(guest).ok().filter(|vm| vm.unsavable().is_none()).cloned();
@@ -31,6 +31,7 @@ impl Imports {
                     Some(name) => imports.save(&vmm, &vm, name, false).await?,
                     None => imports.suspend(&vmm, &vm).await?,
                 };
+                drop(turn);
                 Ok(imports.images.replicate(&image).await.err().map(|reason| reason.to_string()))
             }
         });
@@ -53,7 +54,7 @@ impl Imports {
     }
 
     async fn suspend(&self, vmm: &Vmm, vm: &VmRecord) -> Result<ImageRef> {
-        let name = format!("{}.suspended-{}", vm.name, vm.id);
+        let name = format!("{}{}{}", vm.name, compute::suspension::NAME_INFIX, vm.id);
         let commit = |command| {
             self.handle.request_within(
                 REQUEST_DEADLINE_DEFAULT,

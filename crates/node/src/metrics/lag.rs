@@ -55,7 +55,7 @@ fn positions<'a>(metadata: &Metadata, groups: &'a Groups) -> Vec<Position<'a>> {
                 continue;
             };
             let offsets = committed.partitions.iter().filter_map(|(number, committed)| {
-                Some((*record.partitions.get(usize::try_from(*number).ok()?)?, committed.offset))
+                Some((*record.partitions.get(usize::try_from(*number).ok()?)?, committed.consumed()))
             });
             positions.push(Position { group, topic, offsets: offsets.collect() });
         }

@@ -13,6 +13,7 @@ mod consensus;
 mod jobs;
 mod lag;
 mod process;
+mod templates;
 mod turns;
 
 use std::path::Path;
@@ -73,6 +74,7 @@ impl Scraper {
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
         backups::write(&mut out, &metadata.backups);
         jobs::write(&mut out, &metadata.jobs.values().collect::<Vec<_>>());
+        templates::write(&mut out, &metadata);
         beam::write(&mut out, &self.attachments.latest_samples());
         tasks(&mut out, &self.supervisor.list());
         self.transport.count_waiting();
@@ -112,6 +114,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
     backups::write(&mut out, &metadata.backups);
     jobs::write_example(&mut out);
+    templates::write(&mut out, metadata);
     beam::write_example(&mut out);
     tasks(&mut out, std::slice::from_ref(task));
     registry.render_into(&mut out);

@@ -75,7 +75,7 @@ pub(super) fn apps_down(facts: &Facts<'_>) -> Vec<Alert> {
 pub(super) fn failed_jobs(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |job: &compute::job::JobRecord| {
         let name = &job.name;
-        let summary = format!("job {name}: {}", crate::job::problem(facts.metadata, job)?);
+        let summary = format!("job {name}: {}", crate::job::problem::find(facts.metadata, job, facts.now)?);
         Some(alert(
             "job_failed",
             name,

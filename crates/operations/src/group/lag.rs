@@ -81,7 +81,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             let each = offsets.iter().flat_map(|(topic, it)| it.partitions.iter().map(move |one| (topic, one)));
             let lags = each.map(|(topic, (partition, committed))| {
                 let end = crate::topic::high_watermark(&metadata, &leaders, topic, *partition)?;
-                Some(end - committed.offset.clamp(0, end))
+                Some(end - committed.consumed().clamp(0, end))
             });
             let lag = lags.sum();
             if input.topic.is_none() || !offsets.is_empty() {

@@ -76,12 +76,15 @@ impl Progress {
         let is_share_group = self.resets
             && (super::share_group(call, &metadata, &self.group).await?.is_some()
                 || metadata.group_settings.contains_key(&self.group));
-        let request = if is_share_group {
-            coordinator::share::ShareCall::Reset(topics).to(&self.group)
-        } else {
-            GroupsRequest::Commit(Commit { member, topics })
-        };
-        match super::ask(call, &metadata, &self.group, request).await? {
+        if is_share_group {
+            let request = coordinator::share::ShareCall::Reset(topics.clone()).to(&self.group);
+            match super::ask(call, &metadata, &self.group, request).await {
+                // The settings are left over, and a consumer group has the name now.
+                Err(error) if error.code == base::ErrorCode::NotFound => {}
+                outcome => return outcome.map(drop),
+            }
+        }
+        match super::ask(call, &metadata, &self.group, GroupsRequest::Commit(Commit { member, topics })).await? {
             GroupsReply::Done => Ok(()),
             _ => Err(unexpected()),
         }

@@ -109,7 +109,8 @@ pub(crate) fn resolve(metadata: &Metadata, name: &str) -> Result<Option<ImageRef
 pub(crate) fn authorize(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<(), OpError> {
     // A clone can read all that the original had in its memory.
     if metadata.images.get(name).is_some_and(|record| record.image.kind == ImageKind::Template) {
-        return rpc::require(&call.principal, Role::Operator, name);
+        let role = if name.contains(compute::suspension::NAME_INFIX) { Role::Admin } else { Role::Operator };
+        return rpc::require(&call.principal, role, name);
     }
     if name == IMAGE_BUILT_IN || call.principal.may_everywhere(Role::Viewer) {
         return Ok(());

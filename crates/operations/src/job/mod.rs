@@ -8,6 +8,7 @@ mod inspect;
 mod list;
 mod logs;
 mod pause;
+pub(crate) mod problem;
 mod run;
 mod runs;
 mod settings;
@@ -82,14 +83,4 @@ fn find_run(job: &JobRecord, number: Option<u64>) -> Result<&Run, OpError> {
 async fn change(call: &Call<Ports>, name: &str, change: JobChange) -> Result<JobView, OpError> {
     let (_, metadata) = command(call, Command::ChangeJob { name: name.to_owned(), change }).await?;
     Ok(Viewer::new(call, &metadata).await.job(find(&metadata, name)?))
-}
-
-/// The reason why a job needs attention, if it does.
-pub(crate) fn problem(metadata: &Metadata, job: &JobRecord) -> Option<String> {
-    let mut topics = job.spec.each.iter().flat_map(|each| each.output.iter().chain([&each.topic]));
-    if let Some(topic) = topics.find(|topic| !metadata.topics.contains_key(*topic)) {
-        return Some(format!("its topic {topic} does not exist"));
-    }
-    let (run, outcome) = job.last_result.as_ref()?;
-    (outcome.ending == Ending::Failed).then(|| format!("run {run} failed: {}", outcome.reason))
 }

@@ -27,5 +27,8 @@ pub(super) fn resume() -> Operation<Ports> {
 }
 
 async fn run<const PAUSED: bool>(call: Call<Ports>, JobName { name }: JobName) -> Result<JobView, OpError> {
+    if !PAUSED && let Some(each) = &super::find(&*crate::common::latest(&call).await?, &name)?.spec.each {
+        super::settings::authorize_topics(&call, &name, each)?;
+    }
     super::change(&call, &name, JobChange::Pause(PAUSED)).await
 }

@@ -108,3 +108,40 @@ fn wrong_settings_are_refused_with_their_reason() {
         assert!(error.message.contains(reason), "{error}");
     }
 }
+
+fn tick(world: &World, name: &str, day: i64) {
+    let job = &world.metadata().jobs[name];
+    let [at, next] = [day, day + 1].map(|day| base::Wall(day * 86_400_000));
+    let tick = compute::job::Tick { due: job.next_tick, run: Some(at), next };
+    world.apply(metadata::Command::ChangeJob {
+        name: name.into(),
+        change: metadata::JobChange::Tick { version: job.version, tick },
+    });
+}
+
+#[test]
+fn a_pipeline_goes_tick_by_tick() {
+    let world = World::new(1);
+    create(&world, "fetch", json!({ "schedule": "@daily" })).unwrap();
+    create(&world, "load", json!({ "schedule": "@daily", "after": ["fetch"], "overlap": "allow" })).unwrap();
+    for (day, code) in [(1, 3), (2, 0)] {
+        tick(&world, "fetch", day);
+        admit(&world);
+        finish_oldest(&world, code);
+    }
+    tick(&world, "load", 1);
+    tick(&world, "load", 2);
+    assert_eq!(admit(&world), ["load"]);
+    shows(&world, "load", "job fetch did not succeed for the same tick");
+}
+
+#[test]
+fn skipped_ticks_leave_older_results_and_a_wrong_clock_is_reported() {
+    let world = World::new(1);
+    run(&world, "slow", json!({ "schedule": "@daily" }));
+    admit(&world);
+    finish_oldest(&world, 0);
+    (50_000..50_200).for_each(|day| tick(&world, "slow", day));
+    shows(&world, "slow", "succeeded");
+    assert!(world.shown("job.list", json!({})).contains("the clock has gone back"));
+}

@@ -115,7 +115,7 @@ impl<'a> Viewer<'a> {
 
     pub fn job(&self, job: &JobRecord) -> JobView {
         let running = job.started_runs().count();
-        let problem = super::problem(self.metadata, job);
+        let problem = super::problem::find(self.metadata, job, self.now);
         let states = [
             (job.deleting, "deleting"),
             (job.paused, "paused"),

@@ -43,7 +43,7 @@ struct Input {
 }
 
 pub(super) fn operation() -> Operation<Ports> {
-    let summary = "Write topics, volumes, VMs, apps, users and ACLs as a file for `apply`";
+    let summary = "Write topics, volumes, VMs, apps, jobs, users and ACLs as a file for `apply`";
     Operation::new("manifest.export", summary, (Method::Get, "/v1/manifest"), run)
         .docs(
             "Has the settings of all that your roles let you see, but no data, passwords or secrets. Muster's own topics \

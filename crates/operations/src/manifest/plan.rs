@@ -55,7 +55,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("manifest.plan", "Show what applying a file would change", (Method::Post, "/v1/manifest/plan"), run)
         .docs(
             "Checks the whole file against the cluster and your roles, and changes nothing. The file declares topics, \
-             volumes, VMs, apps, users and ACLs; `muster export` writes one.",
+             volumes, VMs, apps, jobs, users and ACLs; `muster export` writes one.",
         )
         .examples(&[Example { command: "muster diff -f shop.yaml", says: "what `muster apply` would do" }])
         .permission(Permission::Operate)

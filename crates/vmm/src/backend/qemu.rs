@@ -215,6 +215,7 @@ mod tests {
             missing_drivers: Vec::new(),
         };
         let guest = Guest {
+            template: None,
             directory: Path::new("/vms/7"),
             token: "muster-vm-7",
             boot: Some(&boot),

@@ -134,7 +134,7 @@ mod tests {
         qemu_img("create", &file, 100 << 20).await.unwrap();
         let overlay = async |mib| prepare(folder.path(), &disks(mib, true), &image, &file).await.map(|disk| disk.path);
         for (asked, size) in [(64, 100), (200, 200), (150, 200)] {
-            assert_eq!(virtual_bytes(&overlay(asked).await.unwrap()).unwrap(), size << 20);
+            assert_eq!(virtual_bytes(&overlay(asked).await.unwrap(), 0).unwrap(), size << 20);
         }
         File::options().write(true).open(overlay(200).await.unwrap()).unwrap().write_all_at(&[2], 14).unwrap();
         assert!(overlay(200).await.unwrap_err().to_string().contains("is damaged"));

@@ -3,6 +3,8 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use compute::Template;
@@ -23,30 +25,32 @@ pub(crate) async fn copy(monitor: &mut Monitor, directory: &Path, serial: &str) 
     let Some(bytes) = drive.and_then(|drive| drive["inserted"]["image"]["virtual-size"].as_u64()) else {
         return Ok(None);
     };
-    let [raw, packed] = ["saved.raw", "saved.qcow2"].map(|name| directory.join(name));
+    let raw = tempfile::tempfile_in(directory)?;
+    raw.set_len(bytes)?;
     let mut mirror = Mirror { monitor, device: serial.to_owned(), job: "template" };
     let copied = async {
         // An earlier daemon may have left a mirror behind.
         mirror.clean_up().await;
-        mirror.start(&files::create(&raw, bytes).await?).await?;
+        mirror.start(&raw).await?;
         while mirror.state().await?["status"] != "ready" {
             files::check_space(directory, 0)?;
             tokio::time::sleep(store::POLL).await;
         }
-        mirror.detach().await?;
-        if serial != ROOT {
-            return File::open(&raw);
-        }
-        // Most of a root disk is empty, and every node reads a whole image to check its digest.
-        let arguments = ["convert", "-f", "raw", "-O", "qcow2"].map(OsStr::new).into_iter();
-        files::run("qemu-img", "qemu-utils", arguments.chain([raw.as_os_str(), packed.as_os_str()]).collect()).await?;
-        File::open(&packed)
+        mirror.detach().await
     };
     let outcome = copied.await;
     mirror.clean_up().await;
-    files::remove(&raw).await?;
-    files::remove(&packed).await?;
-    outcome.map(Some)
+    outcome.map(|()| Some(raw))
+}
+
+/// Converts the copy of a root disk to qcow2. Most of it is empty, and every node reads a whole image to check its digest.
+pub(crate) async fn pack(directory: &Path, raw: File) -> io::Result<File> {
+    files::check_space(directory, raw.metadata()?.blocks() * 512)?;
+    let packed = tempfile::tempfile_in(directory)?;
+    let [from, to] = [&raw, &packed].map(|file| format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()));
+    files::run("qemu-img", "qemu-utils", ["convert", "-f", "raw", "-O", "qcow2", &from, &to].map(OsStr::new).into())
+        .await?;
+    Ok(packed)
 }
 
 /// A clone writes to an overlay of the template's root disk.

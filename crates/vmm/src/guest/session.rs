@@ -114,17 +114,18 @@ impl Follower {
         clock::set(&calls).await;
         let Some(setup) = setup else { return self.guest.ready.store(true, Ordering::SeqCst) };
         loop {
+            let mut is_set_up = false;
             // An adopted guest usually has its set-up, and is followed even if this node cannot open its secrets.
             if let Ok(setup) = self.secrets.fill(setup.clone()).await {
-                let _ = calls.call(Request::Setup(Box::new(setup))).await;
+                is_set_up = calls.call(Request::Setup(Box::new(setup))).await.is_ok();
             }
-            self.follow().await;
+            self.follow(is_set_up).await;
             sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Until the agent has lost its set-up.
-    async fn follow(&mut self) {
+    /// Returns when the agent needs its set-up. A clone is busy until it has that.
+    async fn follow(&mut self, is_set_up: bool) {
         let (mut seen, mut log_offset) = (Status::default(), 0);
         loop {
             match self.guest.calls.call(Request::Watch { seen: seen.clone(), log_offset }).await {
@@ -140,6 +141,7 @@ impl Follower {
                     sleep(pause).await;
                 }
                 Err(refusal) if refusal.code == ErrorCode::NotFound => return,
+                Err(refusal) if refusal.code == ErrorCode::Busy && !is_set_up => return,
                 _ => sleep(RETRY_PAUSE).await,
             }
         }

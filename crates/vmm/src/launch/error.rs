@@ -15,7 +15,9 @@ use crate::image::ImageError;
 /// Why a guest was not started. Show it with [`chain`](crate::error::chain): an [`ImageError`] may have a source.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LaunchError {
-    #[error("it was saved under {saved}, and this node has {here}; create the template again on such a node")]
+    #[error(
+        "it was saved under {saved}, and this node has {here}; create a template again on such a node. A suspended VM keeps its memory until `vm stop`"
+    )]
     OtherPlatform { saved: String, here: String },
     #[error(transparent)]
     NoHypervisor(#[from] DetectError),

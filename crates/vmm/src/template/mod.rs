@@ -22,6 +22,7 @@ use crate::{Hypervisor, Vmm};
 /// Each part of the file begins at a multiple of this, and is padded to one of a sector.
 const ALIGNMENT: u64 = 64 << 10;
 const SECTOR_BYTES: u64 = 512;
+const RELEASE_TRIES: u32 = 10;
 
 static PROCESSOR: LazyLock<String> = LazyLock::new(|| {
     let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
@@ -82,6 +83,7 @@ impl Vmm {
             self.ask(vm, Request::Halt).await?;
             monitor.execute("stop", json!({})).await?;
             let root = saved::copy(&mut monitor, directory, saved::ROOT).await?;
+            check_space(directory, spec.memory_mib << 20)?;
             io::Result::Ok((root, save_memory(&mut monitor, file, spec.memory_mib << 20).await?))
         };
         let captured = captured.await;
@@ -95,10 +97,9 @@ impl Vmm {
             let state = append(file, io::Cursor::new(state)).await?;
             let mut disks = Vec::new();
             for serial in saved::SERIALS {
-                let copy = if serial == saved::ROOT {
-                    root.take()
-                } else {
-                    saved::copy(&mut monitor, directory, serial).await?
+                let copy = match root.take() {
+                    Some(raw) => Some(saved::pack(directory, raw).await?),
+                    None => saved::copy(&mut monitor, directory, serial).await?,
                 };
                 if let Some(copy) = copy {
                     check_space(directory, copy.metadata()?.len())?;
@@ -117,8 +118,10 @@ impl Vmm {
 
     /// Continues the programs that [`Vmm::save`] has halted.
     pub async fn release(&self, vm: VmId) {
-        if let Err(error) = self.ask(vm, Request::Continue).await {
+        for _ in 0..RELEASE_TRIES {
+            let Err(error) = self.ask(vm, Request::Continue).await else { return };
             tracing::warn!(%vm, %error, "cannot continue the guest's programs");
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
     }
 
@@ -139,10 +142,11 @@ async fn save_memory(monitor: &mut Monitor, file: &File, bytes: u64) -> io::Resu
     state.and_then(|state| finished.map(|()| state))
 }
 
-async fn append(file: &File, mut part: impl Read + Send + 'static) -> io::Result<Extent> {
+async fn append(file: &File, mut part: impl Read + Seek + Send + 'static) -> io::Result<Extent> {
     let mut file = file.try_clone()?;
     let copy = move || {
         let offset = file.seek(SeekFrom::End(0))?;
+        part.rewind()?;
         let bytes = io::copy(&mut part, &mut file)?;
         file.set_len((offset + bytes).next_multiple_of(ALIGNMENT))?;
         Ok(Extent { offset, bytes })

@@ -237,7 +237,9 @@ impl Backups {
         progress: &Progress,
     ) -> Result<BTreeMap<String, SavedFile>> {
         let mut images = BTreeMap::new();
-        for (digest, image) in metadata.needed_images() {
+        // A suspended VM is restored as a stopped one.
+        let suspended: Vec<_> = metadata.vms.values().filter_map(|vm| Some(vm.suspended()?.digest.as_str())).collect();
+        for (digest, image) in metadata.needed_images().into_iter().filter(|(digest, _)| !suspended.contains(digest)) {
             let known = previous.images.get(digest).filter(|file| file.blocks.iter().all(|(_, id)| writer.reuse(*id)));
             if let Some(file) = known {
                 images.insert(digest.to_owned(), file.clone());

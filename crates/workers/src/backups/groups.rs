@@ -154,7 +154,7 @@ impl Backups {
             .ok_or_else(Failure::unexpected_reply)?;
         let member = Member { group: group.to_owned(), generation: -1, ..Member::default() };
         let is_share_group =
-            topics.iter().flat_map(|topic| topic.partitions.values()).any(|it| it.metadata == share::OFFSET_NOTE);
+            topics.iter().flat_map(|topic| topic.partitions.values()).any(|it| it.finished_ahead().is_some());
         let request = if is_share_group && self.context.metadata().cluster_version >= base::ClusterVersion::V4 {
             share::ShareCall::Reset(topics).to(group)
         } else {

@@ -39,6 +39,7 @@ struct Guest {
 
 #[derive(Default)]
 struct Output {
+    has_started: bool,
     results: Vec<u8>,
     log: Vec<u8>,
 }
@@ -51,8 +52,9 @@ impl Processor<'_> {
         let created = self.change(JobChange::Run(RunRequest { trigger, ..RunRequest::default() })).await?;
         let CommandResult::RunCreated { run } = created else { return Err(Failure::unexpected_reply()) };
         let input = lines::input(&self.each, partition, &batch.records);
+        let mut fed = None;
         loop {
-            let guest = match self.context.wait_for(|| self.next_attempt(run)).await {
+            let guest = match self.context.wait_for(|| self.next_attempt(run, fed)).await {
                 ControlFlow::Continue(guest) => guest,
                 ControlFlow::Break(end) => return end.map(Processed::Failed),
             };
@@ -61,6 +63,7 @@ impl Processor<'_> {
             };
             let mut output = Output::default();
             let exit = race(taken_away().map(|()| None), self.converse(guest, &input, &mut output).map(Some)).await;
+            fed = output.has_started.then_some(guest.start.vm);
             self.log(guest.start, &output.log).await;
             let Some(exit) = exit else { continue };
             let mut results = Vec::new();
@@ -82,17 +85,19 @@ impl Processor<'_> {
         }
     }
 
-    /// The guest that waits for the records, or the run's end. A VM that cannot start is no fault of the records.
-    fn next_attempt(&self, number: u64) -> Option<ControlFlow<Result<Outcome>, Guest>> {
+    /// The guest that waits for the records, or the run's end. The records are at fault only if the
+    /// last attempt was `fed` with them, and kept its VM.
+    fn next_attempt(&self, number: u64, fed: Option<base::VmId>) -> Option<ControlFlow<Result<Outcome>, Guest>> {
         let state = self.context.metadata();
         let interrupted = |why: &str| Err(Failure::new(ErrorCode::FailedPrecondition, format!("run {number}: {why}")));
         let Some(run) = state.jobs.get(&self.assignment.job).and_then(|job| job.run(number)) else {
             return Some(ControlFlow::Break(interrupted("it has ended")));
         };
         if let Some(outcome) = &run.outcome {
-            let has_run = run.history.get_max().is_some_and(|(_, attempt)| attempt.has_run);
+            let is_their_fault =
+                run.history.get_max().is_some_and(|(vm, attempt)| fed == Some(*vm) && !attempt.evicted);
             return Some(ControlFlow::Break(match outcome.ending {
-                Ending::Failed if has_run => Ok(outcome.clone()),
+                Ending::Failed if is_their_fault => Ok(outcome.clone()),
                 ending => interrupted(&format!("{ending} {}", outcome.reason)),
             }));
         }
@@ -103,6 +108,7 @@ impl Processor<'_> {
     /// Runs the program, and returns its exit code. The job's timeout ends a guest that does not answer.
     async fn converse(&self, guest: Guest, input: &[u8], output: &mut Output) -> std::result::Result<i32, OutputError> {
         self.call(guest, Action::Start { process: Process::default(), terminal: None }).await;
+        output.has_started = true;
         race(self.feed(guest, input).then(|()| pending()), self.collect(guest, output)).await
     }
 
@@ -162,6 +168,10 @@ impl Processor<'_> {
             && results.iter().any(|it| it.key.is_none())
         {
             return Err(OutputError::NoKey);
+        }
+        let room = topic.map_or(usize::MAX, |topic| crate::write_rules::batch_room(self.context, topic.partitions[0]));
+        if results.iter().any(|result| result.size() > room) {
+            return Err(OutputError::TooLargeForTopic);
         }
         Ok(results)
     }

@@ -17,6 +17,8 @@ pub(super) enum OutputError {
     TooMuch,
     #[error("a result has more than {EACH_RESULT_BYTES_MAX} bytes")]
     TooLarge,
+    #[error("a result is larger than max.message.bytes of the output topic")]
+    TooLargeForTopic,
     #[error("a result is not a JSON object with `value`: {0}")]
     Json(#[from] serde_json::Error),
     #[error("a result is not in base64: {0}")]

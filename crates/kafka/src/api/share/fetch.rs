@@ -148,6 +148,7 @@ impl<'a> Fetch<'a> {
         for (key, by_time) in partitions {
             if let Err(error) = self.offer(&view, key, by_time, &mut readable).await {
                 self.response.partitions.entry(key).or_default().error = Some(error);
+                self.session.state.lock().locked.remove(&key);
             }
         }
         // Each partition comes first in its turn.

@@ -36,7 +36,7 @@ pub(super) struct State {
     next_epoch: i32,
     /// Each with the offset at which a new group would begin, if that had to be looked up by time.
     pub partitions: BTreeMap<SharePartition, Option<i64>>,
-    /// The partitions in which the member may have locks.
+    /// The partitions in which the member may have locks, unless it has gone on to read them from another node.
     pub locked: BTreeSet<SharePartition>,
     memory: Lease,
 }
@@ -97,6 +97,7 @@ impl State {
         }
         for key in &request.forgotten {
             self.partitions.remove(key);
+            self.locked.remove(key);
         }
         Ok(())
     }

@@ -163,6 +163,7 @@ impl Switch {
                 ToDaemon::Lookup(name) => shim.answer(&self.look_up(shim.vm, name)),
                 // The task ends with the tunnel, and so delivers what a guest sent just before it powered off.
                 ToDaemon::Connect(request) => drop(tokio::spawn(shim.clone().carry(self.balancer.clone(), request))),
+                ToDaemon::Packet(to, _) if self.is_isolated(to) => {}
                 ToDaemon::Packet(to, payload) => {
                     let Some(Assignment { node, epoch }) = self.assignment(to) else { continue };
                     let packet = Routed { from, to: (to, epoch), payload };
@@ -195,6 +196,13 @@ impl Switch {
             None => metadata.vm(&name),
         };
         ToShim::Found(name, vm.map(|vm| vm.id), app.map(|app| app.id))
+    }
+
+    /// The VM for a job's records answers nobody.
+    fn is_isolated(&self, vm: VmId) -> bool {
+        let metadata = self.handle.metadata.borrow();
+        let options = metadata.vms.get(&vm).and_then(|vm| vm.spec.options.as_ref());
+        options.is_some_and(|options| options.policy.attempt.is_some() && options.program.attached)
     }
 
     fn assignment(&self, vm: VmId) -> Option<Assignment> {

@@ -1,0 +1,43 @@
+//! The reasons for which a job needs attention.
+
+use base::{Millis, Wall};
+use compute::job::{Ending, JobRecord, Run};
+use metadata::Metadata;
+
+const STUCK_AFTER: Millis = Millis(300_000);
+/// Records that have succeeded this often are not being committed.
+const REPEATS_MAX: usize = 5;
+const DAY: Millis = Millis(86_400_000);
+
+pub(crate) fn find(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {
+    stuck_records(metadata, job, now).or_else(|| stuck_schedule(job, now)).or_else(|| {
+        let (run, outcome) = job.last_result.as_ref()?;
+        (outcome.ending == Ending::Failed).then(|| format!("run {run} failed: {}", outcome.reason))
+    })
+}
+
+fn stuck_records(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {
+    let each = job.spec.each.as_ref()?;
+    if let Some(topic) = each.output.iter().chain([&each.topic]).find(|topic| !metadata.topics.contains_key(*topic)) {
+        return Some(format!("its topic {topic} does not exist"));
+    }
+    let is_recent = |time: Wall| now < time.plus(STUCK_AFTER);
+    let has_ended_recently = job.last_result.as_ref().is_some_and(|(_, outcome)| is_recent(outcome.at));
+    if !has_ended_recently {
+        let oldest = job.open.values().next()?;
+        return (oldest.started.is_none() && !is_recent(oldest.created)).then(|| "its records get no VM".to_owned());
+    }
+    let has_succeeded = |run: &&Run| run.outcome.as_ref().is_some_and(|outcome| outcome.ending == Ending::Succeeded);
+    let successes = || job.ended.values().rev().filter(has_succeeded).map(|run| run.trigger);
+    let last = successes().next()?;
+    (successes().filter(|trigger| *trigger == last).count() >= REPEATS_MAX)
+        .then(|| "its results are not being committed; the log of its input's leader says why".to_owned())
+}
+
+/// Only a person can tell which of the two times was right, and going back could repeat ticks.
+fn stuck_schedule(job: &JobRecord, now: Wall) -> Option<String> {
+    let due = job.next_tick.filter(|due| *due > now.plus(DAY))?;
+    let expected = job.spec.schedule.as_ref()?.parse().ok()?.after(now.plus(DAY))?;
+    (expected < due)
+        .then(|| "the clock has gone back since its last tick; if it is right now, pause and resume the job".to_owned())
+}
