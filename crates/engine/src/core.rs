@@ -314,6 +314,7 @@ impl NodeCore {
         let view = View {
             config: &self.config,
             confirmed: self.replicas.clocks.confirmed(self.now),
+            is_time_settled: self.replicas.clocks.is_settled(self.replicas.metadata.nodes.len()),
             now: self.now,
             metadata: &self.replicas.metadata,
             peers: &self.peers,

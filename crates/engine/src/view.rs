@@ -19,6 +19,8 @@ pub(crate) struct View<'a> {
     pub now: Now,
     /// The time that a majority of clocks confirms, if enough of them are known.
     pub confirmed: Option<base::Wall>,
+    /// A majority of clocks agrees on that time.
+    pub is_time_settled: bool,
     pub metadata: &'a Metadata,
     pub peers: &'a Peers,
     pub leaders: &'a Leaders,

@@ -67,6 +67,13 @@ fn jobs_and_queues_survive_faults() {
 }
 
 #[test]
+fn a_schedule_ignores_one_wrong_clock() {
+    let faults = sim::FaultSet([sim::Fault::WrongClock, sim::Fault::Transfer].into());
+    let stats = check(&SimConfig { seconds: 10, faults, ..with_jobs(4) }, 2);
+    assert!(stats.to_string().contains("wrong-clock 2"), "{stats}");
+}
+
+#[test]
 fn background_work_survives_faults() {
     assert_checkers_were_used(&check(&config(50_000), 4));
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use serde_json::json;
+
 use testkit::{Cluster, Folder, Java, Kafka, Node, Shell, Start, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(1_800);
@@ -52,18 +52,23 @@ fn seconds(shell: &Shell, script: &str) -> anyhow::Result<f64> {
         / 1e9)
 }
 
-/// The proportional set size of a node's hypervisors, per VM.
-fn mib_per_vm(node: &Node) -> anyhow::Result<f64> {
+/// The number after `key` in a file about a process.
+fn process_figure(pid: impl std::fmt::Display, file: &str, key: &str) -> anyhow::Result<u32> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/{file}"))?;
+    text.lines()
+        .find_map(|line| line.strip_prefix(key)?.trim_end_matches("kB").trim().parse().ok())
+        .context("no such figure")
+}
+
+/// The memory of a node's hypervisors and their shims, per VM.
+fn mib_per_vm(node: &Node, key: &str) -> anyhow::Result<f64> {
     let hypervisors = node.hypervisors();
-    let mut kib = 0.0;
+    let mut kib = 0;
     for (_, pid) in &hypervisors {
-        let sums = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
-        kib += sums
-            .lines()
-            .find_map(|line| line.strip_prefix("Pss:")?.trim_end_matches("kB").trim().parse::<f64>().ok())
-            .context("no Pss")?;
+        let shim = process_figure(pid, "status", "PPid:")?;
+        kib += process_figure(pid, "smaps_rollup", key)? + process_figure(shim, "smaps_rollup", key)?;
     }
-    Ok(kib / 1_024.0 / hypervisors.len() as f64)
+    Ok(f64::from(kib) / 1_024.0 / hypervisors.len() as f64)
 }
 
 fn clones(folder: &Folder) -> anyhow::Result<()> {
@@ -75,7 +80,9 @@ fn clones(folder: &Folder) -> anyhow::Result<()> {
     })?;
     println!("`muster run -- true`: clone {clone:.2} s, boot {boot:.2} s, ratio {:.2}", clone / boot);
     shell.run("for n in $(seq 8); do muster vm create idle-$n --template base --wait -- sleep 999; done")?;
-    println!("QEMU of each of 8 idle clones: {:.1} MiB", mib_per_vm(&cluster.nodes[0])?);
+    for key in ["Pss:", "Anonymous:"] {
+        println!("QEMU and shim of each of 8 idle clones, {key} {:.1} MiB", mib_per_vm(&cluster.nodes[0], key)?);
+    }
     Ok(())
 }
 
@@ -84,10 +91,8 @@ fn waiting(folder: &Folder) -> anyhow::Result<()> {
         let clusters = [Cluster::start(folder, 3)?, Cluster::start(other, 3)?];
         let shells = clusters.each_ref().map(|cluster| Shell::new(folder, &cluster.nodes[0]));
         shells.iter().try_for_each(|shell| shell.run("muster job create huge -m 900G -- true").map(drop))?;
-        let api = clusters[0].nodes[0].api();
-        for _ in 0..10_000 {
-            wait_until(LIMIT, "a run is queued", || api.post("/v1/jobs/huge/runs", &json!({}))?.ok())?;
-        }
+        shells[0].run("curl -sf --retry 9 -H content-type:application/json -d {} \"http://$MUSTER_API/v1/jobs/huge/runs#[1-10000]\" >/dev/null")?;
+        shells[0].says("muster job list", " 10000 ")?;
         let [with, without] = medians(51, shells, |shell| seconds(shell, "muster status"))?;
         println!("`muster status`: {:.1} ms with 10,000 waiting runs, {:.1} ms without", with * 1e3, without * 1e3);
         Ok(())

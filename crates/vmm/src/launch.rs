@@ -219,6 +219,7 @@ impl Launch<'_> {
                 plain_names: options.conventions.is_some(),
             },
             user: guest.user,
+            huge_pages: options.template().is_none(),
         };
         let pid = shim.run(&plan).await?;
         let process = Process::started_in(pid, directory).map_err(LaunchError::io("watch the hypervisor"))?;

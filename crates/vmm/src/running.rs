@@ -28,6 +28,16 @@ const CONSOLE_READ_BYTES: usize = 4 << 10;
 /// The hypervisor's log is truncated above this size.
 const LOG_BYTES_MAX: u64 = 1 << 20;
 
+/// Parts of the lines that every guest writes to its serial console as it boots and powers off.
+const ROUTINE: [&str; 6] = [
+    "hello from ",
+    "muster: linux ",
+    "muster: agent ",
+    "muster: the host asks for a shutdown",
+    "muster: powering off",
+    "reboot: Power down",
+];
+
 /// One incarnation's process and connections.
 pub(crate) struct Running {
     pub(crate) record: Record,
@@ -157,7 +167,7 @@ impl Running {
                     }
                     let lines = self.lines.push(&self.chunk[..count]);
                     self.cause.read_console(&lines);
-                    Happening::Lines(lines)
+                    Happening::Lines(self.without_routine(lines))
                 }
                 _ => {
                     self.console = None;
@@ -168,6 +178,12 @@ impl Running {
             Some(news) = self.session.news.recv() => Happening::News(news),
             status = self.process.wait() => Happening::Ended(status),
         }
+    }
+
+    /// The log of a job has its program's output, and from the serial console only what is unusual.
+    fn without_routine(&self, mut lines: Vec<String>) -> Vec<String> {
+        lines.retain(|line| !self.session.is_attempt || !ROUTINE.iter().any(|part| line.contains(part)));
+        lines
     }
 
     /// Adds output of the program to the console; returns the lines that it completes.
@@ -189,7 +205,10 @@ impl Running {
         let deadline = Instant::now() + DRAIN_WITHIN;
         while let Some(stream) = &mut self.console {
             match tokio::time::timeout_at(deadline, stream.read(&mut self.chunk)).await {
-                Ok(Ok(count)) if count > 0 => lines.extend(self.lines.push(&self.chunk[..count])),
+                Ok(Ok(count)) if count > 0 => {
+                    let last = self.lines.push(&self.chunk[..count]);
+                    lines.extend(self.without_routine(last));
+                }
                 _ => self.console = None,
             }
         }

@@ -53,8 +53,10 @@ impl JobPlanner {
         let mut commands = Vec::new();
         for job in view.metadata.jobs.values() {
             let due = if repeats_tick { job.last_tick } else { job.next_tick };
+            // A schedule that began at the time of a slow clock would make up for ticks that nobody has missed.
             let tick = view
                 .confirmed
+                .filter(|_| due.is_some() || view.is_time_settled)
                 .and_then(|now| tick(job, due, now))
                 .map(|tick| JobChange::Tick { version: job.version, tick });
             let changes = expired(view, job, &self.away, &mut has_passed).into_iter().chain(replaced(job)).chain(tick);

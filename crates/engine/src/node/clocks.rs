@@ -52,6 +52,11 @@ impl Clocks {
         self.reached.map(|reached| now.wall.min(now.corrected(Some(reached)).wall))
     }
 
+    /// Whether the confirmed time is more than a lower bound, which one slow clock can hold back.
+    pub fn is_settled(&self, members: usize) -> bool {
+        self.agreed.is_some() || members == 1 || planted(Plant::OwnClockTrusted)
+    }
+
     /// Whether something may be deleted because it is too old at `now`.
     pub fn confirms(&self, now: Now) -> bool {
         self.confirmed(now) == Some(now.wall)

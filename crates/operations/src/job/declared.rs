@@ -83,10 +83,15 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     let job = super::find(&planner.state, &change.name)?;
     if existing.as_ref().is_none_or(|old| old.spec != job.spec) {
         change.step(operation, input);
-        change.compare(
-            &existing.map(|_| comparable(before)).unwrap_or_default(),
-            &comparable(describe(&planner.state, job)),
-        );
+        let mut before = existing.as_ref().map(|_| comparable(before)).unwrap_or_default();
+        let mut after = comparable(describe(&planner.state, job));
+        if let Some((old, new)) =
+            existing.as_ref().and_then(|old| old.spec.vm.imported_image().zip(job.spec.vm.imported_image()))
+        {
+            before["image_digest"] = json!(old.digest);
+            after["image_digest"] = json!(new.digest);
+        }
+        change.compare(&before, &after);
         change.hide(&SENSITIVE);
     }
     Ok(())

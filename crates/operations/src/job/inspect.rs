@@ -68,7 +68,16 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     })
 }
 
-fn text(output: Output) -> String {
+fn text(mut output: Output) -> String {
+    if let Some(words) = output.settings["command"].as_array() {
+        output.settings["command"] = words
+            .iter()
+            .filter_map(Value::as_str)
+            .map(crate::vm::settings_view::quoted)
+            .collect::<Vec<_>>()
+            .join(" ")
+            .into();
+    }
     let mut parts = vec![human::table_of(super::list::COLUMNS, &[output.job]), human::fields(&output.settings)];
     if let Some(run) = output.run {
         parts.push(human::table_of(super::runs::COLUMNS, &[run]));

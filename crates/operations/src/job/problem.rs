@@ -1,19 +1,24 @@
 //! The reasons for which a job needs attention.
 
 use base::{Millis, Wall};
-use compute::job::{Ending, JobRecord, Run};
+use compute::job::{Ending, JobRecord, Run, Trigger};
 use metadata::Metadata;
 
 const STUCK_AFTER: Millis = Millis(300_000);
 /// Records that have succeeded this often are not being committed.
 const REPEATS_MAX: usize = 5;
+const RECORD_FAILURE_SHOWN: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(86_400_000);
 
 pub(crate) fn find(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {
-    stuck_records(metadata, job, now).or_else(|| stuck_schedule(job, now)).or_else(|| {
-        let (run, outcome) = job.last_result.as_ref()?;
-        (outcome.ending == Ending::Failed).then(|| format!("run {run} failed: {}", outcome.reason))
-    })
+    stuck_records(metadata, job, now).or_else(|| failed_record(job, now)).or_else(|| stuck_schedule(job, now)).or_else(
+        || {
+            let (run, outcome) = job.last_result.as_ref()?;
+            (outcome.ending == Ending::Failed
+                && (job.spec.each.is_none() || now < outcome.at.plus(RECORD_FAILURE_SHOWN)))
+            .then(|| format!("run {run} failed: {}", outcome.reason))
+        },
+    )
 }
 
 fn stuck_records(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {
@@ -32,6 +37,17 @@ fn stuck_records(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<Stri
     let last = successes().next()?;
     (successes().filter(|trigger| *trigger == last).count() >= REPEATS_MAX)
         .then(|| "its results are not being committed; the log of its input's leader says why".to_owned())
+}
+
+/// The success of another record does not make up for one that has failed.
+fn failed_record(job: &JobRecord, now: Wall) -> Option<String> {
+    let topic = job.spec.each.as_ref()?.dead_letter_topic(&job.name);
+    let mut singles = job.ended.values().rev().filter(|run| matches!(run.trigger, Trigger::Records { count: 1, .. }));
+    singles.find_map(|run| {
+        let outcome =
+            run.outcome.as_ref().filter(|it| it.ending == Ending::Failed && now < it.at.plus(RECORD_FAILURE_SHOWN))?;
+        Some(format!("run {} failed: {}; records that fail go to {topic}", run.number, outcome.reason))
+    })
 }
 
 /// Only a person can tell which of the two times was right, and going back could repeat ticks.

@@ -114,8 +114,14 @@ impl JobSettings {
         set(&mut schedule.timezone, self.timezone.clone());
         set(&mut schedule.missed, choice("missed", self.missed.as_deref())?);
         let calendar = schedule.parse().map_err(|error| match error {
-            ScheduleError::Cron(_) => not_valid("schedule", error)
-                .hint("give minute, hour, day, month and weekday in quotes, such as \"0 3 * * *\""),
+            ScheduleError::Cron(_) if !(5..=6).contains(&schedule.cron.split_whitespace().count()) => must_be(
+                "schedule",
+                "five fields in quotes such as \"0 3 * * *\", or a word such as @daily",
+                &schedule.cron,
+            ),
+            ScheduleError::Cron(_) => not_valid("schedule", error).hint(
+                "give minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), such as \"0 3 * * *\"",
+            ),
             ScheduleError::TimeZone => must_be("timezone", "a name such as Europe/Berlin", &schedule.timezone)
                 .suggest(&schedule.timezone, Schedule::time_zones().collect::<Vec<_>>()),
         })?;
@@ -172,7 +178,9 @@ fn check(spec: &JobSpec) -> Result<(), OpError> {
     if options.program.command.is_empty()
         && !options.program.entrypoint.as_ref().map_or(of_image, |words| !words.is_empty())
     {
-        return Err(OpError::field("command", "is required, because the image has none").hint("give it after `--`"));
+        return Err(
+            OpError::field("command", "is required, unless a container image has one").hint("give it after `--`")
+        );
     }
     refuse_any(
         "is not possible for a job: use `retries`",

@@ -77,6 +77,7 @@ impl JobView {
         let name = &self.name;
         let sequel = match (&self.next_tick, &self.group) {
             _ if self.state == "paused" => format!("`muster job resume {name}` continues it"),
+            _ if self.state == "idle" && !self.reason.is_empty() => self.reason.clone(),
             (Some(tick), _) => format!("its next run is at {tick}"),
             (_, Some(group)) => format!("`muster group describe {group}` shows its lag"),
             _ => format!("`muster job run {name}` starts a run"),
@@ -133,6 +134,10 @@ impl<'a> Viewer<'a> {
                 .get(&job.name)
                 .map(|(_, reason)| reason.clone())
                 .or(problem)
+                .or_else(|| {
+                    let missing = job.spec.after.iter().find(|name| !self.metadata.jobs.contains_key(*name))?;
+                    Some(format!("its runs wait for job {missing}, which does not exist"))
+                })
                 .unwrap_or_default(),
             runs_on: match (&job.spec.schedule, &job.spec.each) {
                 (Some(schedule), _) => format!("{} ({})", schedule.cron, schedule.timezone),

@@ -27,7 +27,7 @@ pub(super) fn resume() -> Operation<Ports> {
         .changes_state(Permission::Operate, Idempotency::Idempotent)
         .positional_names(&["name"])
         .follow_up(FollowUp { flag: "wait", operation: "vm.wait", help: "Wait until it runs" })
-        .text(|vm: VmView| format!("vm {} continues (now {})", vm.name, vm.state_text()))
+        .text(|vm: VmView| format!("vm {} continues", vm.name))
 }
 
 async fn run_suspend(call: Call<Ports>, input: ByName) -> Result<Typed<Progress>, OpError> {

@@ -15,10 +15,7 @@ fn on_one_node(name: &str, test: impl FnOnce(&Shell) -> anyhow::Result<()>) {
 fn a_run_ends_with_its_exit_code_and_its_whole_log() {
     on_one_node("job-runs", |shell| {
         shell.run("muster job create flaky --retries 1 --count 2 --parallel 2 -- sh -c 'seq 3000; [ $MUSTER_ATTEMPT = 2 ] && exit $CODE'")?;
-        shell.says(
-            "muster job run flaky -e CODE=0 --wait >/dev/null; muster job logs flaky | grep -c '| [0-9]*$'",
-            "12000",
-        )?;
+        shell.says("muster job run flaky -e CODE=0 --wait >/dev/null; muster job logs flaky | wc -l", "12000")?;
         shell.run("muster job create next --after flaky -- true; muster job run flaky -e CODE=7 --count 1")?;
         shell.says("muster job run next --wait || echo code $?", "run 2 of job flaky did not succeed\ncode 125")?;
         shell.says("muster job wait flaky || echo code $?", "code 7")?;
@@ -48,7 +45,7 @@ fn a_run_outlives_its_daemon_and_its_node() {
         let vm = shell.run("muster vm list | grep -o 'long-[0-9]*'")?;
         cluster.nodes[host].kill()?;
         cluster.nodes[host].start(&Start::Up)?;
-        shell.soon_says(&format!("muster vm exec {} -- printenv MUSTER_ATTEMPT", vm.trim()), "1")?;
+        shell.soon_says(&format!("muster vm exec {} -- env", vm.trim()), "MUSTER_ATTEMPT=1")?;
         cluster.nodes[host].kill_machine()?;
         shell.says("muster job wait long", "lost: its lease")?;
         shell.says("muster job logs long", "1.0.2 | begun")
@@ -87,11 +84,11 @@ fn bad_records_become_dead_letters_and_a_restore_continues() {
         shell.soon_says("muster vm list", "no VMs")?;
         let store = folder.path().join("store").display().to_string();
         shell.run(&format!(
-            "muster job pause eval; muster topic produce scripts 'echo e'; muster backup create {store}"
+            "muster job pause eval; muster topic produce scripts 'echo e'; muster backup create --store {store}"
         ))?;
 
         on_one_node("job-restored", |shell| {
-            shell.says(&format!("muster backup restore {store}"), "muster job resume eval")?;
+            shell.says(&format!("muster backup restore latest --store {store}"), "muster job resume eval")?;
             shell.run("muster job resume eval")?;
             shell.soon_says(&values("results"), "[a,c,d,e,]")
         });

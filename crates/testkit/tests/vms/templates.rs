@@ -12,12 +12,13 @@ fn clones_continue_anywhere_and_share_no_identity() {
     Folder::scenario("clones", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let shell = Shell::new(folder, &cluster.nodes[0]);
-        let _root = guest_image::busybox(folder.path().join("root"));
+        let root = guest_image::busybox(folder.path()).display().to_string();
         shell.run(&format!(
-            "muster vm create warm --image ./root --wait -- {COUNTER}; muster template create base --from warm"
+            "muster vm create warm --image {root} --wait -- {COUNTER}; muster template create base --from warm"
         ))?;
-        shell
-            .run("muster vm exec warm -- touch /later; muster vm delete warm; printf hush | muster secret put token")?;
+        shell.run(
+            "muster vm exec warm -- touch /later; muster vm delete warm; printf hush | muster secret put token -",
+        )?;
         let mut seen = Vec::new();
         for node in &cluster.nodes {
             let script = "[ ! -e /later ]; touch /later; rm -f /count; until [ -s /count ]; do sleep 0.1; done; \
@@ -51,9 +52,9 @@ fn a_suspended_vm_continues_on_another_node() {
     Folder::scenario("suspend", |folder| {
         let cluster = Cluster::start(folder, 3)?;
         let shell = Shell::new(folder, &cluster.nodes[0]);
-        let _root = guest_image::busybox(folder.path().join("root"));
+        let root = guest_image::busybox(folder.path()).display().to_string();
         shell.run(&format!(
-            "muster vm create book --image ./root --wait -- {COUNTER}; muster vm exec book -- sh -c 'echo kept >/note'"
+            "muster vm create book --image {root} --wait -- {COUNTER}; muster vm exec book -- sh -c 'echo kept >/note'"
         ))?;
         for _ in 0..2 {
             let host = &cluster.nodes.iter().find(|node| !node.hypervisors().is_empty()).expect("it runs").name;

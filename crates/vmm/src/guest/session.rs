@@ -34,6 +34,7 @@ pub(crate) struct Session {
     pub(crate) guest: Arc<Guest>,
     /// None for a VM without options, which needs no set-up.
     pub(crate) root: Option<Root>,
+    pub(crate) is_attempt: bool,
     pub(crate) has_health_check: bool,
     pub(crate) news: mpsc::Receiver<News>,
     boot_id: watch::Sender<Option<String>>,
@@ -58,6 +59,8 @@ impl Session {
         let calls = guest.calls.clone();
         let setup = setup::load(directory);
         let root = setup.as_ref().map(|setup| setup.root);
+        let is_attempt =
+            setup.iter().flat_map(|setup| &setup.program.env).any(|entry| entry.starts_with("MUSTER_ATTEMPT="));
         let has_health_check = setup.as_ref().is_some_and(|setup| setup.health.is_some());
         let ((sender, news), (boot_id, mut boots)) = (mpsc::channel(NEWS_QUEUE), watch::channel(None));
         let mut follower = Follower {
@@ -80,7 +83,7 @@ impl Session {
                 sleep(RETRY_PAUSE).await;
             }
         });
-        Session { guest, root, has_health_check, news, boot_id, tasks }
+        Session { guest, root, is_attempt, has_health_check, news, boot_id, tasks }
     }
 
     pub(crate) fn on_hello(&self, hello: &AgentHello) {

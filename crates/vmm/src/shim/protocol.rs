@@ -23,6 +23,8 @@ pub(crate) struct Plan {
     pub(crate) network: guestnet::Config,
     /// The user and group id that the shim changes to.
     pub(crate) user: Option<u32>,
+    /// Huge pages speed up the memory of a guest. That of a clone is a file, so they would only inflate the hypervisor.
+    pub(crate) huge_pages: bool,
 }
 
 /// The answer to a [`Plan`]: the hypervisor's process id, or why there is none.

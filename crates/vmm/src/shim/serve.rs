@@ -75,7 +75,7 @@ impl Server {
 
         let mut command = Command::new(&plan.program);
         command.args(plan.arguments).stdin(Stdio::null());
-        sys::allow_huge_pages(&mut command, true);
+        sys::allow_huge_pages(&mut command, plan.huge_pages);
         sys::inherit(&mut command, far_console, CONSOLE_FD)?;
         sys::inherit(&mut command, far_frames, NETWORK_FD)?;
         let lifeline = sys::lifeline(&mut command, LIFELINE_FD)?;

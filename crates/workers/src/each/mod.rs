@@ -114,10 +114,10 @@ impl Processor<'_> {
         if committed.is_none_or(|committed| committed.expires.is_none()) {
             producer.commit(&BTreeMap::new(), self.offsets(offset)).await?;
         }
-        let (started, mut in_order) = mpsc::channel::<Started>(ahead);
+        let (started, mut in_order) = mpsc::channel(ahead);
         let commit_in_order = async {
             loop {
-                let (batch, processed) = in_order.recv().await.expect("the sender outlives this loop");
+                let (batch, processed): Started = in_order.recv().await.expect("the sender outlives this loop");
                 self.settle(&mut producer, batch, processed.await?).await?;
                 *has_progressed = true;
             }

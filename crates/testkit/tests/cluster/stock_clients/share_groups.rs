@@ -17,13 +17,12 @@ fn configure(brokers: &Brokers, group: &str, more: &str) -> anyhow::Result<()> {
     brokers.tool("ConfigCommand", &format!("--alter --group {group} --add-config {settings}")).map(drop)
 }
 
-fn produce(kcat: &testkit::Kcat, values: &[String]) -> anyhow::Result<()> {
-    kcat.produce(
-        "tasks",
-        values.iter().map(|value| (value.as_bytes(), value.as_bytes())),
-        &[],
-        &["-X", "enable.idempotence=true"],
-    )
+/// kcat complains about a node that is down, and delivers all the same. The partition -1 is chosen by the key.
+fn produce(kcat: &testkit::Kcat, partition: &str, values: &[String]) -> anyhow::Result<()> {
+    let records = values.iter().map(|value| (value.as_bytes(), value.as_bytes()));
+    let finished = kcat.try_produce("tasks", records, &[], &["-p", partition, "-X", "enable.idempotence=true"])?;
+    ensure!(finished.delivered(), "{}", finished.text());
+    Ok(())
 }
 
 fn sorted(lines: impl Iterator<Item = String>) -> Vec<String> {
@@ -39,7 +38,8 @@ fn each_verdict_has_its_effect() {
         let brokers = Brokers::start(folder, &["tasks", "dlq.tasks"])?;
         brokers
             .tool("ConfigCommand", "--alter --topic dlq.tasks --add-config errors.deadletterqueue.group.enable=true")?;
-        produce(&brokers.kcat(), &["accept", "reject", "release", "renew"].map(str::to_owned))?;
+        // Java 4.4 stalls, with Apache Kafka too, if this client renews a record while it holds others of another partition.
+        produce(&brokers.kcat(), "0", &["accept", "reject", "release", "renew"].map(str::to_owned))?;
         let expected = ["accept 1", "reject 1", "release 1", "release 2", "release 3", "renew 1"]
             .map(|it| format!("{it} confirmed"));
         let mut clients = Clients::new(Library::Java, &brokers, folder);
@@ -79,8 +79,12 @@ fn workers_finish_every_record_while_nodes_are_killed() {
         let mut round = || {
             let mut write = || {
                 written += 2_000;
-                produce(&kcat, &(written - 2_000..written).map(|number| format!("accept-{number}")).collect::<Vec<_>>())
-                    .map(|()| written)
+                produce(
+                    &kcat,
+                    "-1",
+                    &(written - 2_000..written).map(|number| format!("accept-{number}")).collect::<Vec<_>>(),
+                )
+                .map(|()| written)
             };
             let expected = write()?;
             wait_for("each group has had every record", &mut members, |members| {
@@ -124,7 +128,11 @@ fn kafkas_tool_shows_resets_and_deletes_a_share_group() {
         brokers.kcat().produce("tasks", [(&b"k"[..], &b"accept"[..]); 5], &[], &["-p", "0"])?;
         let prints =
             |arguments: &str, text: &str| brokers.wait_printed(TOOL, arguments, |printed| printed.contains(text));
-        prints("--describe --group pool", "pool tasks 0 5 0")?;
+        // Kafka shows a lag of 0 too, but may still show the old start offset.
+        prints(
+            "--describe --group pool",
+            if brokers.muster().is_some() { "pool tasks 0 5 0" } else { " 0 pool tasks 1" },
+        )?;
         prints("--list --state", "pool Stable")?;
         prints("--describe --group pool --members", "tasks:0,1,2")?;
         member.stop()?;
@@ -185,10 +193,13 @@ fn a_declared_group_skips_aborted_records_and_continues_after_a_restore() {
         expect(folder, &brokers, &[0, 2, 4])?;
         shell.soon_says("muster group lag | tr -s ' '", "pool Empty 0 tasks")?;
         let store = folder.path().join("store").display().to_string();
-        shell.run(&format!("muster group reset pool --topic tasks --to 2; muster backup create {store}"))?;
+        shell.run(&format!("muster group reset pool --topic tasks --to 2; muster backup create --store {store}"))?;
         Folder::scenario("share-restored", |folder| {
             let (shell, brokers) = start(folder)?;
-            shell.says(&format!("muster backup restore {store}; muster group describe pool"), "protocol     share")?;
+            shell.says(
+                &format!("muster backup restore latest --store {store}; muster group describe pool"),
+                "protocol     share",
+            )?;
             expect(folder, &brokers, &[2, 4])
         });
         Ok(())
