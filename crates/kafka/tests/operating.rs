@@ -186,9 +186,12 @@ async fn the_quorum_has_voters_and_observers() {
 async fn features_stay_at_their_levels() {
     let (_node, mut client) = start().await;
     let refused = Some(InvalidUpdateVersion);
-    for (name, level, expected) in
-        [("group.version", 1, None), ("group.version", 0, refused), ("share.version", 1, refused)]
-    {
+    for (name, level, expected) in [
+        ("group.version", 1, None),
+        ("group.version", 0, refused),
+        ("share.version", 1, None),
+        ("streams.version", 1, refused),
+    ] {
         let update = update_features_request::FeatureUpdateKey::default()
             .with_feature(name.into())
             .with_max_version_level(level);

@@ -471,7 +471,7 @@ impl Node {
                 self.0.log_reads.send_modify(|reads| *reads += 1);
                 done(self.state().read_log(&read))
             }
-            (Target::Here, Request::Groups { group, request }) => {
+            (Target::Here | Target::Leader(_), Request::Groups { group, request }) => {
                 let mut state = self.state();
                 if state.partitions[&group].leader.is_none_or(|(node, _)| node != NodeId(1)) {
                     return done(Err(failure(ErrorCode::NotLeader)));

@@ -8,6 +8,15 @@ use serde_json::{Value, json};
 use crate::Core;
 use crate::testing::World;
 
+fn one_host() -> Arc<World> {
+    let world = World::new(1);
+    let mut member = world.metadata().nodes[&base::NodeId(1)].member.clone();
+    member.capabilities.hypervisors = vec!["qemu".into()];
+    member.capabilities.memory_mib = 12 << 10;
+    world.apply(metadata::Command::UpdateNode { member });
+    world
+}
+
 fn create(world: &Arc<World>, name: &str, mut settings: Value) -> Result<Value, rpc::OpError> {
     settings["name"] = name.into();
     settings["command"] = json!(["true"]);
@@ -44,7 +53,7 @@ fn shows(world: &Arc<World>, name: &str, text: &str) {
 
 #[test]
 fn a_large_urgent_run_is_not_starved_by_small_ones() {
-    let world = World::new(1);
+    let world = one_host();
     let mib = world.metadata().vm_hosts(None, |_| true)[0].memory_mib;
     run(&world, "impossible", json!({ "memory_mib": 2 * mib, "priority": 9 }));
     run(&world, "small", json!({ "memory_mib": mib / 3, "count": 9, "parallel": 9 }));
@@ -61,7 +70,7 @@ fn a_large_urgent_run_is_not_starved_by_small_ones() {
 #[test]
 fn a_run_waits_for_the_job_before_it() {
     for (code, next, text) in [(0, vec!["load"], "running"), (3, vec![], "run 1 of job fetch did not succeed")] {
-        let world = World::new(1);
+        let world = one_host();
         run(&world, "load", json!({ "after": ["fetch"] }));
         shows(&world, "load", "fetch, which does not exist");
         run(&world, "fetch", json!({}));
@@ -74,7 +83,7 @@ fn a_run_waits_for_the_job_before_it() {
 
 #[test]
 fn the_history_is_bounded() {
-    let world = World::new(1);
+    let world = one_host();
     create(&world, "many", json!({})).unwrap();
     for _ in 0..150 {
         world.apply(metadata::Command::ChangeJob {
@@ -90,7 +99,7 @@ fn the_history_is_bounded() {
 
 #[test]
 fn wrong_settings_are_refused_with_their_reason() {
-    let world = World::new(1);
+    let world = one_host();
     world.value("topic.create", json!({ "name": "in" })).unwrap();
     create(&world, "other", json!({ "after": ["bad"] })).unwrap();
     for (settings, reason) in [
@@ -121,7 +130,7 @@ fn tick(world: &World, name: &str, day: i64) {
 
 #[test]
 fn a_pipeline_goes_tick_by_tick() {
-    let world = World::new(1);
+    let world = one_host();
     create(&world, "fetch", json!({ "schedule": "@daily" })).unwrap();
     create(&world, "load", json!({ "schedule": "@daily", "after": ["fetch"], "overlap": "allow" })).unwrap();
     for (day, code) in [(1, 3), (2, 0)] {
@@ -137,7 +146,7 @@ fn a_pipeline_goes_tick_by_tick() {
 
 #[test]
 fn skipped_ticks_leave_older_results_and_a_wrong_clock_is_reported() {
-    let world = World::new(1);
+    let world = one_host();
     run(&world, "slow", json!({ "schedule": "@daily" }));
     admit(&world);
     finish_oldest(&world, 0);

@@ -148,8 +148,9 @@ fn every_setting_survives_export_and_apply() {
     let exported = ask(&first, "manifest.export", with_values.clone()).unwrap();
     let web = &exported["vms"][1];
     for field in (crate::vm::declared::KIND.schema)()["properties"].as_object().unwrap().keys() {
+        // A template is exported as an image.
         assert!(
-            field == "state" || !web[field].is_null() || !exported["vms"][0][field].is_null(),
+            field == "state" || field == "template" || !web[field].is_null() || !exported["vms"][0][field].is_null(),
             "{field} is missing in SHOP, or is not exported"
         );
     }

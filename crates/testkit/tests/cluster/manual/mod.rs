@@ -204,6 +204,27 @@ fn inside_nodes() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
+fn jobs() -> anyhow::Result<()> {
+    try_page("jobs", "docs/guides/jobs.md")
+}
+
+#[test]
+fn jobs_for_records() -> anyhow::Result<()> {
+    try_page("jobs_for_records", "docs/guides/jobs-for-records.md")
+}
+
+#[test]
+fn templates() -> anyhow::Result<()> {
+    try_page("templates", "docs/guides/templates.md")
+}
+
+#[test]
+fn queues() -> anyhow::Result<()> {
+    try_page("queues", "docs/guides/queues.md")
+}
+
+#[test]
 fn every_guide_has_a_test() -> anyhow::Result<()> {
     let tests = include_str!("mod.rs");
     for entry in std::fs::read_dir(repository().join("docs/guides"))? {
