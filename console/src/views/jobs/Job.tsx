@@ -68,9 +68,16 @@ function Runs({ name }: { name: string }) {
   );
 }
 
-function RunOutput({ name, run }: { name: string; run: number }) {
+/** Each load scans the log, which seldom grows after the run has ended. */
+const ENDED_EVERY_MS = 60_000;
+
+function RunOutput({ name, run, ended }: { name: string; run: number; ended: boolean }) {
   const input = { name, run, tail: LINES_MAX };
-  const live = useLoad((signal) => collect("job.logs", input, { signal, deadlineMs: DEADLINE_MS }), [input]);
+  const live = useLoad(
+    (signal) => collect("job.logs", input, { signal, deadlineMs: DEADLINE_MS }),
+    [input],
+    ended ? ENDED_EVERY_MS : undefined,
+  );
   return <LogLines live={live} source={(it) => `${it.index}.${it.attempt}`} />;
 }
 
@@ -95,9 +102,9 @@ function Details({ name, run, attempts, ...job }: Inspected) {
             rows={attempts}
             columns={ATTEMPTS}
             rowKey={(it) => `${it.index}.${it.attempt}`}
-            empty="No attempts"
+            empty={run.exit_code === null ? "No attempts yet" : "No attempts are kept"}
           />
-          {attempts.length > 0 && <RunOutput name={name} run={run.run} />}
+          <RunOutput name={name} run={run.run} ended={run.exit_code !== null} />
         </Card>
       )}
       <Card title="Runs">

@@ -6,7 +6,7 @@ use metadata::Metadata;
 
 const STUCK_AFTER: Millis = Millis(300_000);
 /// Records that have succeeded this often are not being committed.
-const REPEATS_MAX: usize = 5;
+const REPEATS_MAX: usize = 3;
 const RECORD_FAILURE_SHOWN: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(86_400_000);
 
@@ -34,8 +34,8 @@ fn stuck_records(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<Stri
     }
     let has_succeeded = |run: &&Run| run.outcome.as_ref().is_some_and(|outcome| outcome.ending == Ending::Succeeded);
     let successes = || job.ended.values().rev().filter(has_succeeded).map(|run| run.trigger);
-    let last = successes().next()?;
-    (successes().filter(|trigger| *trigger == last).count() >= REPEATS_MAX)
+    successes()
+        .any(|one| successes().filter(|other| *other == one).count() >= REPEATS_MAX)
         .then(|| "its results are not being committed; the log of its input's leader says why".to_owned())
 }
 

@@ -69,7 +69,11 @@ public final class ShareClient {
         Runnable consume = () -> {
             try (var consumer = join(settings, topic)) {
                 while (received.get() < records) {
-                    if (received.addAndGet(consumer.poll(POLL).count()) >= records / 5) {
+                    long fresh = 0;
+                    for (var record : consumer.poll(POLL)) {
+                        fresh += record.deliveryCount().orElseThrow() == 1 ? 1 : 0;
+                    }
+                    if (received.addAndGet(fresh) >= records / 5) {
                         began.compareAndSet(0, System.nanoTime());
                     }
                 }
