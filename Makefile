@@ -203,7 +203,7 @@ soak-consensus:
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example soak -- $(SOAK)
 
-## make bench-jobs   clones, share groups beside Apache Kafka, a VM per record; or parts: PARTS="clones queues each waiting"
+## make bench-jobs   clones, share groups beside Apache Kafka, a VM per record; or parts: PARTS="clones queues replicated each waiting"
 .PHONY: bench-jobs
 bench-jobs: stock-clients
 	$(BUILD_DIST)

@@ -1,5 +1,6 @@
 //! `make bench-jobs`: clones beside boots, share groups beside Apache Kafka, a VM per record while nodes are killed, and a long
-//! queue of runs. Arguments: the folder of the Java clients, and any of `clones`, `queues`, `each` and `waiting`.
+//! queue of runs. Arguments: the folder of the Java clients, and any of `clones`, `queues`, `replicated`,
+//! `each` and `waiting`.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -10,7 +11,6 @@ use testkit::{Cluster, Folder, Java, Kafka, Node, Shell, Start, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(1_800);
 const TEMPLATE: &str = "muster vm create warm --wait; muster template create base --from warm; muster vm delete warm; muster vm wait warm --until gone";
-const QUEUE_RECORDS: &str = "2000000";
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -22,9 +22,8 @@ fn main() {
     };
     part("clones", &clones);
     part("waiting", &waiting);
-    for nodes in [1, 3] {
-        part("queues", &|folder| queues(folder, &java, nodes));
-    }
+    part("queues", &|folder| queues(folder, &java, 1, "2000000"));
+    part("replicated", &|folder| queues(folder, &java, 3, "600000"));
     part("each", &each);
 }
 
@@ -100,13 +99,14 @@ fn waiting(folder: &Folder) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn queues(folder: &Folder, java: &Java, nodes: usize) -> anyhow::Result<()> {
+fn queues(folder: &Folder, java: &Java, nodes: usize, records: &str) -> anyhow::Result<()> {
     let cluster = Cluster::start(folder, nodes)?;
-    let state_topic = [
+    let own_topics = [
+        ("offsets.topic.replication.factor", nodes.to_string()),
         ("share.coordinator.state.topic.replication.factor", nodes.to_string()),
         ("share.coordinator.state.topic.min.isr", nodes.min(2).to_string()),
     ];
-    let kafka = Kafka::start_with(java, folder, nodes, &state_topic)?;
+    let kafka = Kafka::start_with(java, folder, nodes, &own_topics)?;
     let brokers = [cluster.nodes[0].kafka, kafka.addresses[0]];
     let tool = |name, broker, line: String| java.tool(name, broker, &line.split(' ').collect::<Vec<_>>());
     for broker in brokers {
@@ -114,7 +114,7 @@ fn queues(folder: &Folder, java: &Java, nodes: usize) -> anyhow::Result<()> {
         tool(
             "ProducerPerformance",
             broker,
-            format!("--topic tasks --num-records {QUEUE_RECORDS} --record-size 100 --throughput -1"),
+            format!("--topic tasks --num-records {records} --record-size 100 --throughput -1"),
         )?;
     }
     let mut groups = (0..).map(|number| format!("pool-{number}"));
@@ -126,12 +126,12 @@ fn queues(folder: &Folder, java: &Java, nodes: usize) -> anyhow::Result<()> {
             format!("--alter --group {group} --add-config share.auto.offset.reset=earliest"),
         )?;
         Ok(java
-            .run("ShareClient", &[&broker.to_string(), "drain", "tasks", &group, "4", QUEUE_RECORDS])?
+            .run("ShareClient", &[&broker.to_string(), "drain", "tasks", &group, "4", records])?
             .text()
             .trim()
             .parse()?)
     };
-    medians(3, [kafka.addresses[0]], &mut drain)?;
+    medians(5, [kafka.addresses[0]], &mut drain)?;
     let [ours, theirs] = medians(3, brokers, &mut drain)?;
     println!("{nodes} nodes, 4 share consumers: {ours:.0} records/s, Kafka {theirs:.0}, ratio {:.2}", ours / theirs);
     Ok(())
