@@ -52,7 +52,12 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
             cluster.nodes[at].start(&Start::Up)?;
             cluster.wait_ready(PATIENCE)?;
             if at < 2 {
-                let seen = version(&cluster.nodes[at])?;
+                // A node can be ready before its new versions are committed.
+                let seen = wait_until(PATIENCE, "the upgrade of a node is known", || {
+                    let seen = version(&cluster.nodes[at])?;
+                    ensure!(seen["waits_for"].as_array().map(Vec::len) == Some(2 - at), "{seen}");
+                    Ok(seen)
+                })?;
                 ensure!(seen["active"] == 1 && seen["possible"] == 1, "it does not wait for {last}: {seen}");
                 let waits: Vec<&str> =
                     seen["waits_for"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
