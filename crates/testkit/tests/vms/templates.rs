@@ -89,11 +89,13 @@ fn another_qemu_refuses_a_template_and_loses_no_suspended_vm() {
         node.kill()?;
         node.environment.push(("PATH".into(), format!("{}/other:{}", folder.path().display(), std::env::var("PATH")?)));
         node.start(&Start::Up)?;
+        shell.soon_says("muster vm list", "warm")?;
         shell.fails("muster run -n --template base -- true", "this node has QEMU 7.99")?;
         shell.fails("muster vm resume warm --wait", "keeps its memory")?;
         node.kill()?;
         node.environment.pop();
         node.start(&Start::Up)?;
+        shell.soon_says("muster vm list", "warm")?;
         shell.says("muster vm resume warm --wait; muster vm exec warm -- cat /etc/hosts", "10.9.9.9 kept")
     });
 }
