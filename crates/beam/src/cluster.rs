@@ -20,6 +20,7 @@ use crate::limits::{FORGET_AFTER, NODES_MAX, SCANS_MAX, TRACES_MAX};
 use crate::protocol::connection::Connection;
 use crate::protocol::handshake::IfNameInUse;
 use crate::protocol::{connect, time_until};
+use crate::restarts::RestartCounts;
 use crate::scripts::{Output, Running, Script, source};
 use crate::stopped::Expectations;
 use crate::term::Term;
@@ -50,6 +51,7 @@ struct Known {
 struct Member {
     connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
     scans: Semaphore,
+    restarts: Mutex<RestartCounts>,
     forgotten: CancellationToken,
 }
 
@@ -91,7 +93,12 @@ impl Cluster {
                 known.seen = seen;
             } else if members.len() < NODES_MAX {
                 let forgotten = self.0.closed.child_token();
-                let member = Arc::new(Member { connection: None.into(), scans: Semaphore::new(SCANS_MAX), forgotten });
+                let member = Arc::new(Member {
+                    connection: None.into(),
+                    restarts: Mutex::default(),
+                    scans: Semaphore::new(SCANS_MAX),
+                    forgotten,
+                });
                 members.insert(node, Known { member, seen });
             }
         }
@@ -119,6 +126,10 @@ impl Cluster {
 
     pub(crate) fn expectations(&self) -> MutexGuard<'_, Expectations> {
         self.0.expectations.lock()
+    }
+
+    pub(crate) fn with_restarts<T>(&self, node: &str, act: impl FnOnce(&mut RestartCounts) -> T) -> Option<T> {
+        Some(act(&mut self.member(&node.parse().ok()?).ok()?.restarts.lock()))
     }
 
     /// Muster connects only to members, never to a host that a request merely names.

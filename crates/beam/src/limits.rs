@@ -86,3 +86,5 @@ pub const TRACE_EVENTS_MAX: u32 = 1000;
 pub const TRACE_LEASE: Duration = Duration::from_secs(10);
 /// Traces of one Erlang cluster at a time.
 pub const TRACES_MAX: usize = 4;
+/// Size of a compiled module that is loaded.
+pub const MODULE_BYTES_MAX: usize = 2 << 20;

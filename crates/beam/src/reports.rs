@@ -21,6 +21,7 @@ pub enum SortBy {
     Memory,
     Reductions,
     Queue,
+    Binaries,
 }
 
 /// An Erlang process.
@@ -45,6 +46,12 @@ pub struct Process {
     pub reductions: u64,
     /// Messages in its queue.
     pub queue: u64,
+    /// The label that it has given itself.
+    #[serde(default)]
+    pub label: Option<String>,
+    /// The shared binaries that its heap refers to, including garbage. A binary counts for each reference.
+    #[serde(default)]
+    pub binary_bytes: Option<u64>,
 }
 
 /// The highest-ranking processes of all nodes.
@@ -88,6 +95,24 @@ pub struct TreeEntry {
     pub supervisor: bool,
     /// Why it has no pid, or why children are missing.
     pub note: Option<String>,
+    /// The label that it has given itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// Of a supervisor that was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<Restarts>,
+}
+
+/// How often a supervisor has restarted children.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Restarts {
+    /// At least so many: those that samples have shown since muster connected, or that the supervisor remembers.
+    pub count: u64,
+    /// Seconds since the last crash that it answered with a restart.
+    pub last_s: Option<u64>,
+    /// It gives up after more restarts than this within `period_s`.
+    pub intensity: u64,
+    pub period_s: u64,
 }
 
 /// A process in detail, without any of the application's data.
@@ -175,6 +200,11 @@ pub enum TraceKind {
     Call,
     Return,
     Exception,
+    Send,
+    Receive,
+    Spawn,
+    Exit,
+    Gc,
     Ended,
 }
 
@@ -187,8 +217,8 @@ pub struct TraceEvent {
     pub kind: TraceKind,
     /// Microseconds since 1970 on the node's clock.
     pub at_us: Option<u64>,
-    /// The process that made the call.
+    /// The traced process.
     pub pid: Option<String>,
-    /// The call with its arguments, the result, or why the trace ended.
+    /// The call with its arguments, the result, the message, or why the trace ended.
     pub text: String,
 }

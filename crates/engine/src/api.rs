@@ -570,6 +570,9 @@ pub struct GroupView {
     /// Records that are damaged here while there is no other replica.
     #[n(9)]
     pub lost: Option<Vec<LostRecords>>,
+    /// Partitions: the size of the record batches that are kept. Release 0.2.0 does not send it.
+    #[n(11)]
+    pub bytes: Option<u64>,
 }
 
 /// What the outside must do. Of one flush, what is there to see comes first, then what is to be done, then the answers to

@@ -257,6 +257,7 @@ impl NodeCore {
             last_index: raft.as_ref().map_or(group.applied, |s| s.last_index),
             high_watermark: partition.map(|it| it.next_offset()),
             log_start_offset: partition.map(|it| it.log_start_offset()),
+            bytes: partition.map(|_| self.replicas.kept_bytes(id, group)),
             lost: (!group.lost.is_empty()).then(|| group.lost.values().copied().collect()),
         }
     }

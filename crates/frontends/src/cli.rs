@@ -9,6 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use rpc::{Local, Measure, OpError, Registry, Spec};
 use serde_json::{Map, Value};
 
+use crate::habits;
 use crate::http::{coerce, kind};
 use crate::local;
 
@@ -20,6 +21,9 @@ pub struct Wanted<'r> {
     pub input: Value,
     /// The operation to carry out afterwards, with its input.
     pub then: Option<(&'r Spec, Value)>,
+    /// The same for each further name that was given.
+    pub others: Vec<Wanted<'r>>,
+    pub verbose: bool,
 }
 
 /// Which commands are built with their arguments and long help. Building all of them takes longer than most calls.
@@ -46,10 +50,13 @@ impl Detail<'_> {
 pub fn commands<C: Send + Sync + 'static>(registry: &Registry<C>, detail: Detail<'_>) -> Vec<Command> {
     let mut groups: BTreeMap<&str, Vec<Command>> = BTreeMap::new();
     let mut alone = Vec::new();
+    let all: Vec<_> = registry.specs().collect();
     for spec in registry.specs().filter(|spec| spec.flag_of().is_none()) {
         let command = |word: &'static str, group: Option<&str>| {
-            let command = Command::new(word).about(spec.summary).visible_aliases(spec.aliases);
-            let is_named = detail.includes(word) || spec.aliases.iter().any(|alias| detail.includes(alias));
+            let synonyms = habits::synonyms(spec, &all);
+            let command = Command::new(word).about(spec.summary).visible_aliases(spec.aliases).aliases(&synonyms);
+            let is_named =
+                detail.includes(word) || spec.aliases.iter().chain(&synonyms).any(|alias| detail.includes(alias));
             if is_named && group.is_none_or(|group| detail.includes(group)) {
                 with_details(command, spec).args(flags(registry, spec))
             } else {
@@ -85,6 +92,9 @@ fn with_details(command: Command, spec: &Spec) -> Command {
     if let Some(then) = spec.follow_up {
         command = command.arg(switch(then.flag, then.help));
     }
+    if spec.has_verbose_text() {
+        command = command.arg(switch("verbose", "Show more details").short('v'));
+    }
     if !spec.examples.is_empty() {
         let lines: Vec<_> = spec.examples.iter().map(|example| (example.command, example.says)).collect();
         command = command.after_help(examples(&lines));
@@ -117,6 +127,7 @@ pub fn arguments(spec: &Spec) -> Vec<Arg> {
     for (index, field) in spec.positional.iter().chain(&spec.trailing).enumerate() {
         if let Some((name, schema)) = spec.fields().find(|(name, _)| name == field) {
             let arg = argument(name, schema).index(index + 1).value_name(name.to_uppercase().replace('_', "-"));
+            let arg = if habits::repeatable(spec) == Some(name) { arg.num_args(1..) } else { arg };
             all.push(arg.required(spec.requires(name)).last(spec.trailing == Some(name)));
             if let Some(letter) = short(name) {
                 let arg = argument(name, schema).id(alternative(name)).long(flag(spec, name)).short(letter);
@@ -126,6 +137,7 @@ pub fn arguments(spec: &Spec) -> Vec<Arg> {
     }
     for (name, schema) in spec.fields().filter(|(name, _)| !is_positional(spec, name)) {
         let arg = argument(name, schema).long(flag(spec, name)).short(short(name)).required(spec.requires(name));
+        let arg = arg.visible_aliases(habits::without_unit(spec, name));
         match local::of(spec, name) {
             Some(how) => all.extend(local::arguments(how, arg)),
             None => all.push(arg),
@@ -231,6 +243,8 @@ pub fn with_dashes(command: &Command, words: &[OsString], mut error: clap::Error
 /// The same commands, whose required positional arguments may be anything that is no flag.
 fn taking_dashes(command: Command) -> Command {
     let command = command.mut_args(|arg| match arg.is_positional() && arg.is_required_set() {
+        // With several names, an unknown flag such as `--dry-run` would be one of them, and the others would be deleted.
+        true if arg.get_num_args().is_some() => arg.num_args(1).allow_hyphen_values(true),
         true => arg.allow_hyphen_values(true),
         false => arg,
     });
@@ -254,7 +268,24 @@ pub fn wanted<'r, C: Send + Sync + 'static>(
     let Some(base) = registry.specs().find(|spec| spec.command_words() == words) else { return Ok(None) };
     let flagged = |spec: &&Spec| spec.flag_of().is_some_and(|(of, flag)| of == words && at.get_flag(flag));
     let spec = registry.specs().find(flagged).unwrap_or(base);
-    let mut input = Value::Object(fields(spec, at)?);
+    let input = Value::Object(fields(spec, at)?);
+    let mut first = one_call(registry, spec, at, input.clone())?;
+    if let Some((field, schema)) = spec.fields().find(|(field, _)| Some(*field) == habits::repeatable(spec)) {
+        for name in at.get_many::<String>(field).into_iter().flatten().skip(1) {
+            let mut input = input.clone();
+            input[field] = coerce(field, schema, std::slice::from_ref(name))?;
+            first.others.push(one_call(registry, spec, at, input)?);
+        }
+    }
+    Ok(Some(first))
+}
+
+fn one_call<'r, C: Send + Sync + 'static>(
+    registry: &'r Registry<C>,
+    spec: &'r Spec,
+    at: &ArgMatches,
+    mut input: Value,
+) -> Result<Wanted<'r>, OpError> {
     rpc::validate(spec.input(), &mut input).map_err(|error| as_typed(spec, error))?;
     let then = match spec.follow_up.filter(|then| at.get_flag(then.flag)) {
         None => None,
@@ -264,7 +295,7 @@ pub fn wanted<'r, C: Send + Sync + 'static>(
             (next.spec(), Value::Object(shared.collect::<Map<_, _>>()))
         }),
     };
-    Ok(Some(Wanted { spec, input, then }))
+    Ok(Wanted { spec, input, then, others: Vec::new(), verbose: spec.has_verbose_text() && at.get_flag("verbose") })
 }
 
 /// The input that was given with any of an operation's [`arguments`], not yet validated.
@@ -286,6 +317,9 @@ fn field(spec: &Spec, name: &str, schema: &Value, matches: &ArgMatches) -> Resul
         matches.try_get_many::<String>(id).ok().flatten().into_iter().flatten().cloned().collect()
     };
     let mut texts = [given(name), given(&alternative(name))].concat();
+    if habits::repeatable(spec) == Some(name) {
+        texts.truncate(1);
+    }
     if let Some(Local::Environment) = local::of(spec, name) {
         let of_files = local::read_env_files(&given(local::ENV_FILE))
             .map_err(|problem| OpError::field(local::ENV_FILE, problem.to_string()))?;

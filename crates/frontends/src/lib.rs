@@ -14,6 +14,7 @@
 pub mod cli;
 mod csv_table;
 pub mod files;
+mod habits;
 pub mod http;
 pub mod limits;
 mod local;

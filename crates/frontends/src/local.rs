@@ -19,6 +19,7 @@ use crate::limits::TEXT_FILE_BYTES_MAX;
 pub(crate) const ENV_FILE: &str = "env_file";
 /// No VM takes more, and a device may never end.
 const FILE_BYTES_MAX: u64 = 256 << 10;
+const BINARY_BYTES_MAX: u64 = 2 << 20;
 const FILES_MAX: usize = 64;
 
 /// Why a flag's value cannot be taken from this machine. The text continues a sentence that begins with the flag.
@@ -54,7 +55,7 @@ pub(crate) fn of(spec: &Spec, field: &str) -> Option<Local> {
 pub(crate) fn arguments(how: Local, arg: Arg) -> Vec<Arg> {
     match how {
         Local::Time => vec![arg.value_name("TIME")],
-        Local::Text | Local::Secret => vec![arg.value_name("FILE")],
+        Local::Text | Local::Secret | Local::Binary => vec![arg.value_name("FILE")],
         Local::Files => vec![arg.value_name("LOCAL:PATH[:MODE]")],
         Local::Environment => {
             let file = Arg::new(ENV_FILE).long("env-file").value_name("FILE").action(ArgAction::Append);
@@ -69,6 +70,12 @@ pub(crate) fn value(how: Local, given: &[String]) -> Result<Option<Value>, Local
         Local::Time => return given.first().map(|time| crate::local_time::complete(time).map(Value::from)).transpose(),
         Local::Text => return given.first().map(|path| lines(path).map(Value::from)).transpose(),
         Local::Secret => return given.first().map(|path| secret(path).map(Value::from)).transpose(),
+        Local::Binary => {
+            return given
+                .first()
+                .map(|path| Ok(data_encoding::BASE64.encode(&read(path, BINARY_BYTES_MAX)?.0).into()))
+                .transpose();
+        }
         Local::Files => {
             let mut files = Vec::new();
             given.iter().try_for_each(|given| add_given(given, &mut files))?;

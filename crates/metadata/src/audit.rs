@@ -54,10 +54,13 @@ impl Metadata {
         if name == crate::OFFSETS_TOPIC {
             return self.offsets_topic().map(|_| OwnTopic::Offsets);
         }
+        if name == crate::HISTORY_TOPIC {
+            return self.history_topic().map(|_| OwnTopic::History);
+        }
         OwnTopic::of(name).filter(|own| match own {
             OwnTopic::Audit => self.audit_started,
             OwnTopic::Samples { cluster } => self.attachments.contains_key(*cluster),
-            OwnTopic::Events | OwnTopic::Console { .. } | OwnTopic::Offsets => true,
+            OwnTopic::Events | OwnTopic::Console { .. } | OwnTopic::Offsets | OwnTopic::History => true,
         })
     }
 

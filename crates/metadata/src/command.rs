@@ -176,6 +176,12 @@ pub enum Command {
         #[n(0)]
         name: String,
     },
+    /// Stops a VM if it runs, and starts it again.
+    #[n(158)]
+    RestartVm {
+        #[n(0)]
+        name: String,
+    },
     #[n(12)]
     DeleteVm {
         #[n(0)]
@@ -482,6 +488,9 @@ pub enum Command {
     /// Creates `__consumer_offsets`, unless a topic has that name.
     #[n(142)]
     CreateOffsetsTopic,
+    /// Creates `muster.history`, unless a topic has that name.
+    #[n(157)]
+    CreateHistoryTopic,
     /// Changes settings of a topic; `None` is the default.
     #[n(43)]
     ConfigureTopic {

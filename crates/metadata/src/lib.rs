@@ -29,6 +29,7 @@ mod domains;
 mod events;
 mod group_settings;
 mod guests;
+mod history_topic;
 mod images;
 mod jobs;
 mod kafka_access;
@@ -75,6 +76,7 @@ pub use command::*;
 pub use coordinators::CoordinatorKind;
 pub use domains::{Domain, ZONE_LABEL, crowding, spread};
 pub use events::{EVENTS, FIELDS};
+pub use history_topic::HISTORY_TOPIC;
 pub use images::{
     IMAGE_BUILT_IN, IMAGE_COPIES, IMAGES_MAX, ImageChange, ImageChores, ImageNameError, ImageRecord, valid_image_name,
 };

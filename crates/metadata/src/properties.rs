@@ -201,7 +201,7 @@ impl Command {
                 let cost = BOUNDED.with_copies(0).plus(partitions_bytes("", *partitions, None));
                 row(V3, cost, Refuse, &[CreatesPartitions])
             }
-            Command::CreateOffsetsTopic => row(V4, BOUNDED, Refuse, &[CreatesPartitions]),
+            Command::CreateOffsetsTopic | Command::CreateHistoryTopic => row(V4, BOUNDED, Refuse, &[CreatesPartitions]),
             Command::StartAudit => row(V3, BOUNDED, Refuse, &[CreatesPartitions]),
 
             // Replicas. A group can shrink only after it has reported its voters.
@@ -235,6 +235,7 @@ impl Command {
                 }
             },
             Command::ConfigureGroup { .. } => row(V4, UNBOUNDED, Refuse, &[]),
+            Command::RestartVm { .. } => row(V4, BOUNDED, Refuse, &[]),
             Command::SuspendVm { .. } => row(V4, BOUNDED, Accept, &[]),
             Command::ChangeAcme { .. } => row(V4, UNBOUNDED.with_copies(1), Accept, &[]),
             Command::ChangeJob { change, .. } => {

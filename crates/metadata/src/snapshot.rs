@@ -71,6 +71,8 @@ struct Snapshot {
     group_settings: Option<BTreeMap<String, BTreeMap<String, String>>>,
     #[n(34)]
     offsets_topic_id: Option<base::TopicId>,
+    #[n(71)]
+    history_topic_id: Option<base::TopicId>,
     #[n(53)]
     authorities: Option<Vec<crate::AuthorityRecord>>,
     #[n(5)]
@@ -176,6 +178,7 @@ impl Metadata {
             cluster_settings,
             group_settings,
             offsets_topic_id,
+            history_topic_id,
             authorities,
             attachments,
             topics,
@@ -225,6 +228,7 @@ impl Metadata {
             broker_settings: optional_table(broker_settings),
             cluster_settings: optional_table(cluster_settings),
             offsets_topic_id: *offsets_topic_id,
+            history_topic_id: *history_topic_id,
             authorities: (!authorities.is_empty()).then(|| authorities.clone()),
             attachments: optional_table(attachments),
             topics: table(topics),
@@ -297,6 +301,7 @@ impl From<Snapshot> for Metadata {
             cluster_settings,
             group_settings,
             offsets_topic_id,
+            history_topic_id,
             authorities,
             topics,
             partitions,
@@ -352,6 +357,7 @@ impl From<Snapshot> for Metadata {
             broker_settings: broker_settings.into_iter().flatten().collect(),
             cluster_settings: cluster_settings.into_iter().flatten().collect(),
             offsets_topic_id,
+            history_topic_id,
             authorities: authorities.unwrap_or_default(),
             attachments: attachments.into_iter().flatten().collect(),
             topics: topics.into_iter().collect(),

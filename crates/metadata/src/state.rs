@@ -33,6 +33,8 @@ pub struct Metadata {
     pub group_settings: OrdMap<String, std::collections::BTreeMap<String, String>>,
     /// The id of the last `__consumer_offsets` that muster created.
     pub offsets_topic_id: Option<TopicId>,
+    /// The id of `muster.history`, if muster has created that topic.
+    pub history_topic_id: Option<TopicId>,
     pub topics: OrdMap<String, TopicRecord>,
     pub partitions: OrdMap<GroupId, PartitionRecord>,
     /// The groups of replicas that coordinate, by what they coordinate.

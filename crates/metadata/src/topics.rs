@@ -21,6 +21,8 @@ const EVENTS_MS: i64 = 30 * 24 * 3_600_000;
 /// ... unless there are very many.
 const EVENTS_BYTES: i64 = 256 << 20;
 const CONSOLE_BYTES: i64 = 64 << 20;
+const HISTORY_MS: i64 = 7 * 24 * 3_600_000;
+const HISTORY_BYTES: i64 = 512 << 20;
 /// Readers of `__consumer_offsets` begin at its start, so it is compacted early.
 const OFFSETS_CONFIG: [(&str, &str); 2] = [(topic::CLEANUP_POLICY, "compact"), ("segment.bytes", "4194304")];
 
@@ -43,6 +45,8 @@ pub enum OwnTopic<'a> {
     },
     /// Only [`Metadata::own_topic`] returns this, because users can have a topic of the same name.
     Offsets,
+    /// The same holds for this one.
+    History,
 }
 
 impl OwnTopic<'_> {
@@ -66,6 +70,7 @@ impl OwnTopic<'_> {
     pub(crate) fn bounds(self) -> Vec<(String, String)> {
         let (ms, bytes) = match self {
             OwnTopic::Offsets => return OFFSETS_CONFIG.map(|(key, value)| (key.into(), value.into())).into(),
+            OwnTopic::History => (HISTORY_MS, HISTORY_BYTES),
             OwnTopic::Events => (EVENTS_MS, EVENTS_BYTES),
             OwnTopic::Audit => (AUDIT_RETENTION.0 as i64, AUDIT_RETENTION_BYTES as i64),
             OwnTopic::Console { .. } => (-1, CONSOLE_BYTES),
@@ -88,6 +93,7 @@ pub(crate) fn refuse_own(name: &str, own: Option<OwnTopic<'_>>) -> Result<(), Re
     let what = match own {
         None => return Ok(()),
         Some(OwnTopic::Offsets) => "the offsets of consumer groups".to_owned(),
+        Some(OwnTopic::History) => "the history of the nodes' figures".to_owned(),
         Some(OwnTopic::Events) => "the cluster's events".to_owned(),
         Some(OwnTopic::Audit) => "the audit trail".to_owned(),
         Some(OwnTopic::Console { vm }) => format!("the console of a VM named {vm}"),
@@ -253,6 +259,13 @@ impl Metadata {
         if own == Some(OwnTopic::Offsets) && !changes.iter().all(|(key, _)| topic::is_throttle(key)) {
             return refuse(ErrorCode::InvalidArgument, format!("muster writes {name}: only throttles can be changed"));
         }
+        let is_adjustable = |key: &str| [RETENTION_MS, RETENTION_BYTES].contains(&key) || topic::is_throttle(key);
+        if own == Some(OwnTopic::History) && !changes.iter().all(|(key, _)| is_adjustable(key)) {
+            return refuse(
+                ErrorCode::InvalidArgument,
+                format!("muster writes {name}: only retention and throttles can be changed"),
+            );
+        }
         let defaults: BTreeMap<_, _> = own.map(OwnTopic::bounds).into_iter().flatten().collect();
         // Otherwise a short retention would be a way to delete the trail.
         let shortens = |(key, value): &&(String, Option<String>)| {
@@ -294,7 +307,7 @@ impl Metadata {
                 Some(format!("{name} is in use: run `muster beam detach {cluster}` first"))
             }
             // Of a VM that is gone, the console stays until somebody deletes it.
-            Some(OwnTopic::Console { .. } | OwnTopic::Offsets) | None => None,
+            Some(OwnTopic::Console { .. } | OwnTopic::Offsets | OwnTopic::History) | None => None,
         };
         if let Some(reason) = kept {
             return refuse(ErrorCode::FailedPrecondition, reason);

@@ -146,6 +146,13 @@ impl Metadata {
         self.change_vm(context, name, |vm| lifecycle::start(vm, context.now))
     }
 
+    /// One command does both, so that a caller who goes away cannot leave the VM stopped.
+    pub(crate) fn restart_vm(&mut self, context: Context, name: &str) -> Applied {
+        self.check_volumes_at_start(name)?;
+        self.stop_vm(context, name)?;
+        self.start_vm(context, name)
+    }
+
     pub(crate) fn change_vm(
         &mut self,
         context: Context,

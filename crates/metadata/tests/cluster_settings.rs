@@ -91,6 +91,22 @@ fn a_restored_topic_keeps_the_settings_that_were_in_force() {
 }
 
 #[test]
+fn a_users_history_topic_stays_theirs() {
+    let mut state = cluster("");
+    let name = metadata::HISTORY_TOPIC;
+    for (command, is_own) in [
+        (create(name, ""), false),
+        (Command::CreateHistoryTopic, false),
+        (Command::DeleteTopic { name: name.into() }, false),
+        (Command::CreateHistoryTopic, true),
+    ] {
+        assert!(accepts(&mut state, command));
+        assert_eq!([state.history_topic().is_some(), state.check_writable(name).is_err()], [is_own; 2]);
+    }
+    assert_eq!(state.topics[name].config, pairs("retention.ms=604800000 retention.bytes=536870912"));
+}
+
+#[test]
 fn a_users_consumer_offsets_topic_stays_theirs() {
     let mut state = cluster("");
     let delete = || Command::DeleteTopic { name: OFFSETS_TOPIC.into() };

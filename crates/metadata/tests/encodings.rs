@@ -219,6 +219,8 @@ fn commands() -> Vec<Command> {
         Command::ConfigureBroker { node: Some(node), changes: vec![("rate".into(), Some(5))] },
         Command::ConfigureCluster { changes: vec![("log.level".into(), Some("warn".into())), (name(), None)] },
         Command::CreateOffsetsTopic,
+        Command::CreateHistoryTopic,
+        Command::RestartVm { name: name() },
         Command::GrowTopic { name: name(), partitions: 4, replication_factor: Some(3) },
         Command::ConfigureTopic {
             name: name(),
@@ -585,6 +587,7 @@ fn the_whole_state() {
     configured.cluster_version = ClusterVersion::V4;
     configured.cluster_settings.insert("log.retention.ms".into(), "-1".into());
     configured.offsets_topic_id = Some(TopicId([6; 16]));
+    configured.history_topic_id = Some(TopicId([7; 16]));
     check(ClusterVersion::V4, "configured", &configured);
     fixtures.all_covered(&lifecycles);
     fixtures.all_covered(&wanted);

@@ -41,7 +41,11 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     if std::io::stdin().is_terminal() {
         terminal::complain("waiting for an MCP client on standard input; `muster mcp --list` shows the tools");
     }
-    let node = Node { api: remote::api(args), deadline: args.get_one("deadline").copied() };
+    let node = Node {
+        api: remote::api(args),
+        fails_over: !args.contains_id("api"),
+        deadline: args.get_one("deadline").copied(),
+    };
     Ok(crate::lab::block_on(mcp::serve(tools, node))??)
 }
 
@@ -77,13 +81,14 @@ fn list(tools: &Tools, format: Format) -> anyhow::Result<()> {
 
 struct Node {
     api: String,
+    fails_over: bool,
     deadline: Option<Millis>,
 }
 
 impl Node {
     /// A new one for each call: the user may have logged in or out since the last.
     fn client(&self) -> Client {
-        Client::new(&self.api).with_deadline(self.deadline)
+        Client::new(&self.api).with_deadline(self.deadline).with_failover(self.fails_over)
     }
 }
 

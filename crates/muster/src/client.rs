@@ -1,6 +1,7 @@
 //! Calls to a node's API.
 
 mod connection;
+mod failover;
 pub(crate) mod route;
 
 use std::io::{BufRead, BufReader};
@@ -12,7 +13,7 @@ use frontends::http::{HttpCall, request_for};
 use frontends::limits::ANSWER_BYTES_MAX;
 use frontends::rest::{DEADLINE_HEADER, IDEMPOTENCY_HEADER};
 use parking_lot::Mutex;
-use rpc::{Idempotency, OpError, Spec};
+use rpc::{OpError, Spec};
 use serde_json::Value;
 use tls::{ConnectError, Trust};
 
@@ -37,6 +38,7 @@ pub(crate) struct Client {
     /// How long the node may try, if not as long as the operation itself allows.
     deadline: Option<Millis>,
     stream_limit: Option<Duration>,
+    failover: Option<failover::Failover>,
 }
 
 /// Items of a stream, as they come.
@@ -55,7 +57,7 @@ impl Client {
     }
 
     pub(crate) fn along(route: Route) -> Client {
-        Client { route, idle: Mutex::default(), unusable: None, deadline: None, stream_limit: None }
+        Client { route, idle: Mutex::default(), unusable: None, deadline: None, stream_limit: None, failover: None }
     }
 
     /// The same, whose calls give up after so long.
@@ -73,20 +75,23 @@ impl Client {
         if spec.streams {
             return self.stream(spec, input)?.collect();
         }
-        self.read_json(self.call(spec, input)?)
+        self.on_some_node(spec, |node, key| node.read_json(node.call(spec, input, key)?))
     }
 
     /// Starts an operation that answers with a stream.
     pub(crate) fn stream(&self, spec: &Spec, input: &Value) -> Result<Items, OpError> {
-        Ok(Items { lines: BufReader::new(self.call(spec, input)?), over: false })
+        Ok(Items {
+            lines: BufReader::new(self.on_some_node(spec, |node, key| node.call(spec, input, key))?),
+            over: false,
+        })
     }
 
-    /// Returns the response to a call that has succeeded. What must not be done twice goes under a key of its own.
-    fn call(&self, spec: &Spec, input: &Value) -> Result<Response, OpError> {
+    /// Returns the response to a call that has succeeded.
+    fn call(&self, spec: &Spec, input: &Value, key: Option<&str>) -> Result<Response, OpError> {
         self.unusable.clone().map_or(Ok(()), Err)?;
         let call = request_for(spec, input);
-        let key = (spec.idempotency == Idempotency::Keyed && !spec.streams).then(random_key).transpose()?;
-        match self.ask(spec, &call, key.as_deref()) {
+
+        match self.ask(spec, &call, key) {
             // A cluster that is still at cluster version 1 keeps no keys: it refused, and nothing was done.
             Err(error) if key.is_some() && error.code == ErrorCode::UnsupportedVersion => self.ask(spec, &call, None),
             Err(error) if self.route.stored && error.code == ErrorCode::Unauthenticated => {

@@ -28,7 +28,7 @@ pub(crate) fn dispatch(matches: &ArgMatches) -> Option<ExitCode> {
     Some(code.map_or_else(|error| terminal::fail(&error.into(), format), |code| u8::try_from(code).unwrap_or(1).into()))
 }
 
-fn run(client: &Client, Wanted { spec, input, then }: Wanted<'_>, format: Format) -> Result<i32, OpError> {
+fn run(client: &Client, Wanted { spec, input, then, .. }: Wanted<'_>, format: Format) -> Result<i32, OpError> {
     if spec.streams {
         return wait(client, spec, input, format);
     }

@@ -9,6 +9,7 @@ mod apply;
 mod client;
 mod client_config;
 mod command;
+mod completion;
 mod compose;
 mod console;
 mod demo;
@@ -36,6 +37,7 @@ mod stdin;
 mod sys;
 mod terminal;
 mod vm_state;
+mod workload;
 
 use std::process::ExitCode;
 
@@ -53,10 +55,12 @@ fn main() -> ExitCode {
     }
     match std::env::args_os().nth(1).unwrap_or_default().to_str() {
         Some(schemas::worker::ARGUMENT) => return schemas::worker::main(),
+        Some(schemas::decoder::ARGUMENT) => return schemas::decoder::main(),
         Some(node::shim::ARGUMENT) => return node::shim::main(),
         Some(guest::private_node::ARGUMENT) => return guest::private_node::main(),
         _ => {}
     }
+    completion::answer_shell();
     let words: Vec<_> = std::env::args_os().collect();
     let matches = match command::parse(&REGISTRY, &words) {
         Ok(matches) => matches,
@@ -72,7 +76,8 @@ fn main() -> ExitCode {
         Some(("join", args)) if service::takes_join(args) => service::join(args),
         Some(("join", args)) => start::join(args),
         Some(("service", args)) => service::run(args),
-        Some(("completion", args)) => manual::completion(command::tree(&REGISTRY), args),
+        Some(("completion", args)) => completion::script(args),
+        Some(("logs", args)) => workload::logs(args),
         Some(("man", args)) => manual::man(command::tree(&REGISTRY), args),
         Some(("login", args)) => login::login(args),
         Some(("logout", args)) => login::logout(args),

@@ -1,24 +1,16 @@
-//! `completion` and `man`: the command line, described for shells and for man(1).
+//! `muster man`: the command line, described for man(1).
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::{ArgMatches, Command};
-use clap_complete::Shell;
+
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 use serde_json::json;
 
 use crate::{remote, terminal};
-
-/// `muster completion SHELL`.
-pub(crate) fn completion(command: Command, args: &ArgMatches) -> anyhow::Result<()> {
-    let shell = *args.get_one::<Shell>("shell").context("name a shell")?;
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut command.disable_help_subcommand(true), "muster", &mut script);
-    terminal::write(&script)
-}
 
 /// `muster man DIR`.
 pub(crate) fn man(command: Command, args: &ArgMatches) -> anyhow::Result<()> {

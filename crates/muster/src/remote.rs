@@ -14,43 +14,116 @@ use crate::command::{API_DEFAULT, API_ENV};
 use crate::requests::REGISTRY;
 use crate::{client_config, image, output, terminal, vm_state};
 
+/// How far back a stream looks for its place on another node.
+const RESUMED_TAIL: u32 = 10_000;
+/// How often a stream is taken up again without a new item.
+const RESUMES_MAX: u32 = 10;
+
 /// Carries out what the command line asks for.
 pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
     if let Some(("diff", args)) = matches.subcommand() {
         return crate::apply::diff(args);
     }
     let format = format(matches);
-    let Wanted { spec, input, then } = frontends::cli::wanted(&REGISTRY, matches)?
+    let mut wanted = frontends::cli::wanted(&REGISTRY, matches)?
         .ok_or_else(|| OpError::new(ErrorCode::Internal, "this command has no operation"))?;
     let client = client(matches);
+    if wanted.others.is_empty() {
+        return carry_out(&client, wanted, format);
+    }
+    let others = std::mem::take(&mut wanted.others);
+    for_each_name(&client, std::iter::once(wanted).chain(others).collect(), format)
+}
+
+/// Goes on after a failure, as `rm` does. Waiting begins when all calls are made. Programs get the outputs as one list.
+fn for_each_name(client: &Client, all: Vec<Wanted<'_>>, format: Format) -> anyhow::Result<()> {
+    let total = all.len();
+    let is_one_list = matches!(format, Format::Json | Format::Yaml) && !all[0].spec.streams;
+    let mut outputs = Vec::new();
+    let mut waits = Vec::new();
+    let mut failures = Vec::new();
+    let mut fail = |spec, error| {
+        let error = as_typed(spec, error);
+        terminal::complain(&frontends::render::failure(&error, format));
+        failures.push(error.code);
+    };
+    for (place, Wanted { spec, input, then, .. }) in all.into_iter().enumerate() {
+        if place > 0 && format == Format::Human && spec.idempotency == rpc::Idempotency::Read {
+            terminal::print("")?;
+        }
+        let outcome = match format {
+            _ if is_one_list => client.value(spec, &input).map(|output| outputs.push(output)),
+            Format::Csv if !spec.streams => {
+                client.value(spec, &input).and_then(|it| output::print_item(format, &it).map_err(cannot_print))
+            }
+            _ => show(client, spec, &input, format),
+        };
+        match outcome {
+            Ok(()) => waits.extend(then.map(|(wait, input)| (spec, wait, input))),
+            Err(error) => fail(spec, error),
+        }
+    }
+    if is_one_list {
+        output::print_result(format, &outputs.into(), String::new())?;
+    }
+    for (first, wait, input) in waits {
+        follow_up(client, first, wait, &input, format).unwrap_or_else(|error| fail(wait, error));
+    }
+    match failures.first() {
+        Some(code) => Err(OpError::new(*code, format!("it failed for {} of {total} names", failures.len())).into()),
+        None => Ok(()),
+    }
+}
+
+fn carry_out(
+    client: &Client,
+    Wanted { spec, input, then, verbose, .. }: Wanted<'static>,
+    format: Format,
+) -> anyhow::Result<()> {
     let mut input = crate::stdin::fill(spec, input, std::io::stdin().lock())?;
     if let ("vm.create" | "vm.update" | "app.deploy" | "job.create" | "job.update", Some(Value::String(image))) =
         (spec.name, input.get_mut("image"))
     {
-        *image = image::ensure(&client, image, format)?;
+        *image = image::ensure(client, image, format)?;
     }
-    let is_deletion = matches!(spec.name, "app.delete" | "job.delete");
-    let is_update = matches!(spec.name, "vm.update" | "vm.rollback");
-    for (spec, input) in std::iter::once((spec, input)).chain(then) {
-        let outcome = match spec.name {
-            "image.pull" | "image.import" => image::run(&client, spec, input, format),
-            "user.client-config" if input["for"] == "librdkafka" && format == Format::Human => {
-                client_config::run(&client, spec, &input)
-            }
-            "vm.wait" if is_update => vm_state::wait_after_update(&client, spec, &input, format),
-            "app.wait" | "job.wait" if is_deletion => {
-                show(&client, spec, &serde_json::json!({ "name": input["name"], "gone": true }), format)
-            }
-            _ => show(&client, spec, &input, format),
-        };
-        outcome.map_err(|error| as_typed(spec, error))?;
+    let outcome = match spec.name {
+        "image.pull" | "image.import" => image::run(client, spec, input, format),
+        "user.client-config" if input["for"] == "librdkafka" && format == Format::Human => {
+            client_config::run(client, spec, &input)
+        }
+        _ if verbose && format == Format::Human => client.value(spec, &input).and_then(|value| {
+            let value = vm_state::completed(spec.name, &value).unwrap_or(value);
+            terminal::print(spec.verbose_text(&value).unwrap_or_else(|| spec.text(&value))).map_err(cannot_print)
+        }),
+        _ => show(client, spec, &input, format),
+    };
+    outcome.map_err(|error| as_typed(spec, error))?;
+    if let Some((wait, input)) = then {
+        follow_up(client, spec, wait, &input, format).map_err(|error| as_typed(wait, error))?;
     }
     Ok(())
 }
 
+/// Carries out the `--wait` of the operation `first`.
+fn follow_up(client: &Client, first: &Spec, wait: &Spec, input: &Value, format: Format) -> Result<(), OpError> {
+    match first.name {
+        "vm.update" | "vm.rollback" => vm_state::wait_after_update(client, wait, input, format),
+        "app.delete" | "job.delete" => {
+            show(client, wait, &serde_json::json!({ "name": input["name"], "gone": true }), format)
+        }
+        _ => show(client, wait, input, format),
+    }
+}
+
 /// A client of the node that the command line names, with its `--deadline`.
 pub(crate) fn client(matches: &ArgMatches) -> Client {
-    Client::new(&api(matches)).with_deadline(matches.get_one("deadline").copied())
+    client_of(&api(matches), matches)
+}
+
+/// Only `--api` insists on one node. Any other address stands for its cluster.
+pub(crate) fn client_of(address: &str, matches: &ArgMatches) -> Client {
+    let client = Client::new(address).with_deadline(matches.get_one("deadline").copied());
+    client.with_failover(!matches.contains_id("api") && address == default_api())
 }
 
 /// `muster version`.
@@ -93,6 +166,9 @@ fn own_node() -> Option<String> {
 
 /// How to answer: `--output`.
 pub(crate) fn format(matches: &ArgMatches) -> Format {
+    if matches.get_flag("json") {
+        return Format::Json;
+    }
     let name = matches.get_one::<String>("output");
     name.and_then(|name| Format::from_str(name, false).ok()).unwrap_or(Format::Human)
 }
@@ -105,6 +181,9 @@ pub(crate) fn show(client: &Client, spec: &Spec, input: &Value, format: Format) 
         printed.map_err(cannot_print)
     };
     if spec.streams {
+        if matches!(spec.name, "event.list" | "vm.logs") && input["follow"] == true {
+            return follow(client, spec, input, &print);
+        }
         let mut items = client.stream(spec, input)?;
         terminal::end_with_reader();
         return items.try_for_each(|item| print(&item?));
@@ -117,6 +196,37 @@ pub(crate) fn show(client: &Client, spec: &Spec, input: &Value, format: Format) 
     }
     if let Some(rest) = frontends::pages::rest(spec, &value).filter(|_| format == Format::Human) {
         terminal::complain(&rest);
+    }
+    Ok(())
+}
+
+/// Follows items with rising offsets. If the node dies, another one goes on after the last item that was printed.
+fn follow(
+    client: &Client,
+    spec: &Spec,
+    input: &Value,
+    print: &dyn Fn(&Value) -> Result<(), OpError>,
+) -> Result<(), OpError> {
+    let mut items = client.stream(spec, input)?;
+    terminal::end_with_reader();
+    let mut input = input.clone();
+    let mut printed = None;
+    let mut attempts = 0;
+    while let Some(item) = items.next() {
+        match item {
+            Ok(item) if item["offset"].as_i64() > printed => {
+                print(&item)?;
+                printed = item["offset"].as_i64();
+                input["tail"] = RESUMED_TAIL.into();
+                attempts = 0;
+            }
+            Ok(_) => {}
+            Err(error) if error.code.is_outage() && client.has_other_nodes() && attempts < RESUMES_MAX => {
+                attempts += 1;
+                items = client.stream(spec, &input)?;
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }

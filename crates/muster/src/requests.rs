@@ -209,6 +209,9 @@ requests! {
     "lease.revoke" -> IgnoredAny;
     struct LeaseRevoke { lease: u64 }
 
+    "node.addresses" -> operations::outputs::Addresses;
+    struct NodeAddresses {}
+
     "node.can-restart" -> IgnoredAny;
     struct NodeCanRestart {}
 

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use base::ErrorCode;
@@ -133,11 +134,20 @@ pub(crate) fn misused(error: &clap::Error, words: &[OsString]) -> ExitCode {
 fn wants_json(words: &[OsString]) -> bool {
     let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
     words.windows(2).any(|pair| matches!(pair, ["-o" | "--output", "json"]))
-        || words.iter().any(|word| matches!(*word, "-ojson" | "-o=json" | "--output=json"))
+        || words.iter().any(|word| matches!(*word, "--json" | "-ojson" | "-o=json" | "--output=json"))
+}
+
+static IS_SILENT: AtomicBool = AtomicBool::new(false);
+
+pub(crate) fn stop_complaining() {
+    IS_SILENT.store(true, Ordering::Relaxed);
 }
 
 /// Prints a line to stderr; if nobody listens there, nobody can be told.
 pub(crate) fn complain(text: &str) {
+    if IS_SILENT.load(Ordering::Relaxed) {
+        return;
+    }
     let _ = std::io::stderr().write_all(escaped(&format!("{text}\n")).as_bytes());
 }
 

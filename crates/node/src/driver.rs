@@ -329,6 +329,7 @@ impl Driver {
                 }
             }
             Effect::Publish { group, update } => {
+                self.sinks.views.count_records(&update);
                 if let Err(error) = self.sinks.views.reader_or_new(group).publish(update) {
                     let reason = format!("partition group {group}: invalid update for readers: {error}");
                     return Err(End::Fatal(reason));

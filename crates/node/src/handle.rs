@@ -34,6 +34,8 @@ pub(crate) struct Views {
     pub process: OnceLock<Incarnation>,
     /// Counts changes of metadata and leaders.
     pub changes: watch::Sender<u64>,
+    /// Counts the records that were committed while this node led their partition.
+    pub records_led: std::sync::atomic::AtomicU64,
     /// How many wait for the next state of the cluster.
     looking: AtomicUsize,
     /// Wakes the core when the first one does.
@@ -96,6 +98,13 @@ impl Views {
 
     pub fn reader(&self, group: GroupId) -> Option<Arc<PartitionReader>> {
         self.readers.read().get(&group).cloned()
+    }
+
+    pub fn count_records(&self, update: &stream::Update) {
+        // Batches of earlier leaders, such as those that are replayed after a start, have been counted before.
+        let own = update.committed.iter().filter(|batch| Some(batch.leader_epoch) == update.leader_epoch);
+        self.records_led
+            .fetch_add(own.map(|batch| batch.last_offset.abs_diff(batch.base_offset) + 1).sum(), Ordering::Relaxed);
     }
 
     pub fn reader_or_new(&self, group: GroupId) -> Arc<PartitionReader> {

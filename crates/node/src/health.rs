@@ -1,6 +1,5 @@
 //! This node's report on itself, from which the leader of `__meta` raises and clears alerts.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use base::{ErrorCode, Millis};
@@ -13,13 +12,14 @@ use crate::handle::NodeHandle;
 
 /// How long the core may take to answer.
 const CORE_WITHIN: Millis = Millis(3_000);
+/// How many objects an alert about the disk names.
+const LARGEST_ITEMS: usize = 3;
 
 #[derive(Clone)]
 pub(crate) struct Health {
     pub handle: NodeHandle,
     pub services: Services,
     pub attachments: Arc<Attachments>,
-    pub data_dir: Arc<Path>,
 }
 
 impl Health {
@@ -36,7 +36,11 @@ impl Health {
             return Err(internal("the node's core sent an unexpected answer".into()));
         };
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await?;
+        let load = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, operations::GetLoad).await?;
         let mut report = HealthReport {
+            disk_used_bytes: load.now.disk_used_bytes,
+            disk_free_bytes: load.now.disk_free_bytes,
+            disk_full_in_ms: load.disk_full_in_ms,
             disk_full: status.disk_full,
             certificate: served.certificate,
             system_time,
@@ -44,10 +48,13 @@ impl Health {
             beam_problems: self.attachments.problems(),
             ..HealthReport::default()
         };
-        let space = tokio::task::spawn_blocking(move || rustix::fs::statvfs(&*self.data_dir)).await;
-        if let Ok(space) = space.map_err(|error| internal(error.to_string()))? {
-            report.disk_used_bytes = space.f_blocks.saturating_sub(space.f_bfree) * space.f_frsize;
-            report.disk_free_bytes = space.f_bavail * space.f_frsize;
+        let request = operations::GetFiles { with_journal: true };
+        if report.is_filling()
+            && let Ok(files) = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, request).await
+        {
+            report.largest =
+                operations::disk_contents(&self.handle.metadata(), &status, &files, report.disk_used_bytes);
+            report.largest.truncate(LARGEST_ITEMS);
         }
         Ok(report)
     }

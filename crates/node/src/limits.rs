@@ -19,3 +19,5 @@ pub const METRICS_GROUPS_MAX: u32 = 2_000;
 pub const METRICS_LAGS_MAX: usize = 2_000;
 /// How often the cluster record notes where a growing log ends.
 pub const LOG_END_INTERVAL: Millis = Millis(5_000);
+/// Topics, volumes, images and VMs of one node whose sizes are metrics, of each kind; the largest count.
+pub const METRICS_OBJECTS_MAX: usize = 1_000;

@@ -122,6 +122,7 @@ impl Listeners {
         let ports = Ports {
             core: shared.clone(),
             console: shared.clone(),
+            decoder: Arc::new(crate::schema_registry::RecordDecoder::default()),
             hosts: Arc::new(services),
             images,
             issuers: shared.clone(),

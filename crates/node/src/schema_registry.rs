@@ -129,3 +129,17 @@ impl Cluster for NodeHandle {
 fn failure(error: RequestError) -> Error {
     Error::of_cluster(error.code, &error.message)
 }
+
+/// Lets operations decode records.
+#[derive(Default)]
+pub(crate) struct RecordDecoder(schemas::decoder::Decoder);
+
+impl operations::Decoder for RecordDecoder {
+    fn decode(
+        &self,
+        store: metadata::schemas::Store,
+        items: Vec<(u32, bytes::Bytes)>,
+    ) -> BoxFuture<'_, Vec<schemas::decoder::Outcome>> {
+        Box::pin(self.0.decode(store, items))
+    }
+}

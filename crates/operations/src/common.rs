@@ -1,5 +1,6 @@
 //! What several operations share.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -57,6 +58,7 @@ pub(crate) fn random<const N: usize>(call: &Call<Ports>) -> Result<[u8; N], OpEr
 
 /// How long a node may take to report its status before it counts as unreachable.
 const STATUS_WAIT: Millis = Millis(2_000);
+const SILENT_WAIT: Millis = Millis(300);
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(100);
 
@@ -184,6 +186,31 @@ pub(crate) async fn ask_every_node(call: &Call<Ports>, metadata: &Metadata) -> V
     .await
 }
 
+/// The same, but gives a member that has not been heard of lately only a moment to answer.
+pub(crate) async fn ask_heard_nodes(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeAnswer> {
+    let me = call.context.core.me();
+    let deadline = fan_out_deadline(call);
+    let own = &status_of(call, me, deadline).await;
+    let one = |record: NodeRecord| async move {
+        let node = record.member.node;
+        let silence_ms = own.as_ref().ok().and_then(|own| own.peers.get(&node));
+        let is_heard = silence_ms.is_some_and(|ms| *ms < base::limits::NODE_UNREACHABLE_AFTER.0);
+        let answer = if node == me {
+            own.clone()
+        } else if is_heard {
+            status_of(call, node, deadline).await
+        } else {
+            let soon = deadline.min(call.clock.now().mono.plus(SILENT_WAIT));
+            status_of(call, node, soon).await.map_err(|_| OpError::new(ErrorCode::Unreachable, "it does not answer"))
+        };
+        NodeAnswer {
+            record,
+            answer: answer.map_err(|error| RequestError { code: error.code, message: error.message, leader: None }),
+        }
+    };
+    join_all(metadata.nodes.values().cloned().map(one)).await
+}
+
 /// Sends all members the same request at once, under one deadline; `take` extracts the expected answer.
 pub(crate) async fn ask_every<T>(
     call: &Call<Ports>,
@@ -276,6 +303,17 @@ pub(crate) fn time_text(time_ms: i64) -> String {
 /// One line for each note, to be appended to a text.
 pub(crate) fn notes_text(notes: &[String]) -> String {
     notes.iter().map(|note| format!("\nnote: {}", human::one_line(note))).collect()
+}
+
+/// Reads Kafka's settings, in which times and sizes may have units.
+pub(crate) fn settings_with_units<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
+    let mut settings = BTreeMap::<String, String>::deserialize(from)?;
+    for (key, value) in &mut settings {
+        *value = rpc::plain_setting(key, value);
+    }
+    Ok(settings)
 }
 
 /// The error for an input field that a check has found wrong.

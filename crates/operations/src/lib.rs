@@ -17,6 +17,7 @@ mod beam;
 mod cluster;
 mod common;
 mod doctor;
+mod events;
 mod group;
 mod guest;
 mod hosts;
@@ -55,6 +56,7 @@ mod tls;
 mod token;
 mod topic;
 mod turn;
+mod usage;
 mod user;
 mod vault;
 mod vm;
@@ -88,7 +90,11 @@ pub use sso::admit_subject;
 pub use sso::port::{Issuers, NoIssuers, SsoClient};
 pub use template::SaveVm;
 pub use tls::{CertificateReport, GetCertificate, ServedCertificate, open_authority};
+pub use topic::decoding::{Decoder, NoDecoder};
 pub use topic::records::{partition_of, visible_records};
+pub use usage::disk::{DiskItem, DiskItemKind, FileUsage, GetFiles, disk_contents};
+pub use usage::timeline::{Period, read_rounds};
+pub use usage::{GetLoad, Load, NodeUsage, Reading, VmReading};
 pub use vault::{NoVault, Vault};
 pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
 pub use vm::metrics::{GetVmSamples, VmSample};
@@ -102,6 +108,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     let mut all = vec![
         audit::operation(),
         doctor::operation(),
+        events::operation(),
         group::configure::operation(),
         group::delete::operation(),
         group::describe::operation(),
@@ -138,6 +145,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(token::operations());
     all.extend(topic::operations());
     all.extend(vm::operations());
+    all.extend(usage::history::operations());
     all
 }
 

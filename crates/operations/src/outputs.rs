@@ -16,6 +16,7 @@ pub use crate::job::wait::Progress as RunStep;
 pub use crate::lease::grant::Output as GrantedLease;
 pub use crate::manifest::change::{Change as PlannedChange, Step as PlannedStep};
 pub use crate::manifest::plan::Output as Plan;
+pub use crate::node::Addresses;
 pub use crate::node::list::NodeView;
 pub use crate::sso::start::Output as StartedLogin;
 pub use crate::token::create::Output as JoinToken;

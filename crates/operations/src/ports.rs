@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 pub struct Ports {
     pub core: Arc<dyn Core>,
     pub console: Arc<dyn ConsoleLog>,
+    pub decoder: Arc<dyn crate::Decoder>,
     pub hosts: Arc<dyn crate::Hosts>,
     pub images: Arc<dyn crate::Images>,
     pub issuers: Arc<dyn crate::Issuers>,

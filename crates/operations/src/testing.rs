@@ -179,6 +179,7 @@ impl World {
         authenticator: Arc<dyn rpc::Authenticator>,
     ) -> Pipeline<Ports> {
         let ports = Ports {
+            decoder: Arc::new(crate::NoDecoder),
             core: Arc::clone(self) as Arc<dyn Core>,
             console: Arc::clone(self) as Arc<dyn ConsoleLog>,
             hosts: Arc::new(crate::NoHosts),
@@ -383,6 +384,7 @@ impl State {
             last_index: self.metadata.applied,
             high_watermark: (group != GroupId::META).then_some(5),
             lost: None,
+            bytes: None,
         }
     }
 }

@@ -85,6 +85,8 @@ fn cell(value: Option<&Value>, cell: Cell) -> String {
     match (cell, number, value) {
         (Cell::Duration, Some(ms), _) => duration(ms),
         (Cell::Mebibytes, Some(mib), _) => mebibytes(mib),
+        (Cell::Bytes, Some(bytes), _) => size(bytes),
+        (Cell::Percent, _, Some(Value::Number(percent))) => format!("{:.0}%", percent.as_f64().unwrap_or(0.0)),
         (Cell::Excerpt, _, Some(Value::String(text))) => shorten(text, COLUMN_WIDTH_MAX),
         _ => value.map(text).unwrap_or_default(),
     }

@@ -47,7 +47,7 @@ pub use observe::{Clock, Ended, Observer, Record, Stage};
 pub use once::Once;
 pub use operation::{Call, ItemStream, Operation, Output, Typed};
 pub use pipeline::{Invocation, Pipeline};
-pub use quantity::{Measure, parse_size, parse_time};
+pub use quantity::{Measure, parse_size, parse_time, plain_setting};
 pub use registry::{Registry, RegistryError};
 pub use schema::schema_of;
 pub use spec::{

@@ -285,6 +285,12 @@ impl<C: Send + Sync + 'static> Operation<C> {
         self
     }
 
+    /// A longer text, which the command line prints with `--verbose`.
+    pub fn verbose_text<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> String) -> Self {
+        self.spec.verbose_renderer = Some(Renderer::new(render));
+        self
+    }
+
     /// The bytes that the output stands for. They replace the text where standard output is a file or a pipe.
     pub fn bytes<O: DeserializeOwned + 'static>(mut self, render: fn(O) -> Vec<u8>) -> Self {
         self.spec.bytes_renderer = Some(Renderer::new(render));
@@ -333,6 +339,7 @@ fn spec(
         output_type,
         text_renderer: None,
         bytes_renderer: None,
+        verbose_renderer: None,
     }
 }
 

@@ -69,6 +69,17 @@ pub fn parse_size(text: &str) -> Option<u64> {
     parse(text, SIZES)
 }
 
+/// The value of one of Kafka's settings without its unit: `1d` becomes `86400000` for `retention.ms`. Other values stay.
+#[must_use]
+pub fn plain_setting(key: &str, value: &str) -> String {
+    let amount = match key.rsplit('.').next() {
+        Some("ms") => parse_time(value),
+        Some("bytes" | "rate") => parse_size(value),
+        _ => None,
+    };
+    amount.map_or_else(|| value.to_owned(), |amount| amount.to_string())
+}
+
 /// The sum of numbers, each followed by its unit.
 fn parse(text: &str, units: &[Unit]) -> Option<u64> {
     let mut rest = text.trim();

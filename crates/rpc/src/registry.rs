@@ -99,8 +99,11 @@ fn check_fields(spec: &Spec) -> Result<(), RegistryError> {
             return error("a schema refers to itself".into());
         }
     }
-    let rendered_types =
-        [spec.text_renderer.as_ref().map(|it| it.output_type), spec.bytes_renderer.as_ref().map(|it| it.output_type)];
+    let rendered_types = [
+        spec.verbose_renderer.as_ref().map(|it| it.output_type),
+        spec.text_renderer.as_ref().map(|it| it.output_type),
+        spec.bytes_renderer.as_ref().map(|it| it.output_type),
+    ];
     if rendered_types.into_iter().flatten().any(|rendered| rendered != spec.output_type) {
         return error("it renders another type than its handler returns".into());
     }

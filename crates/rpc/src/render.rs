@@ -48,6 +48,17 @@ impl Spec {
         }
     }
 
+    #[must_use]
+    pub fn has_verbose_text(&self) -> bool {
+        self.verbose_renderer.is_some()
+    }
+
+    /// The longer form of [`Spec::text`], if the operation has one.
+    #[must_use]
+    pub fn verbose_text(&self, output: &Value) -> Option<String> {
+        (self.verbose_renderer.as_ref()?.render)(self, output)
+    }
+
     /// The bytes that an output stands for, if the operation has such.
     #[must_use]
     pub fn bytes(&self, output: &Value) -> Option<Vec<u8>> {

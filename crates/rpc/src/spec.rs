@@ -172,6 +172,8 @@ pub enum Local {
     Text,
     /// The same, but the flag is `--FIELD-file`, so that nobody puts the value itself on a command line.
     Secret,
+    /// The argument names a file, and the field gets its bytes in base64.
+    Binary,
     /// A local time such as `03:12` gets its day and the offset of the caller's time zone.
     Time,
     /// A list of `NAME=VALUE`. A name alone takes the caller's value, and `--env-file` reads more from files.
@@ -200,6 +202,10 @@ pub enum Cell {
     Duration,
     /// Mebibytes, as `1.5 GiB`.
     Mebibytes,
+    /// Bytes, as `2.7 KiB`.
+    Bytes,
+    /// A percentage, as `12%`.
+    Percent,
     /// Text of any length, of which a table shows the beginning.
     Excerpt,
 }
@@ -218,6 +224,12 @@ impl Column {
     #[must_use]
     pub const fn plain(title: &'static str, pointer: &'static str) -> Column {
         Column { title, pointer, cell: Cell::Plain }
+    }
+
+    /// A column of sizes in bytes.
+    #[must_use]
+    pub const fn bytes(title: &'static str, pointer: &'static str) -> Column {
+        Column { title, pointer, cell: Cell::Bytes }
     }
 
     /// A column of durations in milliseconds.
@@ -292,6 +304,7 @@ pub struct Spec {
     /// The type that the handler returns; of a stream, that of its items.
     pub output_type: TypeId,
     pub(crate) text_renderer: Option<Renderer<String>>,
+    pub(crate) verbose_renderer: Option<Renderer<String>>,
     pub(crate) bytes_renderer: Option<Renderer<Vec<u8>>>,
 }
 

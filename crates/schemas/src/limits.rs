@@ -28,3 +28,9 @@ pub const SCHEMA_MESSAGE_CHARS_MAX: usize = 1_000;
 pub const SCHEMA_BY_ID_WAIT: Millis = Millis(1_000);
 /// Schemas in one answer of `GET /schemas`; longer lists need `offset` and `limit`.
 pub const SCHEMA_LIST_BYTES_MAX: usize = 32 << 20;
+/// Size of a record's key or value as JSON, after decoding by its schema.
+pub const DECODED_BYTES_MAX: usize = 4 << 20;
+/// Size of all JSON that is decoded from up to 500 records at once.
+pub const DECODED_TOTAL_BYTES_MAX: usize = 64 << 20;
+/// Processor time to decode the same records, including parsing their schemas.
+pub const DECODE_TIME_MAX: Millis = Millis(5_000);

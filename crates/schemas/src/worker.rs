@@ -24,9 +24,9 @@ use crate::{Check, Checked, Code, Error};
 
 /// A program that serves a [`crate::Registry`] must call [`main`] when this is its first argument.
 pub const ARGUMENT: &str = "--schema-worker";
-const STACK_BYTES: usize = 16 << 20;
+pub(crate) const STACK_BYTES: usize = 16 << 20;
 /// How often a worker compares its usage with the limits.
-const WATCH_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 type Verdict = Result<Checked, String>;
 
@@ -64,7 +64,7 @@ fn watch() -> io::Result<Verdict> {
     }
 }
 
-fn resident_bytes() -> io::Result<u64> {
+pub(crate) fn resident_bytes() -> io::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let kib =
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse::<u64>().ok());

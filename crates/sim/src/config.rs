@@ -233,6 +233,8 @@ pub struct SimConfig {
     pub apps: bool,
     /// With `background`: its only users run jobs and read a share group.
     pub batch: bool,
+    /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
+    pub history: bool,
     /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
     pub background: bool,
     pub plant: Option<Mistake>,
@@ -263,6 +265,7 @@ impl SimConfig {
             failover: false,
             apps: false,
             batch: false,
+            history: false,
             background: false,
             plant: None,
             trace: false,

@@ -148,6 +148,9 @@ struct WorldArgs {
     /// With --background: its only users run jobs and read a share group.
     #[arg(long, requires = "background", conflicts_with = "apps")]
     batch: bool,
+    /// With --background: nodes write their history, and the only client deletes it and restarts a VM
+    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch"])]
+    history: bool,
     /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
     #[arg(long)]
     background: bool,
@@ -173,6 +176,7 @@ impl WorldArgs {
             failover,
             apps,
             batch,
+            history,
             background,
             plant,
         } = self;
@@ -192,6 +196,7 @@ impl WorldArgs {
             failover,
             apps,
             batch,
+            history,
             background,
             plant,
             trace,

@@ -130,6 +130,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         failover,
         apps,
         batch,
+        history,
         background,
         plant,
         trace: _,
@@ -152,6 +153,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *transactions {
         command += " --transactions";
+    }
+    if *history {
+        command += " --history";
     }
     if *batch {
         command += " --batch";

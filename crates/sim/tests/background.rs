@@ -66,6 +66,16 @@ fn jobs_and_queues_survive_faults() {
     }
 }
 
+fn with_history(seed: u64) -> SimConfig {
+    SimConfig { history: true, clients: Some(0), ..config(seed) }
+}
+
+#[test]
+fn the_history_goes_on_after_faults() {
+    let stats = check(&with_history(58_000), 3);
+    assert!(stats.background.contains_key("histories awaited"), "{stats}");
+}
+
 #[test]
 fn a_schedule_ignores_one_wrong_clock() {
     let faults = sim::FaultSet([sim::Fault::WrongClock, sim::Fault::Transfer].into());
@@ -85,6 +95,7 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
     let mut stats = check(&busy, 30);
     stats.add(&check(&with_apps(55_000), 60));
     stats.add(&check(&with_jobs(57_000), 60));
+    stats.add(&check(&with_history(59_000), 30));
     for nodes in [1, 5] {
         stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
     }

@@ -113,6 +113,10 @@ impl Node {
         {
             command.args(["--engines", &engines]);
         }
+        // A topic that appears after a minute would make counts of topics and replicas depend on the machine's speed.
+        if self.program.is_none() && !self.arguments.iter().any(|argument| argument.starts_with("--history-interval")) {
+            command.arg("--history-interval=off");
+        }
         command.args(&self.arguments).envs(self.environment.iter().map(|(name, value)| (name, value)));
         Ok(command)
     }

@@ -59,5 +59,5 @@ pub use guest::{Guest, SecretSource, Terminal};
 pub use image::{IMAGE_MINIMAL, IMAGES, ImageError, check_kernel, fetch_kernel};
 pub use launch::ImageSource;
 pub use leftover::end_leftovers;
-pub use usage::Usage;
+pub use usage::{Usage, directory_bytes};
 pub use vmm::{Vmm, VmmConfig};

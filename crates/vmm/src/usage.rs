@@ -1,5 +1,9 @@
 //! What a VM has used of its host. It is read from the hypervisor's process, because not every host grants cgroups.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
 use base::VmId;
 
 use crate::Vmm;
@@ -25,6 +29,25 @@ pub struct Usage {
 }
 
 impl Vmm {
+    /// The space that a VM takes on the host's disk, without its image and its volumes.
+    #[must_use]
+    pub fn disk_bytes(&self, id: VmId) -> u64 {
+        let directory = self.host.directory(id);
+        // A root disk that ends with its guest has no name, and is found among the hypervisor's open files.
+        let open = self.usage(id).and_then(|usage| std::fs::read_dir(format!("/proc/{}/fd", usage.pid)).ok());
+        let device = directory.metadata().map_or(0, |it| it.dev());
+        let files = open.into_iter().flatten().flatten().filter_map(|entry| entry.path().metadata().ok());
+        let unnamed: BTreeMap<_, _> =
+            files.filter(|it| it.nlink() == 0 && it.dev() == device).map(|it| (it.ino(), it.blocks() * 512)).collect();
+        directory_bytes(&directory) + unnamed.values().sum::<u64>()
+    }
+
+    /// The space that a volume takes with its snapshots.
+    #[must_use]
+    pub fn volume_bytes(&self, id: u64) -> u64 {
+        self.volume_file(id, None).0.parent().map_or(0, directory_bytes)
+    }
+
     /// What a VM has used; none if it has no hypervisor here. Reads its record.
     #[must_use]
     pub fn usage(&self, id: VmId) -> Option<Usage> {
@@ -32,6 +55,23 @@ impl Vmm {
         let read = |file| std::fs::read_to_string(format!("/proc/{}/{file}", process.pid)).unwrap_or_default();
         parse(&process, &read("stat"), &(read("status") + &read("io")))
     }
+}
+
+/// The space of all files below a directory, as `du` counts it. A file with several names counts once.
+#[must_use]
+pub fn directory_bytes(directory: &Path) -> u64 {
+    let mut files = BTreeMap::new();
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+            let Ok(file) = entry.metadata() else { continue };
+            if file.is_dir() {
+                directories.push(entry.path());
+            }
+            files.insert((file.dev(), file.ino()), file.blocks() * 512);
+        }
+    }
+    files.values().sum()
 }
 
 /// Fields are numbered as in proc_pid_stat(5).

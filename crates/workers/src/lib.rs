@@ -1,5 +1,5 @@
 //! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, jobs for records, the cluster's
-//! keys, and the topics that nodes write: the audit trail, consoles and `__consumer_offsets`.
+//! keys, and the topics that nodes write: the audit trail, the history, consoles and `__consumer_offsets`.
 //!
 //! A worker is an `async` function that acts as a client of its cluster. It reaches everything through [`ports`], so a node
 //! and the simulator run the same code. All workers share one way to do each of these:
@@ -40,6 +40,7 @@ mod services;
 mod testing;
 mod transaction;
 mod transfer;
+mod usage;
 mod volumes;
 mod webhooks;
 mod write_rules;
@@ -95,6 +96,7 @@ impl Workers {
             ("vms/images", images.clone().run().boxed()),
             ("vms/volumes", volumes::run(context.clone(), ports.volumes.clone()).boxed()),
             ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
+            ("history", usage::Usage::serve(services, ports.gauges.clone()).run().boxed()),
         ];
         Workers { attachments, consoles, images, tasks }
     }

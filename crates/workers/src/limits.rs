@@ -23,3 +23,5 @@ pub const EACH_RESULTS_MAX: usize = 20_000;
 pub const EACH_RESULT_BYTES_MAX: usize = 1_000_000;
 /// Standard error of that VM that goes to the job's log.
 pub const EACH_LOG_BYTES_MAX: usize = 64 << 10;
+/// VMs of one node whose figures `muster.history` keeps; the oldest ones count.
+pub const HISTORY_VMS_MAX: usize = 200;

@@ -24,6 +24,7 @@ pub struct Ports {
     pub erlang: Arc<dyn Erlang>,
     pub files: Arc<dyn Files>,
     pub gates: Arc<crate::ReplicaGates>,
+    pub gauges: Arc<dyn Gauges>,
     pub guests: Arc<dyn Guests>,
     pub receivers: Arc<dyn Receivers>,
     pub secrets: Arc<dyn Secrets>,
@@ -163,6 +164,15 @@ pub trait ErlangCluster: Send + Sync {
     fn trace(&self, options: TraceOptions, timeout: Duration) -> BoxStream<'_, BeamOutcome>;
     /// Closes the connections for good, which ends all requests and traces.
     fn close(&self);
+}
+
+/// The counters of this host.
+#[async_trait]
+pub trait Gauges: Send + Sync {
+    /// Between two samples in `muster.history`; `None` if this node writes none.
+    fn history_interval(&self) -> Option<base::Millis>;
+
+    async fn read(&self) -> Result<operations::Reading>;
 }
 
 /// The guests that run on this node.

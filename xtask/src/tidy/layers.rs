@@ -88,6 +88,7 @@ const SOLE_USERS: &[(&str, &[&str])] = &[
     ("axum", &["frontends"]),
     ("apache-avro", &["schemas"]),
     ("protox", &["schemas"]),
+    ("prost-reflect", &["schemas"]),
     ("ureq", &["testkit"]),
 ];
 

@@ -1,13 +1,17 @@
 //! What a [`crate::Cluster`] can be asked. Each request checks its input, runs a script, and merges the answers.
 
+mod load;
 mod observe;
 mod operate;
+mod resources;
 mod target;
 mod trace;
 
+pub use load::{LoadOptions, Loaded};
 pub use observe::{TopOptions, TreeOptions};
+pub use resources::{Port, PortRank, Ports, Table, Tables};
 pub use target::Target;
-pub use trace::{Trace, TraceOptions};
+pub use trace::{Activity, Trace, TraceOptions};
 
 use crate::term::parse::Language;
 use crate::term::{Term, atom};

@@ -28,6 +28,11 @@ pub struct TopOptions {
     pub limit: u32,
     /// Counts reductions for this long, instead of since each process started. Must be shorter than the timeout.
     pub window: Option<Duration>,
+    /// A part of the registered name or the label.
+    pub name: Option<String>,
+    pub application: Option<String>,
+    /// A part of `module:function/arity`.
+    pub initial_call: Option<String>,
 }
 
 /// Which supervision trees to list.
@@ -50,9 +55,10 @@ struct Sampled {
     watched: BTreeMap<String, Option<String>>,
     inventory: crate::Inventory,
     globals: BTreeSet<(String, u64)>,
+    children: Vec<crate::restarts::Child>,
 }
 
-fn reports<T: DeserializeOwned>(answers: Answers) -> (Vec<T>, Vec<Silent>) {
+pub(super) fn reports<T: DeserializeOwned>(answers: Answers) -> (Vec<T>, Vec<Silent>) {
     let (mut reports, mut silent) = (Vec::new(), Vec::new());
     for (node, answer) in answers {
         match answer.and_then(|term| json::report(&term, node.as_str())) {
@@ -69,7 +75,8 @@ impl Cluster {
         let script = Script::new(source!("name", "rank", "supervisors", "sample"));
         let (sampled, silent) = reports(self.ask_all(&script, deadline_in(timeout)).await);
         let (mut nodes, mut names, mut duplicates) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        for Sampled { sample, watched, inventory, globals } in sampled {
+        for Sampled { sample, watched, inventory, globals, children } in sampled {
+            self.with_restarts(&sample.node, |counts| counts.observe(&sample.incarnation, children));
             let watched = watched.into_iter().filter_map(|(name, pid)| Some((name, pid?))).collect();
             nodes.push(NodeSample { watched, inventory, ..sample });
             duplicates.extend(globals.into_iter().filter_map(|name| names.replace(name)).map(|(name, _)| name));
@@ -89,7 +96,7 @@ impl Cluster {
     /// # Errors
     /// If an option is wrong. Nodes that do not answer are listed in the result.
     pub async fn top(&self, options: &TopOptions, timeout: Duration) -> Result<Top, Error> {
-        let TopOptions { ref node, by, limit, window } = *options;
+        let TopOptions { ref node, by, limit, window, .. } = *options;
         if !(1..=TOP_MAX).contains(&limit) {
             return Err(Error::Invalid(format!("the limit must be from 1 to {TOP_MAX}")));
         }
@@ -103,8 +110,16 @@ impl Cluster {
             SortBy::Memory => "memory",
             SortBy::Reductions => "reductions",
             SortBy::Queue => "message_queue_len",
+            SortBy::Binaries => "garbage_collection_info",
         };
-        let script = Script::scan(source!("name", "describe", "rank", "top"))
+        let part = |text: &Option<String>| optional(text.as_ref().map(|text| binary(&text.to_lowercase())));
+        let script = Script::scan(source!("name", "describe", "rank", "filter", "top"))
+            .with("NamePart", part(&options.name))
+            .with("CallPart", part(&options.initial_call))
+            .with(
+                "Application",
+                optional(options.application.as_ref().map(|name| binary(name.trim_start_matches(':')))),
+            )
             .with("Item", atom(item))
             .with("Limit", integer(limit))
             .with("Window", optional(window.map(|window| integer(window.as_millis()))));
@@ -115,12 +130,13 @@ impl Cluster {
             SortBy::Memory => Reverse(process.memory_bytes),
             SortBy::Reductions => Reverse(process.reductions),
             SortBy::Queue => Reverse(process.queue),
+            SortBy::Binaries => Reverse(process.binary_bytes.unwrap_or(0)),
         });
         processes.truncate(limit as usize);
         Ok(Top { processes, total, silent })
     }
 
-    /// Supervision trees. A blocked supervisor is listed with a note instead of its children.
+    /// Supervision trees. A blocked supervisor is listed with a note, and with the children that its links show.
     ///
     /// # Errors
     /// If the node, application or root does not exist. Nodes that do not answer are listed in the result.
@@ -145,6 +161,12 @@ impl Cluster {
         for tree in trees {
             all.entries.extend(tree.entries);
             all.truncated.extend(tree.truncated);
+        }
+        for entry in &mut all.entries {
+            if let (Some(restarts), Some(pid)) = (&mut entry.restarts, &entry.pid) {
+                restarts.count =
+                    restarts.count.max(self.with_restarts(&entry.node, |counts| counts.of(pid)).unwrap_or(0));
+            }
         }
         match application {
             Some(name) if all == Tree::default() => {

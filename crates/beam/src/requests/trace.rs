@@ -1,4 +1,6 @@
-//! Traces of function calls. The node enforces the limits (`trace.erl`); muster renews a lease, and merges the events.
+//! Traces of calls, messages, spawns and garbage collections.
+//!
+//! The node enforces the limits (`trace.erl`); muster renews a lease, and merges the events.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,7 +17,7 @@ use crate::limits::{TRACE_DURATION_MAX, TRACE_EVENTS_MAX, TRACE_LEASE, TRACES_MA
 use crate::protocol::deadline_in;
 use crate::scripts::{Output, Script, source};
 use crate::term::parse::{self, Function};
-use crate::term::{atom, integer, json, tuple};
+use crate::term::{Term, atom, binary, integer, json, tuple};
 use crate::{Cluster, Error, NodeName, Target, TraceEvent, TraceKind};
 
 const COUNT_REACHED: &str = "the count was reached";
@@ -27,7 +29,10 @@ pub struct TraceOptions {
     /// Only on this node.
     pub node: Option<String>,
     /// `module`, `module:function` or `module:function/2`, or the same in Elixir. Local calls are included.
+    /// Empty if no calls are traced.
     pub function: String,
+    #[serde(default)]
+    pub activities: BTreeSet<Activity>,
     /// Only in this process, written like [`Target::process`].
     pub process: Option<String>,
     /// Also reports results and exceptions.
@@ -36,6 +41,27 @@ pub struct TraceOptions {
     pub duration: Duration,
     /// Calls, results and exceptions of all nodes together. At most [`TRACE_EVENTS_MAX`].
     pub count: u32,
+}
+
+/// Something that processes do besides calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub enum Activity {
+    Send,
+    Receive,
+    Spawn,
+    Gc,
+}
+
+impl Activity {
+    /// Its flag for `erlang:trace/3`, and its name for people.
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Activity::Send => ("send", "sends"),
+            Activity::Receive => ("receive", "receives"),
+            Activity::Spawn => ("procs", "spawns"),
+            Activity::Gc => ("garbage_collection", "garbage collections"),
+        }
+    }
 }
 
 /// A running trace. Dropping it ends the trace on all nodes.
@@ -72,7 +98,7 @@ impl Trace {
         match event.kind {
             TraceKind::Started => {}
             TraceKind::Ended => self.active.retain(|active| *active != node),
-            TraceKind::Call | TraceKind::Return | TraceKind::Exception => self.events_left -= 1,
+            _ => self.events_left -= 1,
         }
         Some(event)
     }
@@ -102,6 +128,26 @@ impl TraceOptions {
         if self.duration.is_zero() || self.duration > TRACE_DURATION_MAX {
             return Err(Error::Invalid(format!("the duration must be above 0 and at most {TRACE_DURATION_MAX:?}")));
         }
+        let has_calls = !self.function.is_empty() || self.activities.is_empty();
+        let (mut flags, titles): (Vec<_>, Vec<_>) =
+            self.activities.iter().map(|it| it.names()).map(|(flag, title)| (atom(flag), binary(title))).unzip();
+        if has_calls {
+            flags.push(atom("call"));
+        }
+        // Terms are written in Elixir only on nodes that run it.
+        let (pattern, language) =
+            if has_calls { self.pattern()? } else { (tuple(["_"; 3].map(atom)), parse::Language::Elixir) };
+        Ok(Script::stream(source!("show", "trace"), TRACE_LEASE, self.count as usize + 1)
+            .with("Pattern", pattern)
+            .with("Flags", Term::List(flags))
+            .with("Titles", Term::List(titles))
+            .with("Language", language_atom(language))
+            .with("Returns", atom(if self.returns { "true" } else { "false" }))
+            .with("Duration", integer(self.duration.as_millis()))
+            .with("Count", integer(self.count)))
+    }
+
+    fn pattern(&self) -> Result<(Term, parse::Language), Error> {
         let Function { language, module, name, arity, arguments } = parse::function(&self.function)?;
         let any = atom("_");
         let name = name.unwrap_or(any.clone());
@@ -109,12 +155,7 @@ impl TraceOptions {
             let advice = "write module, module:function or module:function/2";
             return Err(Error::invalid(&self.function, "traceable", advice));
         }
-        Ok(Script::stream(source!("show", "trace"), TRACE_LEASE, self.count as usize + 1)
-            .with("Pattern", tuple([module, name, arity.map_or(any, integer)]))
-            .with("Language", language_atom(language))
-            .with("Returns", atom(if self.returns { "true" } else { "false" }))
-            .with("Duration", integer(self.duration.as_millis()))
-            .with("Count", integer(self.count)))
+        Ok((tuple([module, name, arity.map_or(any, integer)]), language))
     }
 }
 

@@ -8,7 +8,7 @@ Everyone = fun() -> Pids = processes(), Chunks(Pids, length(Pids)) end,
 Measure = fun(Pids, Item) -> lists:zipwith(fun erlang:process_info/2, Pids, lists:duplicate(length(Pids), Item)) end,
 Highest = fun(Pairs, N) -> lists:sublist(lists:reverse(lists:keysort(1, Pairs)), N) end,
 % [{{Item, Value}, Pid}]. A chunk without a value of at least Least is not even sorted.
-Rank = fun(Item, Least, N) ->
-    Highest(lists:append([Highest(lists:zip(Values, Pids), N) || Pids <- Everyone(), Values <- [Measure(Pids, Item)],
+Rank = fun(Among, Item, Least, N) ->
+    Highest(lists:append([Highest(lists:zip(Values, Pids), N) || Pids <- Among, Values <- [Measure(Pids, Item)],
                                                                  lists:max(Values) >= {Item, Least}]), N)
 end,

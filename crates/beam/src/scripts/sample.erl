@@ -38,6 +38,7 @@ end,
 Globals = try Lookup(global:registered_names(), fun global:whereis_name/1) catch _:_ -> [] end,
 #{watched => maps:from_list(Unnamed ++ Lookup(registered() -- [muster_trace], fun erlang:whereis/1)
                             ++ [{{join, [<<"{global,">>, Written(G), <<"}">>]}, P} || {G, P} <- Globals, is_pid(P), node(P) =:= node()]),
+  children => [[S, erlang:phash2(L), C] || {L, C, _, _} <- Supervised, is_pid(C), {parent, S} <- [catch process_info(C, parent)], is_pid(S)],
   inventory => #{
     idle_applications => [{name, A} || A <- lists:sublist(Idle, ?WATCHED_MAX)],
     crashed_applications => [{name, A} || A <- lists:sublist(Crashed, ?WATCHED_MAX)],
@@ -64,4 +65,4 @@ Globals = try Lookup(global:registered_names(), fun global:whereis_name/1) catch
     atoms => #{used => Info(atom_count), limit => Info(atom_limit)},
     applications => [{name, A} || A <- lists:sublist(Applications, ?APPLICATIONS_MAX)],
     ets_tables => Info(ets_count),
-    queues => [#{pid => P, name => Name(P), length => N} || {{_, N}, P} <- Rank(message_queue_len, 1, ?QUEUES_SAMPLED), N > 0]}}.
+    queues => [#{pid => P, name => Name(P), length => N} || {{_, N}, P} <- Rank(Everyone(), message_queue_len, 1, ?QUEUES_SAMPLED), N > 0]}}.

@@ -10,24 +10,42 @@ Tops = if
             application:get_application(P) =:= undefined, not lists:keymember(P, 2, InApplications), IsSupervisor(P),
             {parent, Parent} <- [process_info(P, parent)], not IsSupervisor(Parent)]
 end,
-% The children of P, and a note.
-Expand = fun(undefined, _, _) -> {[], <<"is not running">>};
-    (restarting, _, _) -> {[], <<"is restarting">>};
-    (_, Type, Depth) when Type =/= supervisor; Depth >= DepthMax -> {[], undefined};
+% The processes that P has spawned and is linked to. They stand in for the children of a supervisor that cannot be asked.
+ByLinks = fun(P, Why) ->
+    All = lists:sort(lists:append([Ls || {links, Ls} <- [catch process_info(P, links)]])),
+    Own = [{undefined, C, case IsSupervisor(C) of true -> supervisor; false -> worker end, []}
+           || C <- lists:sublist(All, ?CHILDREN_MAX), (catch process_info(C, parent)) =:= {parent, P}],
+    More = [{join, [<<", of which it has ">>, length(All)]} || length(All) > ?CHILDREN_MAX],
+    {Own, {join, Why ++ [{join, [<<"; children found by its links">> | More]} || Own =/= []]}, undefined}
+end,
+% A supervisor keeps the times of its latest restarts, in seconds, right after its intensity and period.
+Intensity = fun Find(#{max_restarts := Max, max_seconds := Period, restarts := Times}) -> Find([Max, Period, Times]);
+    Find(State) when is_tuple(State) -> Find(tuple_to_list(State));
+    Find([Max, Period, Times | _]) when is_integer(Max), is_integer(Period), is_list(Times) ->
+        Ages = [max(0, erlang:monotonic_time(second) - T) || T <- lists:sublist(Times, 1)],
+        #{count => length(Times), last_s => hd(Ages ++ [undefined]), intensity => Max, period_s => Period};
+    Find([_ | Rest]) -> Find(Rest)
+end,
+Restarts = fun(P) -> try Intensity(sys:get_state(P, Timeout div 5)) catch _:_ -> undefined end end,
+% The children of P, a note, and its restarts.
+Expand = fun(undefined, _, _) -> {[], <<"is not running">>, undefined};
+    (restarting, _, _) -> {[], <<"is restarting">>, undefined};
+    (_, Type, Depth) when Type =/= supervisor; Depth >= DepthMax -> {[], undefined, undefined};
     (P, _, _) ->
         case IsSupervisor(P) andalso Children(P, ?COPIED_BYTES_MAX, 5, Timeout div 5) of
-            false -> {[], <<"cannot be asked for its children">>};
-            {unknown, Why} -> {[], {join, Why}};
+            false -> ByLinks(P, [<<"cannot be asked">>]);
+            {unknown, Why} -> ByLinks(P, Why);
             {ok, All} when length(All) > ?CHILDREN_MAX ->
-                {lists:sublist(All, ?CHILDREN_MAX), {join, [<<"has ">>, length(All) - ?CHILDREN_MAX, <<" more children">>]}};
-            {ok, All} -> {lists:reverse(All), undefined}
+                {lists:sublist(All, ?CHILDREN_MAX), {join, [<<"has ">>, length(All) - ?CHILDREN_MAX, <<" more children">>]}, Restarts(P)};
+            {ok, All} -> {lists:reverse(All), undefined, Restarts(P)}
         end
 end,
 Walk = fun Walk([], _, Entries) -> {Entries, []};
     Walk(_, 0, Entries) -> {Entries, [node()]};
     Walk([{App, Depth, Id, P, Type} | Rest], Left, Entries) ->
-        {Below, Note} = Expand(P, Type, Depth),
+        {Below, Note, Restarted} = Expand(P, Type, Depth),
         Entry = #{node => node(), application => App, depth => Depth, name => Name(P), note => Note,
+                  label => ProcessLabel(P), restarts => Restarted,
                   id => if Id =:= undefined -> Id; true -> ShowId(Id) end,
                   pid => if is_pid(P) -> P; true -> undefined end, supervisor => Type =:= supervisor},
         Walk([{App, Depth + 1, I, C, T} || {I, C, T, _} <- Below] ++ Rest,

@@ -5,6 +5,8 @@
 
 mod connecting;
 mod harness;
+mod leaks;
+mod loading;
 mod observing;
 mod operating;
 mod sick_nodes;

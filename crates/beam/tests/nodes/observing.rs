@@ -6,7 +6,7 @@ use beam::{Cluster, Event, ProblemKind, SortBy, Status, Target, TopOptions, Trac
 use crate::harness::{BRIEF, Host, PATIENT, fails, process, until};
 
 pub fn top_by(by: SortBy, limit: u32) -> TopOptions {
-    TopOptions { node: None, by, limit, window: None }
+    TopOptions { node: None, by, limit, window: None, name: None, application: None, initial_call: None }
 }
 
 async fn changes(cluster: &Cluster, tracker: &mut Tracker) -> String {

@@ -2,13 +2,21 @@
 
 use base::ErrorCode::{FailedPrecondition, InvalidArgument, NotFound};
 use beam::limits::TRACE_DURATION_MAX;
-use beam::{Cluster, Trace, TraceOptions};
+use beam::{Activity, Cluster, Trace, TraceOptions};
 
 use crate::harness::{BRIEF, Host, Node, PATIENT, fails};
 
 pub fn trace_of(function: &str, count: u32) -> TraceOptions {
     let function = function.into();
-    TraceOptions { node: None, function, process: None, returns: false, duration: TRACE_DURATION_MAX, count }
+    TraceOptions {
+        node: None,
+        function,
+        process: None,
+        activities: [].into(),
+        returns: false,
+        duration: TRACE_DURATION_MAX,
+        count,
+    }
 }
 
 pub async fn lines(mut trace: Trace) -> Vec<String> {
@@ -104,4 +112,31 @@ fn a_trace_ends_if_muster_freezes_and_not_otherwise() {
     assert_eq!(b.eval("length(nodes(hidden))"), "1");
     a.eval("shop:price(1)");
     assert_eq!(running.block_on(lines(renewed))[1], "shop:price(1)");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_spawns_and_collections_are_traced() {
+    let host = Host::start().await;
+    let (mut a, cluster) = host.attached("");
+    for (activity, process, action, expected) in [
+        (Activity::Receive, "cart", "cart ! hello", "received hello"),
+        (Activity::Send, "cart", "gen_server:call(cart, get)", "hello} to "),
+        (Activity::Gc, "cart", "garbage_collect(whereis(cart))", "major collection left "),
+        (Activity::Spawn, "pool", "supervisor:start_child(pool, [shop, server, []])", " in shop:init/1"),
+    ] {
+        let options = TraceOptions { activities: [activity].into(), process: Some(process.into()), ..trace_of("", 1) };
+        let trace = cluster.trace(&options, PATIENT).await.unwrap();
+        a.eval(action);
+        let lines = lines(trace).await;
+        assert!(lines.len() == 3 && lines[1].contains(expected), "{lines:?}");
+        wait_until_clean(&mut a).await;
+    }
+
+    // A flood of all kinds in all processes ends at the count.
+    a.eval("spawn(fun Flood() -> spawn_monitor(lists, seq, [1, 999]), receive _ -> Flood() end end)");
+    let activities = [Activity::Send, Activity::Receive, Activity::Spawn, Activity::Gc].into();
+    let trace = cluster.trace(&TraceOptions { activities, ..trace_of("", 50) }, PATIENT).await.unwrap();
+    let lines = lines(trace).await;
+    assert_eq!((lines.len(), lines[lines.len() - 1].as_str()), (52, "the count was reached"), "{lines:?}");
+    wait_until_clean(&mut a).await;
 }

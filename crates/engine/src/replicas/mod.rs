@@ -296,6 +296,13 @@ impl Replicas {
         self.groups.iter().map(size).collect()
     }
 
+    /// The same for one replica, without the records that are deleted and still wait to leave the disk.
+    pub fn kept_bytes(&self, id: GroupId, group: &Group) -> u64 {
+        let archived = self.archive.segments(id).iter().filter(|it| it.last <= group.archived_through());
+        let spans = archived.map(spans::Span::of).chain(group.spans.iter().copied());
+        spans.map(|span| span.bytes_from(group.start_offset())).sum()
+    }
+
     /// What the readers of partitions have to learn.
     pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
         for (group, index) in self.cache.evict(self.config.segment_bytes / CACHE_SHARE) {

@@ -37,6 +37,15 @@ impl Span {
         Span { base_offset, next_offset, first_timestamp: max_timestamp, max_timestamp, bytes }
     }
 
+    /// The bytes of its records from `offset` on, assuming that all have the same size.
+    pub fn bytes_from(self, offset: i64) -> u64 {
+        if offset <= self.base_offset {
+            return self.bytes;
+        }
+        let kept = self.next_offset.abs_diff(offset.min(self.next_offset));
+        self.bytes.saturating_mul(kept) / self.next_offset.abs_diff(self.base_offset).max(1)
+    }
+
     /// With the records that follow.
     pub fn and(self, next: Span) -> Span {
         let max_timestamp = self.max_timestamp.max(next.max_timestamp);

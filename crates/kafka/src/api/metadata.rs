@@ -160,7 +160,7 @@ fn describe(call: &Call, view: &View, topic: &TopicRecord, operations: bool) -> 
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(topic.name.clone().into())))
         .with_topic_id(Uuid::from_bytes(topic.topic_id.0))
-        .with_is_internal(view.metadata.own_topic(&topic.name) == Some(OwnTopic::Offsets))
+        .with_is_internal(matches!(view.metadata.own_topic(&topic.name), Some(OwnTopic::Offsets | OwnTopic::History)))
         .with_partitions(partitions.collect())
         .with_topic_authorized_operations(operations)
 }

@@ -13,8 +13,8 @@ const SECTIONS: &[(&str, &[&str])] = &[
     (
         "Use the cluster",
         &[
-            "status", "run", "app", "job", "vm", "image", "template", "volume", "secret", "topic", "group", "schema",
-            "kv", "lock", "lease", "beam",
+            "status", "events", "run", "ls", "logs", "exec", "rm", "app", "job", "vm", "image", "template", "volume",
+            "secret", "topic", "group", "schema", "kv", "lock", "lease", "beam",
         ],
     ),
     ("Keep settings in files", &["apply", "diff", "export"]),

@@ -8,6 +8,7 @@ mod help;
 mod lab;
 mod login;
 mod service;
+pub(crate) mod shortcuts;
 
 #[cfg(test)]
 pub(crate) use help::details;
@@ -57,11 +58,11 @@ fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
         .subcommand(asks_no_node(log()))
         .subcommand(asks_no_node(Command::new("version").about("Print the version")))
         .subcommands(remote);
-    help::describe(guest::add(lab::add(diagnose::add(all)), registry, detail))
+    help::describe(shortcuts::add(guest::add(lab::add(diagnose::add(all)), registry, detail)))
 }
 
 /// Flags of every command.
-fn global_args() -> [Arg; 3] {
+fn global_args() -> [Arg; 4] {
     [
         option("api", "HOST:PORT", format!("The node to ask [default: ${API_ENV}, your last login, or {API_DEFAULT}]")),
         option("deadline", "TIME", "How long the node may try, such as 5s [default: 30s for most commands]")
@@ -70,13 +71,14 @@ fn global_args() -> [Arg; 3] {
             .short('o')
             .value_parser(PossibleValuesParser::new(["human", "json", "yaml", "csv"]))
             .default_value("human"),
+        switch("json", "Short for --output json").conflicts_with("output"),
     ]
     .map(|arg| arg.global(true).help_heading("Global options"))
 }
 
 /// A command that is carried out here: flags about the node to ask are not shown.
 fn asks_no_node(command: Command) -> Command {
-    let [api, deadline, _] = global_args();
+    let [api, deadline, ..] = global_args();
     command.arg(api.hide(true)).arg(deadline.hide(true))
 }
 
@@ -87,13 +89,14 @@ fn asks_no_node(command: Command) -> Command {
 /// what asks no node is refused.
 pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) -> Result<ArgMatches, clap::Error> {
     let words = &*crate::job::name_output_topic(words);
+    let words = &shortcuts::expand(words)[..];
     let new_parser = || command(registry, Detail::ForLine(words));
     let mut parser = new_parser();
     let matches = parser.try_get_matches_from_mut(words);
     let matches =
         matches.or_else(|error| frontends::cli::with_dashes(&new_parser(), words, error)).map_err(|mut error| {
             // clap's own measure misses short words: "vn" for "vm".
-            let suggested = error.get(ContextKind::SuggestedSubcommand).is_some();
+
             let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand) else { return error };
             let before =
                 words.iter().skip(1).take_while(|word| *word != wrong.as_str()).filter_map(|word| word.to_str());
@@ -101,7 +104,7 @@ pub(crate) fn parse(registry: &Registry<Ports>, words: &[std::ffi::OsString]) ->
             let group = before.fold(&command, |at, word| at.find_subcommand(word).unwrap_or(at));
             let names = group.get_subcommands().flat_map(|verb| verb.get_all_aliases().chain([verb.get_name()]));
             let near = rpc::nearest(wrong, names.collect::<Vec<_>>()).map(str::to_owned);
-            if let (false, Some(near)) = (suggested, near) {
+            if let Some(near) = near {
                 error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![near]));
             }
             error

@@ -8,7 +8,8 @@ use super::{asks_no_node, examples, flag, group, path, required, switch};
 pub(super) fn commands() -> [Command; 3] {
     let completion = Command::new("completion")
         .about("Print the completion script for a shell")
-        .long_about("The packages install those for bash, zsh and fish.")
+        .long_about("It completes commands, flags and the names of objects in your cluster. The packages install the scripts for \
+             bash, zsh and fish.")
         .arg(required("shell", "SHELL", "Which shell").value_parser(value_parser!(clap_complete::Shell)))
         .after_help(examples(&[("muster completion fish > ~/.config/fish/completions/muster.fish", "for one user")]));
     let man = Command::new("man")

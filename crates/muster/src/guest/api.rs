@@ -27,7 +27,7 @@ pub(super) struct Api {
 
 impl Api {
     pub fn new(address: &str, args: &ArgMatches) -> Api {
-        let client = Client::new(address).with_deadline(args.get_one("deadline").copied());
+        let client = crate::remote::client_of(address, args);
         Api { client: client.into(), reached: Arc::default() }
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn dispatch(matches: &ArgMatches) -> Option<ExitCode> {
 
 fn exec(api: &Api, args: &ArgMatches) -> anyhow::Result<u8> {
     let flags = frontends::cli::fields(spec("vm.exec"), args)?;
-    let vm = flags.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+    let vm = crate::workload::vm_of(&api.client, flags.get("name").and_then(Value::as_str).unwrap_or_default())?;
     attach::run(api, &vm, flags, args, &Events::catch()?)
 }
 

@@ -48,6 +48,8 @@ pub(crate) fn login(args: &ArgMatches) -> anyhow::Result<()> {
         logins.retain(|other| other.address != address);
         logins.insert(0, login.clone());
     })?;
+    // An older node does not name the others.
+    let _ = Client::along(Route::of_login(&login)).remember_nodes();
     for name in [route::TOKEN_ENV, crate::command::API_ENV] {
         if route::setting(name).is_some_and(|value| value != address) && format == Format::Human {
             terminal::complain(&format!("note: {name} is set, and takes precedence over this login"));

@@ -50,7 +50,7 @@ impl Login {
     }
 }
 
-fn directory() -> Option<PathBuf> {
+pub(crate) fn directory() -> Option<PathBuf> {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     Some(set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")))?.join("muster"))
 }
@@ -80,17 +80,17 @@ pub(super) fn update(change: impl FnOnce(&mut Vec<Login>)) -> Result<(), OpError
     write(&directory.join(FILE), &logins).map_err(failed)
 }
 
-fn lock(directory: &Path) -> io::Result<File> {
+pub(crate) fn lock(directory: &Path) -> io::Result<File> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let file = File::create(directory.join("logins.lock"))?;
     file.lock().map(|()| file)
 }
 
-fn write(path: &Path, logins: &[Login]) -> io::Result<()> {
+pub(crate) fn write(path: &Path, content: &impl Serialize) -> io::Result<()> {
     let draft = path.with_extension("new");
     let _ = fs::remove_file(&draft);
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
-    file.write_all(&serde_json::to_vec_pretty(logins)?)?;
+    file.write_all(&serde_json::to_vec_pretty(content)?)?;
     file.sync_all()?;
     fs::rename(draft, path)
 }

@@ -78,6 +78,7 @@ fn of_flag<'a>(spec: &'a Spec, field: &'a str, how: Local) -> Option<Reader<'a>>
         Local::Time => return None,
         Local::Text => (field, "", "one: ü\ntwo: 2\n", Some("one: ü\ntwo: 2")),
         Local::Secret => (field, "", "pass wörd #1\n\n", Some("pass wörd #1")),
+        Local::Binary => (field, "", "one\ntwo\n", None),
         Local::Files => (field, ":/a", "one\ntwo\n", None),
         Local::Environment => {
             ("env_file", "", "# note\nA=x  # note\n  \nB=\"ü #\" # note\nC=3 \n\n", Some(r#"["A=x","B=ü #","C=3"]"#))
@@ -89,6 +90,7 @@ fn of_flag<'a>(spec: &'a Spec, field: &'a str, how: Local) -> Option<Reader<'a>>
         let words = ["muster".to_owned(), format!("{flag}{}{suffix}", path.display())].map(OsString::from);
         let matches = clap::Command::new("muster").arg(argument.clone()).try_get_matches_from(words)?;
         Ok(match &frontends::cli::fields(spec, &matches)?[field] {
+            Value::String(text) if how == Local::Binary => data_encoding::BASE64.decode(text.as_bytes())?,
             Value::String(text) => text.trim_end_matches('\n').into(),
             files if matches!(how, Local::Files) => received(&files[0], "content"),
             variables => variables.to_string().into(),

@@ -4,6 +4,8 @@
 mod sample;
 mod threads;
 
+pub(crate) use self::sample::traffic;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -50,8 +50,7 @@ impl Sample {
     fn read(sources: &Sources, status: &NodeStatus, stats: &ConsensusStats) -> Sample {
         let (at, now, metadata) = (Instant::now(), Clock.now(), sources.handle.metadata());
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
-        let sum = |name| sources.registry.totals(name, "peer").values().sum::<u64>();
-        let [bytes_in, bytes_out] = [0, 1].map(|way| Some(sum(PEER_BYTES[way]) + sum(KAFKA_BYTES[way])));
+        let [bytes_in, bytes_out] = traffic(&sources.registry).map(Some);
         let totals =
             Totals { cpu_ns: Some(cpu.tv_sec as u64 * 1_000_000_000 + cpu.tv_nsec as u64), bytes_in, bytes_out };
         let (tasks, connections) = (sources.supervisor.list(), sources.connections.list());
@@ -74,6 +73,12 @@ impl Sample {
         processes.extend(status.groups.iter().map(|view| replica(sources, &metadata, view)));
         Sample { at, load, totals, processes }
     }
+}
+
+/// The bytes received from and sent to Kafka clients and other nodes.
+pub(crate) fn traffic(registry: &runtime::Registry) -> [u64; 2] {
+    let sum = |name| registry.totals(name, "peer").values().sum::<u64>();
+    [0, 1].map(|way| sum(PEER_BYTES[way]) + sum(KAFKA_BYTES[way]))
 }
 
 fn process(kind: ProcessKind, name: &str, state: &str) -> Process {

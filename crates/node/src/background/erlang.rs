@@ -70,6 +70,9 @@ impl ErlangCluster for Connection {
             BeamRequest::Sample => outcome(Ok(cluster.sample(timeout).await)),
             BeamRequest::Top(options) => outcome(cluster.top(&options, timeout).await),
             BeamRequest::Tree(options) => outcome(cluster.tree(&options, timeout).await),
+            BeamRequest::Tables { node, limit } => outcome(cluster.tables(node.as_deref(), limit, timeout).await),
+            BeamRequest::Ports { node, by, limit } => outcome(cluster.ports(node.as_deref(), by, limit, timeout).await),
+            BeamRequest::Load(options) => outcome(cluster.load(&options, timeout).await),
             BeamRequest::Inspect(target) => outcome(cluster.inspect(&target, timeout).await),
             BeamRequest::State(target) => outcome(cluster.state(&target, timeout).await.map(|mut data| {
                 for term in data.state.iter_mut().chain(&mut data.messages).chain(&mut data.dictionary) {

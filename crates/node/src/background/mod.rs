@@ -3,6 +3,7 @@
 mod acme;
 mod erlang;
 mod files;
+mod gauges;
 mod process;
 mod receivers;
 mod stores;
@@ -33,7 +34,7 @@ pub(crate) struct Background {
 }
 
 /// The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
-pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, NodeError> {
+pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Registry) -> Result<Background, NodeError> {
     let config = host.config;
     let data_dir = config.data_dir.canonicalize().map_err(NodeError::file("find", &config.data_dir))?;
     let store = ImageStore::open(&config.data_dir)?;
@@ -46,6 +47,7 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault) -> Result<Background, Node
         erlang: Arc::new(erlang::Distribution),
         files: Arc::new(files::HostFiles { images: store.clone(), vmm: host.vmm.clone() }),
         gates: host.balancer.local.gates.clone(),
+        gauges: Arc::new(gauges::serve(host, registry, &store)),
         guests: host.balancer.local.clone(),
         receivers: Arc::new(receivers::Http),
         secrets: Arc::new(vault.clone()),

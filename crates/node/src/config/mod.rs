@@ -100,6 +100,8 @@ pub struct Config {
     /// While this node leads the cluster: how long another one is silent until its replicas are made anew elsewhere;
     /// [`base::limits::NODE_LOST_AFTER`] if not given.
     pub node_lost_after: Option<Millis>,
+    /// Between two samples in `muster.history`; `None` writes none.
+    pub history_interval: Option<Millis>,
     /// The node acts as one that can no cluster version above this, so that a new one is not activated yet; the binary's
     /// own if not given.
     pub cluster_version_max: Option<ClusterVersion>,
@@ -176,6 +178,7 @@ impl Config {
             kernel: None,
             secrets_key_file: None,
             node_lost_after: None,
+            history_interval: Some(Millis(60_000)),
             cluster_version_max: None,
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,
             election_timeout: limits::ELECTION_TIMEOUT_MIN,

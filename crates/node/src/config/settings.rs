@@ -583,6 +583,18 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| duration(config.node_lost_after.unwrap_or(base::limits::NODE_LOST_AFTER).0),
     },
     Setting {
+        key: "history_interval",
+        flag: Some("history-interval"),
+        value_name: "TIME",
+        group: Group::Cluster,
+        help: "How often this node writes its figures to the topic muster.history",
+        range: || "`1s` to `1m`, or `off`".to_owned(),
+        example: "\"off\"",
+        default: "",
+        kind: Kind::Text(|config, input| input.sampling_interval().map(|interval| config.history_interval = interval)),
+        get: |config| config.history_interval.map_or_else(|| text("off"), |interval| duration(interval.0)),
+    },
+    Setting {
         key: "heartbeat_interval_ms",
         flag: Some("heartbeat-interval-ms"),
         value_name: "MS",

@@ -102,6 +102,15 @@ impl<'a> Input<'a> {
         ms.map(Millis).ok_or_else(|| self.must_be("a duration with its unit, such as 30s, 10m or 2h"))
     }
 
+    /// A chart needs a sample in each minute.
+    pub fn sampling_interval(self) -> Result<Option<Millis>, SettingError> {
+        match rpc::parse_time(self.text) {
+            Some(ms @ 1_000..=60_000) => Ok(Some(Millis(ms))),
+            _ if self.text == "off" => Ok(None),
+            _ => Err(self.must_be("a duration from 1s to 1m, or off")),
+        }
+    }
+
     /// A number of milliseconds, or a duration with its unit.
     pub fn ticks(self, bounds: Ticks) -> Result<Millis, SettingError> {
         let fits = |ms: &u64| ms.is_multiple_of(limits::TICK.0) && (bounds.least.0..=bounds.most.0).contains(ms);

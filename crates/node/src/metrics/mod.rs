@@ -15,6 +15,7 @@ mod lag;
 mod process;
 mod templates;
 mod turns;
+mod usage;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,6 +52,18 @@ pub(crate) struct Scraper {
 }
 
 impl Scraper {
+    async fn usage(&self) -> Option<usage::Usage> {
+        let deadline = Clock.now().mono.plus(CORE_WITHIN);
+        let hosts: &(dyn Hosts + 'static) = &self.services;
+        let answers = tokio::try_join!(
+            self.handle.request(Target::Here, deadline, Request::Status),
+            hosts.call(self.handle.me(), deadline, operations::GetFiles { with_journal: false }),
+            hosts.call(self.handle.me(), deadline, operations::GetLoad),
+        );
+        let Ok((Reply::Status(status), files, load)) = answers else { return None };
+        Some(usage::Usage::new(&self.handle.metadata(), &status, &files, load))
+    }
+
     /// Everything, in Prometheus' text format 0.0.4.
     pub async fn scrape(self, groups_max: u32) -> String {
         let _turn = self.turn.lock().await;
@@ -62,6 +75,7 @@ impl Scraper {
         let deadline = Clock.now().mono.plus(CORE_WITHIN);
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await;
         let lags = if stats.is_some() { lag::measure(&self.handle, &self.services.context).await } else { Vec::new() };
+        let usage = if stats.is_some() { self.usage().await } else { None };
         let metadata = self.handle.metadata();
         let certificates = alerts::certificates(&metadata, served.ok().and_then(|report| report.certificate));
         let mut out = Exposition::new();
@@ -75,6 +89,9 @@ impl Scraper {
         backups::write(&mut out, &metadata.backups);
         jobs::write(&mut out, &metadata.jobs.values().collect::<Vec<_>>());
         templates::write(&mut out, &metadata);
+        if let Some(usage) = usage {
+            usage.write(&mut out, groups_max as usize);
+        }
         beam::write(&mut out, &self.attachments.latest_samples());
         tasks(&mut out, &self.supervisor.list());
         self.transport.count_waiting();
@@ -115,6 +132,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     backups::write(&mut out, &metadata.backups);
     jobs::write_example(&mut out);
     templates::write(&mut out, metadata);
+    usage::Usage::example().write(&mut out, 1);
     beam::write_example(&mut out);
     tasks(&mut out, std::slice::from_ref(task));
     registry.render_into(&mut out);

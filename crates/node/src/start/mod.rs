@@ -322,13 +322,9 @@ impl Parts {
             ports: listeners.ports(),
         };
         vms::serve(&host)?;
-        let background::Background { attachments, consoles, imports } = background::start(&host, &vault)?;
-        let health = Health {
-            handle: handle.clone(),
-            services: services.clone(),
-            attachments: attachments.clone(),
-            data_dir: data_dir.clone(),
-        };
+        let background::Background { attachments, consoles, imports } =
+            background::start(&host, &vault, &resources.registry)?;
+        let health = Health { handle: handle.clone(), services: services.clone(), attachments: attachments.clone() };
         health.serve();
         crate::access::report::serve(handle, &services, config);
         tasks::start(&tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;

@@ -18,6 +18,8 @@ use crate::tls::{authority_remedy, expiry};
 /// Summaries can quote paths and errors of any length, and are stored in the cluster's state.
 const SUMMARY_COLUMNS_MAX: usize = 512;
 
+pub(super) const DISK_REMEDY: &str = "shorten the retention of topics, delete what is not needed, or enlarge the disk";
+
 pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     unreachable_nodes,
     filling_disks,
@@ -66,16 +68,24 @@ fn unreachable_nodes(facts: &Facts<'_>) -> Vec<Alert> {
 fn filling_disks(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |(&node, report): (&base::NodeId, &HealthReport)| {
         let name = node_name(facts.metadata, node);
-        // As `df` counts: blocks that are reserved for root are neither used nor free.
-        let usable = report.disk_used_bytes.saturating_add(report.disk_free_bytes);
-        let percent = report.disk_used_bytes.saturating_mul(100).checked_div(usable).unwrap_or(0);
+        let percent = crate::usage::disk::percent(report.disk_used_bytes, report.disk_free_bytes);
         let (severity, summary) = if report.disk_full {
             (Critical, format!("the disk of {name} is full, and the node refuses writes"))
         } else {
             let free = human::mebibytes(report.disk_free_bytes >> 20);
-            (Warning, format!("the disk of {name} is {percent}% full, with {free} left"))
+            let forecast =
+                report.disk_full_in_ms.map(|ms| format!(", and will be full in about {}", human::duration(ms)));
+            (
+                Warning,
+                format!("the disk of {name} is {percent}% full, with {free} left{}", forecast.unwrap_or_default()),
+            )
         };
-        let remedy = "shorten the retention of topics, delete what is not needed, or enlarge the disk";
+        let largest: Vec<_> =
+            report.largest.iter().map(|it| format!("{} ({})", it.title(), human::size(it.bytes))).collect();
+        let remedy = &match largest.as_slice() {
+            [] => DISK_REMEDY.to_owned(),
+            _ => format!("{DISK_REMEDY}; most space goes to {}; see `muster node inspect {name}`", largest.join(", ")),
+        };
         let alert = Alert { reported_by: Some(node), ..alert("disk_filling", &name, severity, &summary, remedy) };
         let raised = facts.metadata.alerts.contains_key(&alert.key);
         let threshold = if raised { DISK_ALERT_CLEARED_PERCENT } else { DISK_ALERT_PERCENT };

@@ -62,6 +62,22 @@ pub struct HealthReport {
     #[n(6)]
     #[cbor(default)]
     pub beam_problems: BTreeMap<String, Vec<String>>,
+    #[n(7)]
+    pub disk_full_in_ms: Option<u64>,
+    /// The largest items on a disk that [is filling](Self::is_filling).
+    #[n(8)]
+    #[cbor(default)]
+    pub largest: Vec<crate::DiskItem>,
+}
+
+impl HealthReport {
+    /// Whether the disk may have an alert.
+    #[must_use]
+    pub fn is_filling(&self) -> bool {
+        self.disk_full
+            || crate::usage::disk::percent(self.disk_used_bytes, self.disk_free_bytes)
+                >= crate::limits::DISK_ALERT_CLEARED_PERCENT
+    }
 }
 
 /// What the checks judge.
@@ -105,7 +121,7 @@ pub(crate) struct AlertView {
     /// What it is about, such as the name of a node.
     subject: String,
     /// `warning` or `critical`.
-    severity: String,
+    pub severity: String,
     /// What is wrong.
     summary: String,
     /// What to do about it.
@@ -132,7 +148,15 @@ pub(crate) async fn views(call: &Call<Ports>, metadata: &Metadata, asked: &[Node
         summary,
         remedy,
     };
-    facts.alerts().into_iter().filter(|alert| is_visible(call, &alert.key)).map(view).collect()
+    let mut alerts = facts.alerts();
+    alerts.retain(|alert| is_visible(call, &alert.key));
+    if !call.principal.may_everywhere(auth::Role::Viewer) {
+        // The full remedy names the largest objects on the disk.
+        for alert in alerts.iter_mut().filter(|alert| alert.key.kind == "disk_filling") {
+            alert.remedy = kinds::DISK_REMEDY.to_owned();
+        }
+    }
+    alerts.into_iter().map(view).collect()
 }
 
 /// A role that is limited to some names learns no others from alerts.

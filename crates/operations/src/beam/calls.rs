@@ -23,6 +23,9 @@ pub enum BeamRequest {
     Sample,
     Top(TopOptions),
     Tree(TreeOptions),
+    Tables { node: Option<String>, limit: u32 },
+    Ports { node: Option<String>, by: beam::PortRank, limit: u32 },
+    Load(beam::LoadOptions),
     Inspect(Target),
     State(Target),
     Kill { target: Target, reason: Option<String> },
@@ -35,7 +38,16 @@ pub enum BeamRequest {
 
 impl BeamRequest {
     pub(super) fn only_reads(&self) -> bool {
-        matches!(self, Self::Sample | Self::Top(_) | Self::Tree(_) | Self::Inspect(_) | Self::State(_))
+        matches!(
+            self,
+            Self::Sample
+                | Self::Top(_)
+                | Self::Tree(_)
+                | Self::Tables { .. }
+                | Self::Ports { .. }
+                | Self::Inspect(_)
+                | Self::State(_)
+        )
     }
 }
 

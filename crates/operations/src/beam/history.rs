@@ -39,7 +39,7 @@ pub fn sample_record(cluster: &str, time: Wall, sample: &Sample) -> Record {
     }
 }
 
-fn sample_of(record: &Record) -> Option<Sample> {
+pub(super) fn sample_of(record: &Record) -> Option<Sample> {
     let mut stored: Value = serde_json::from_slice(record.value.as_ref()?).ok()?;
     let views: Vec<Vec<String>> = serde_json::from_value(stored.get_mut("views")?.take()).ok()?;
     for node in stored.get_mut("nodes")?.as_array_mut()?.iter_mut().take(beam::limits::NODES_MAX) {

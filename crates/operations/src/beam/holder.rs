@@ -85,6 +85,18 @@ impl<'a> Attached<'a> {
         }
     }
 
+    /// A holder of release 0.2.0 would ignore options that it does not know.
+    pub fn require_current_holder(&self) -> Result<(), OpError> {
+        let metadata = self.call.context.core.metadata();
+        match metadata.nodes.get(&find(self.call, &metadata, &self.name)?.holder) {
+            Some(holder) if holder.member.versions.max < base::ClusterVersion::V4 => Err(OpError::new(
+                ErrorCode::UnsupportedVersion,
+                format!("{} holds the connections, and needs an upgrade for this", holder.member.name),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// The current holder, and the request for it.
     pub fn address(&self, request: &impl Serialize) -> Result<(NodeId, AskHolder), OpError> {
         let metadata = self.call.context.core.metadata();

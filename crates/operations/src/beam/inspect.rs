@@ -59,10 +59,12 @@ fn render(it: Inspection) -> String {
     let process = it.process;
     let facts = [
         ("status", format!("{} in {}", process.status, process.current_function)),
+        ("label", process.label.unwrap_or_default()),
         ("initial call", process.initial_call),
         ("application", it.application.unwrap_or_default()),
         ("parent", it.parent.unwrap_or_default()),
         ("memory", rpc::human::size(process.memory_bytes)),
+        ("binaries", process.binary_bytes.map(rpc::human::size).unwrap_or_default()),
         ("reductions", process.reductions.to_string()),
         ("queue", process.queue.to_string()),
         ("priority", it.priority),

@@ -3,12 +3,15 @@
 mod attach;
 mod call;
 pub(crate) mod calls;
+mod chart;
 mod detach;
 pub(crate) mod history;
 mod holder;
 mod inspect;
 mod kill;
 mod list;
+mod load;
+mod resources;
 mod restart;
 mod send;
 mod status;
@@ -49,6 +52,10 @@ pub(crate) fn operations() -> Vec<Operation<Ports>> {
         inspect::with_state(),
         kill::operation(),
         list::operation(),
+        chart::operation(),
+        load::operation(),
+        resources::tables(),
+        resources::ports(),
         restart::operation(),
         send::operation(),
         status::operation(),

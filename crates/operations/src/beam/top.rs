@@ -30,6 +30,15 @@ struct Input {
     /// When ranking by reductions, count them for this long instead of since each process started.
     #[schemars(range(min = 1))]
     window_ms: Option<u64>,
+    /// Only processes whose registered name or label contains this.
+    #[schemars(length(min = 1, max = 255))]
+    name: Option<String>,
+    /// Only processes of this application.
+    #[schemars(length(min = 1, max = 255))]
+    app: Option<String>,
+    /// Only processes whose initial call contains this, such as `rabbit_reader` or `Shop.Cart.init`.
+    #[schemars(length(min = 1, max = 255))]
+    initial_call: Option<String>,
 }
 
 pub(super) fn operation() -> Operation<Ports> {
@@ -38,6 +47,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Each node sorts its own processes and sends only the top ones.")
         .examples(&[
             Example { command: "muster beam top", says: "the 20 with the most memory" },
+            Example { command: "muster beam top --by binaries --app shop", says: "who holds on to large binaries" },
             Example { command: "muster beam top --by queue -n 5", says: "the 5 longest message queues" },
             Example { command: "muster beam top --by reductions --window-ms 1s", says: "what is busy right now" },
         ])
@@ -54,19 +64,34 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Top, OpError> {
         return Err(OpError::field("window_ms", "must end before the deadline").hint("allow more time with --deadline"));
     }
     let (limit, window) = (input.limit.unwrap_or(LIMIT_DEFAULT), input.window_ms.map(Duration::from_millis));
-    let request = BeamRequest::Top(TopOptions { node: input.node, by: input.by, limit, window });
-    Attached::view(&call, input.cluster.as_deref()).await?.ask(request).await
+    let Input { node, by, name, app: application, initial_call, .. } = input;
+    let attached = Attached::view(&call, input.cluster.as_deref()).await?;
+    if name.is_some() || application.is_some() || initial_call.is_some() {
+        attached.require_current_holder()?;
+    }
+    attached.ask(BeamRequest::Top(TopOptions { node, by, limit, window, name, application, initial_call })).await
 }
 
 fn render(top: Top) -> String {
     let row = |it: Process| {
-        let (name, memory) = (it.name.unwrap_or(it.initial_call), rpc::human::size(it.memory_bytes));
-        vec![it.node, it.pid, name, memory, it.reductions.to_string(), it.queue.to_string(), it.current_function]
+        let name = it.name.or(it.label).unwrap_or(it.initial_call);
+        let memory = human::size(it.memory_bytes);
+        let binaries = human::optional(it.binary_bytes.map(human::size), "");
+        vec![
+            it.node,
+            it.pid,
+            name,
+            memory,
+            binaries,
+            it.reductions.to_string(),
+            it.queue.to_string(),
+            it.current_function,
+        ]
     };
     let rows: Vec<_> = top.processes.into_iter().map(row).collect();
     text::paragraphs([
         human::table(
-            &["NODE", "PID", "NAME OR INITIAL CALL", "MEMORY", "REDUCTIONS", "QUEUE", "CURRENT FUNCTION"],
+            &["NODE", "PID", "NAME OR INITIAL CALL", "MEMORY", "BINARIES", "REDUCTIONS", "QUEUE", "CURRENT FUNCTION"],
             &rows,
         ),
         format!("{} of {} processes", rows.len(), top.total),

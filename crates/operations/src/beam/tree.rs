@@ -31,7 +31,7 @@ struct Input {
 pub(super) fn operation() -> Operation<Ports> {
     let summary = "Show the supervision trees of all Erlang nodes";
     super::for_viewers(Operation::new("beam.tree", summary, (Method::Get, "/v1/beam/tree"), run))
-        .docs("A supervisor that does not answer is shown without its children, and with the reason.")
+        .docs("A supervisor that does not answer is shown with the reason, and with the children that its links show.")
         .examples(&[Example { command: "muster beam tree --app shop", says: "one application on every node" }])
         .positional(&["cluster"])
         .escaped_text(render)
@@ -71,9 +71,27 @@ pub(crate) fn branches(entries: impl DoubleEndedIterator<Item = (u32, String)>) 
     lines
 }
 
-fn label(TreeEntry { id, name, pid, note, .. }: &TreeEntry) -> String {
+fn label(TreeEntry { id, name, pid, note, label, restarts, .. }: &TreeEntry) -> String {
     let other_id = id.as_ref().filter(|_| name.is_some() && name != id).map(|id| format!("(id {id})"));
-    let parts = [name.clone().or(id.clone()), pid.clone(), other_id, note.as_ref().map(|note| format!("[{note}]"))];
+    let restarts = restarts.as_ref().filter(|it| it.count > 0).map(|it| {
+        let last =
+            it.last_s.map(|s| format!(", the last {} ago", rpc::human::duration(s.max(1).saturating_mul(1_000))));
+        format!(
+            "[{}{}; allows {} in {}s]",
+            crate::common::count(it.count as usize, "restart"),
+            last.unwrap_or_default(),
+            it.intensity,
+            it.period_s
+        )
+    });
+    let parts = [
+        name.clone().or(id.clone()),
+        pid.clone(),
+        other_id,
+        label.clone(),
+        restarts,
+        note.as_ref().map(|note| format!("[{note}]")),
+    ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 

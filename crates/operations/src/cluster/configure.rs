@@ -16,6 +16,7 @@ use crate::topic::configure::DEFAULT;
 #[serde(deny_unknown_fields)]
 struct Input {
     /// Settings to change, under the names of Kafka's broker settings. The value `default` resets a setting.
+    #[serde(deserialize_with = "crate::common::settings_with_units")]
     config: BTreeMap<String, String>,
 }
 

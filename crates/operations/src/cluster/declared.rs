@@ -19,6 +19,7 @@ pub(crate) const KIND: Kind =
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Entry {
+    #[serde(deserialize_with = "crate::common::settings_with_units")]
     config: BTreeMap<String, String>,
 }
 

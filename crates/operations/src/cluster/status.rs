@@ -1,13 +1,15 @@
 //! `cluster.status`: the cluster in one screen.
 
+mod text;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId};
 use engine::Request;
 use futures::future::join;
-use itertools::Itertools;
+
 use metadata::{Metadata, PartitionRecord};
-use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope, human};
+use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wire::RaftTiming;
@@ -15,16 +17,11 @@ use wire::RaftTiming;
 use super::tolerance::{self, Voters};
 use super::version::{self, VersionView};
 use crate::Ports;
-use crate::common::{NodeAnswer, ask_every_node, count, node_name, statuses};
-use crate::node::list::{NodeView, best_informed, views};
+use crate::common::{NodeAnswer, ask_every_node, node_name, statuses};
+use crate::node::list::{NodeView, best_informed, views_with_usage};
 use crate::rights;
 use crate::topic::leaders;
 use crate::vm::VmView;
-
-/// Rows of one kind that the human form shows, so that everything fits one screen.
-const ROWS_SHOWN_MAX: usize = 8;
-/// How much of the cluster's id the human form shows.
-const CLUSTER_DIGITS: usize = 8;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Output {
@@ -76,23 +73,26 @@ struct TopicStatus {
     records_kept: Option<i64>,
     /// Whether the topic is compacted. It may then have fewer records than `records_kept`.
     compacted: bool,
+    /// The size of one copy of its record batches; null if that is unknown.
+    size_bytes: Option<u64>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
-    Operation::new("cluster.status", "Show the cluster: nodes, leaders, VMs, topics", (Method::Get, "/v1/status"), run)
+    Operation::new("cluster.status", "Show the cluster: health, nodes, VMs, topics", (Method::Get, "/v1/status"), run)
         .docs(
             "Asks all nodes at once for up to 2 s. Nodes that do not answer are listed as unreachable, with the reason. \
              Everything else comes from this node's own copy of the cluster's state, so the command works without a leader too.",
         )
         .examples(&[
             Example { command: "muster status", says: "the cluster on one screen" },
-            Example { command: "muster status --output json", says: "the same for programs" },
+            Example { command: "muster status --verbose", says: "also versions, terms and epochs" },
+Example { command: "muster status --output json", says: "the same for programs" },
         ])
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
         .words(&["status"])
         .errors(READ_ERRORS)
-        .text(text)
+        .text(text::brief).verbose_text(text::verbose)
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -121,7 +121,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         warnings,
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
-        nodes: views(&metadata, &asked),
+        nodes: views_with_usage(&call, &metadata, &asked).await,
         vms: vm_views(&call, &metadata, &asked),
         topics: topic_statuses(&call, &metadata, &asked),
     })
@@ -149,6 +149,7 @@ fn topic_statuses(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer])
         Some(replica.high_watermark? - replica.log_start_offset?)
     };
 
+    let replicas = crate::topic::Replicas::new(asked);
     let mut statuses = Vec::new();
     for topic in metadata.topics.values().filter(|topic| rights::sees_topic(call, &topic.name)) {
         let view = crate::topic::view(metadata, topic, 0);
@@ -161,6 +162,7 @@ fn topic_statuses(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer])
             // A sum is `None` if any partition's number is.
             records: topic.partitions.iter().map(records_written).sum(),
             records_kept: topic.partitions.iter().map(records_kept).sum(),
+            size_bytes: replicas.kept(&topic.partitions).size_bytes,
             compacted: stream::topic::Compaction::of(&metadata.topic_config(topic)).is_some(),
         });
     }
@@ -277,97 +279,4 @@ fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -
         }
     }
     warnings
-}
-
-const NODE_COLUMNS: &[Column] = &[
-    Column::plain("NODE", "/name"),
-    Column::plain("STATE", "/state"),
-    Column::plain("LIFECYCLE", "/lifecycle"),
-    Column::plain("META", "/meta_role"),
-    Column::plain("KAFKA", "/kafka"),
-    Column::plain("API", "/api"),
-    Column::plain("CORES", "/cores"),
-    Column { title: "MEMORY", pointer: "/memory_mib", cell: rpc::Cell::Mebibytes },
-    Column::plain("RUNNING VMS", "/vms_running"),
-    Column::plain("VERSION", "/version"),
-    Column::plain("REASON", "/reason"),
-];
-
-const TOPIC_HEADER: &[&str] = &["TOPIC", "PARTITIONS", "MIN VOTERS", "WRITTEN", "KEPT", "LEADERS"];
-
-fn text(status: Output) -> String {
-    let Output {
-        cluster, incarnation, fault_tolerance, alerts, warnings, version, meta, mut nodes, vms, topics, ..
-    } = status;
-    let cluster: String = human::one_line(&cluster).chars().take(CLUSTER_DIGITS).collect();
-    let recovered = if incarnation == 0 { String::new() } else { format!(", incarnation {incarnation}") };
-    let mut text = format!(
-        "cluster {cluster}{recovered}: {}, {}\n{}\n__meta: leader {}, term {}, commit {}\n",
-        count(nodes.len(), "node"),
-        human::one_line(&fault_tolerance),
-        version::text(version),
-        human::optional(meta.leader, "unknown"),
-        human::optional(meta.term, "unknown"),
-        human::optional(meta.commit, "unknown"),
-    );
-    text.extend(alerts.iter().take(ROWS_SHOWN_MAX).map(crate::alert::text));
-    text += &rows_left_out(alerts.len(), "muster status --output yaml");
-    for warning in &warnings {
-        text += &format!("warning: {}\n", human::one_line(warning));
-    }
-    if nodes.len() > ROWS_SHOWN_MAX {
-        // Nodes that are not ready come first, so that they are not among the rows left out.
-        nodes.sort_by_key(NodeView::is_ready);
-    }
-    text += &section(&nodes, |shown| human::table_of(NODE_COLUMNS, shown), "muster node list");
-    text += &section(&vms, |shown| human::table_of(crate::vm::list::COLUMNS, shown), "muster vm list");
-    text += &section(&topics, topic_table, "muster topic list");
-    text.trim_end().to_owned()
-}
-
-/// A table of the first rows, and the command that lists all of them. Empty without rows.
-fn section<T>(rows: &[T], table: fn(&[T]) -> String, list_command: &str) -> String {
-    if rows.is_empty() {
-        return String::new();
-    }
-    let shown = &rows[..rows.len().min(ROWS_SHOWN_MAX)];
-    format!("\n{}\n{}", table(shown), rows_left_out(rows.len(), list_command))
-}
-
-/// A line that says how many of `total` rows are not shown. Empty if all are.
-fn rows_left_out(total: usize, list_command: &str) -> String {
-    if total <= ROWS_SHOWN_MAX {
-        return String::new();
-    }
-    format!("... and {} more: `{list_command}`\n", total - ROWS_SHOWN_MAX)
-}
-
-fn topic_table(topics: &[TopicStatus]) -> String {
-    let mut rows = Vec::new();
-    for topic in topics {
-        let kept = match topic.records_kept {
-            // Offsets do not tell how many records compaction has removed, so this is an upper bound.
-            Some(kept @ 1..) if topic.compacted => format!("<={kept}"),
-            kept => human::optional(kept, ""),
-        };
-        rows.push(vec![
-            topic.name.clone(),
-            topic.partitions.to_string(),
-            topic.voters_min.to_string(),
-            human::optional(topic.records, ""),
-            kept,
-            summarize_leaders(&topic.leaders),
-        ]);
-    }
-    human::table(TOPIC_HEADER, &rows)
-}
-
-/// `node1×3,node2` instead of a name per partition; partitions without a known leader are counted too.
-fn summarize_leaders(leaders: &[Option<String>]) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for leader in leaders {
-        *counts.entry(leader.as_deref().unwrap_or("none known")).or_default() += 1;
-    }
-    let shown = |(name, count): (&str, usize)| if count == 1 { name.to_owned() } else { format!("{name}×{count}") };
-    human::one_line(&counts.into_iter().map(shown).join(","))
 }

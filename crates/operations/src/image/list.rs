@@ -18,13 +18,24 @@ struct Input {
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
-    images: Vec<ImageView>,
+    images: Vec<ListedImage>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ListedImage {
+    #[serde(flatten)]
+    image: ImageView,
+    /// The space that one copy takes on disk; null if none of its nodes tells.
+    used_bytes: Option<u64>,
+    /// The VMs that boot it.
+    vms: Vec<String>,
 }
 
 const COLUMNS: &[Column] = &[
     Column::plain("IMAGE", "/name"),
     Column::plain("KIND", "/kind"),
     Column { title: "SIZE", pointer: "/size_mib", cell: Cell::Mebibytes },
+    Column::bytes("USED", "/used_bytes"),
     Column::plain("NODES", "/nodes"),
     Column::duration("AGE", "/age_ms"),
 ];
@@ -45,6 +56,13 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
+    let nodes = metadata.nodes.keys().copied().filter(|_| !metadata.images.is_empty()).collect();
+    let files = crate::usage::ask(&call, &metadata, nodes, crate::GetFiles { with_journal: false }).await;
     let visible = metadata.images.iter().filter(|(name, _)| call.principal.sees(name));
-    Ok(Output { images: visible.map(|(name, record)| super::view(&call, &metadata, name, record)).collect() })
+    let images = visible.map(|(name, record)| ListedImage {
+        image: super::view(&call, &metadata, name, record),
+        used_bytes: files.values().filter_map(|files| files.images.get(&record.image.digest).copied()).max(),
+        vms: super::users(&call, &metadata, &record.image),
+    });
+    Ok(Output { images: images.collect() })
 }

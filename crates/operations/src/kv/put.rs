@@ -41,7 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
         .limits(LIMITS)
-        .positional(&["key", "value"])
+        .aliases(&["set"]).positional(&["key", "value"])
         .stdin("value")
         .text(put_text)
 }

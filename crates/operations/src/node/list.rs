@@ -8,8 +8,8 @@ use rpc::{Call, Cell, Column, Example, Guard, Method, NoInput, OpError, Operatio
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::{NodeAnswer, ask_every_node, statuses};
+use crate::{GetLoad, NodeUsage, Ports, usage};
 
 /// A node of the cluster.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -66,6 +66,8 @@ pub struct NodeView {
     pub disk_full: Option<bool>,
     /// How far it has applied the log of the cluster's state; null while unknown.
     pub meta_applied: Option<u64>,
+    /// Null if it does not answer, or runs an older release.
+    pub usage: Option<NodeUsage>,
 }
 
 impl NodeView {
@@ -81,6 +83,10 @@ struct Output {
     nodes: Vec<NodeView>,
 }
 
+pub(crate) const CPU_USED: Column = Column { title: "CPU", pointer: "/usage/cpu_percent", cell: Cell::Percent };
+pub(crate) const MEMORY_USED: Column = Column::bytes("MEMORY USED", "/usage/memory_used_bytes");
+pub(crate) const DISK_USED: Column = Column { title: "DISK", pointer: "/usage/disk_percent", cell: Cell::Percent };
+
 const COLUMNS: &[Column] = &[
     Column::plain("NODE", "/name"),
     Column::plain("ID", "/id"),
@@ -93,6 +99,9 @@ const COLUMNS: &[Column] = &[
     Column::plain("API", "/api"),
     Column::plain("CORES", "/cores"),
     Column { title: "MEMORY", pointer: "/memory_mib", cell: Cell::Mebibytes },
+    CPU_USED,
+    MEMORY_USED,
+    DISK_USED,
     Column::plain("ACCEL", "/accelerator"),
     Column::plain("VERSION", "/version"),
     Column::plain("MAX CLUSTER VERSION", "/cluster_version_max"),
@@ -118,7 +127,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     let asked = ask_every_node(&call, &metadata).await;
-    Ok(Output { nodes: views(&metadata, &asked) })
+    Ok(Output { nodes: views_with_usage(&call, &metadata, &asked).await })
 }
 
 /// The state of all nodes, from their answers.
@@ -127,6 +136,15 @@ pub(crate) fn views(metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<NodeView> 
     // Of all nodes, the one that heard from it last.
     let heard = |node| statuses(asked).filter_map(|status| status.peers.get(&node).copied()).min();
     asked.iter().map(|one| view(metadata, one, best, heard(one.record.member.node))).collect()
+}
+
+/// The same, after asking the nodes that answered for their use.
+pub(crate) async fn views_with_usage(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<NodeView> {
+    let answered = statuses(asked).map(|status| status.node).collect();
+    let loads = usage::ask(call, metadata, answered, GetLoad).await;
+    let with_usage =
+        |view: NodeView| NodeView { usage: loads.get(&base::NodeId(view.id)).map(usage::Load::usage), ..view };
+    views(metadata, asked).into_iter().map(with_usage).collect()
 }
 
 /// The answer of the node that has applied most of the cluster's log.
@@ -189,5 +207,6 @@ fn view(metadata: &Metadata, asked: &NodeAnswer, best: Option<&NodeStatus>, hear
         vms_running: answer.map(|status| status.vms_running),
         disk_full: answer.map(|status| status.disk_full),
         meta_applied: answer.map(|status| status.meta_applied),
+        usage: None,
     }
 }

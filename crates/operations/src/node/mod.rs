@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::Ports;
 use crate::common::{command, count, find_node, node_name, status_of};
 
+mod addresses;
 pub(crate) mod drain;
+mod inspect;
 pub(crate) mod leave;
 pub(crate) mod list;
 pub(crate) mod peers;
@@ -20,9 +22,13 @@ pub(crate) mod report;
 pub(crate) mod resume;
 mod wait;
 
+pub use addresses::Addresses;
+
 pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
     vec![
+        addresses::operation(),
         drain::operation(),
+        inspect::operation(),
         leave::operation(),
         list::operation(),
         peers::operation(),

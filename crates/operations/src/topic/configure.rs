@@ -21,7 +21,8 @@ struct Input {
     /// The topic's name.
     #[schemars(length(min = 1, max = 249))]
     name: String,
-    /// Settings to change, under the names that Kafka uses. The value `default` resets a setting.
+    /// Settings to change, under the names that Kafka uses. Times and sizes may have a unit. The value `default` resets a setting.
+    #[serde(deserialize_with = "crate::common::settings_with_units")]
     config: BTreeMap<String, String>,
 }
 
@@ -33,7 +34,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[
             Example {
-                command: "muster topic configure orders --config retention.ms=86400000",
+                command: "muster topic configure orders --config retention.ms=1d",
                 says: "keep records for a day",
             },
             Example {

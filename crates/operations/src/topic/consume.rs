@@ -16,6 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::BatchHeader;
 
+use super::decoding::{DECODED_AT_ONCE, decode};
 use super::format::Format;
 use super::position::{Position, ends, read_partition};
 use super::records::{RecordView, visible_records};
@@ -54,10 +55,13 @@ struct Input {
     /// Which records of transactions to read.
     #[serde(default)]
     isolation: Isolation,
-    /// Print records by this template. Its fields are `{partition}`, `{offset}`, `{timestamp}`, `{key}`, `{value}` and
-    /// `{headers}`.
+    /// Print records by this template. Its fields are `{partition}`, `{offset}`, `{timestamp}`, `{key}`, `{value}`,
+    /// `{headers}`, `{decoded_key}` and `{decoded_value}`.
     #[schemars(length(min = 1, max = 1024))]
     format: Option<String>,
+    /// Do not decode keys and values by their registered schemas.
+    #[serde(default)]
+    raw: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -74,8 +78,8 @@ pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Get, "/v1/topics/{name}/records");
     Operation::streaming("topic.consume", "Read the records of a topic", route, run)
         .docs(
-            "Records of a partition come in their order. Keys, values and headers that are not plain text are shown in \
-             base64.",
+            "Records of a partition come in their order. Avro and Protobuf with a registered schema are shown as JSON. \
+             Other keys, values and headers that are not plain text are shown in base64.",
         )
         .examples(&[
             Example { command: "muster topic consume orders", says: "all records" },
@@ -149,7 +153,20 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<RecordView>, OpErr
         let end = if input.follow { i64::MAX } else { end };
         let (call, left, progress) = (call.clone(), left.clone(), progress.clone());
         let (ready, isolation) = (VecDeque::new(), input.isolation);
-        let reading = Reading { call, partition, group, isolation, next, end, ready, left, progress, committed: next };
+        let reading = Reading {
+            call,
+            partition,
+            group,
+            isolation,
+            next,
+            end,
+            ready,
+            left,
+            progress,
+            committed: next,
+            undecoded: VecDeque::new(),
+            decodes: (!input.raw).then(|| input.name.clone()),
+        };
         futures::stream::try_unfold(reading, |mut reading| async move {
             Ok(reading.next().await?.map(|record| (record, reading)))
         })
@@ -165,8 +182,20 @@ pub(crate) fn read_range(call: Arc<Call<Ports>>, group: GroupId, offsets: Range<
     let partition = call.context.core.metadata().partitions.get(&group).map_or(0, |it| it.partition as usize);
     let (Range { start: next, end }, left) = (offsets, Arc::new(AtomicU64::new(u64::MAX)));
     let (ready, isolation) = (VecDeque::new(), Isolation::ReadUncommitted);
-    let reading =
-        Reading { call, partition, group, isolation, next, end, ready, left, progress: None, committed: next };
+    let reading = Reading {
+        call,
+        partition,
+        group,
+        isolation,
+        next,
+        end,
+        ready,
+        left,
+        progress: None,
+        committed: next,
+        undecoded: VecDeque::new(),
+        decodes: None,
+    };
     futures::stream::try_unfold(reading, |mut reading| async move {
         let passing = [ErrorCode::NotLeader, ErrorCode::LeaderChanged, ErrorCode::Unreachable, ErrorCode::ShuttingDown];
         let clock = reading.call.clock.clone();
@@ -189,6 +218,10 @@ struct Reading {
     next: i64,
     end: i64,
     ready: VecDeque<RecordView>,
+    /// The records that follow those.
+    undecoded: VecDeque<(i64, stream::record::Record)>,
+    /// The topic's name, if its records are decoded.
+    decodes: Option<String>,
     /// Records that may still be shown, of all partitions.
     left: Arc<AtomicU64>,
     progress: Option<Arc<Progress>>,
@@ -198,6 +231,9 @@ struct Reading {
 impl Reading {
     async fn next(&mut self) -> Result<Option<RecordView>, OpError> {
         loop {
+            if self.ready.is_empty() && !self.undecoded.is_empty() {
+                self.decode_some().await;
+            }
             if let Some(record) = self.ready.pop_front() {
                 let one_less = |left: u64| left.checked_sub(1);
                 if self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err() {
@@ -212,6 +248,18 @@ impl Reading {
             self.commit().await?;
             if self.next >= self.end || self.left.load(Ordering::Relaxed) == 0 || !self.refill().await? {
                 return Ok(None);
+            }
+        }
+    }
+
+    async fn decode_some(&mut self) {
+        let count = self.left.load(Ordering::Relaxed).clamp(1, DECODED_AT_ONCE as u64) as usize;
+        let records: Vec<_> = self.undecoded.drain(..count.min(self.undecoded.len())).collect();
+        self.ready = records.iter().map(|(offset, record)| RecordView::new(self.partition, *offset, record)).collect();
+        if let Some(topic) = &self.decodes {
+            let decoded = decode(&self.call, topic, &records).await;
+            for (view, decoded) in self.ready.iter_mut().zip(decoded) {
+                view.decoded = decoded;
             }
         }
     }
@@ -248,10 +296,9 @@ impl Reading {
             let header = BatchHeader::parse(batch).map_err(corrupt)?;
             next = header.last_offset() + 1;
             let records = visible_records(&read, &header, batch).map_err(corrupt)?;
-            let wanted = records.iter().filter(|(offset, _)| (self.next..self.end).contains(offset));
-            self.ready.extend(wanted.map(|(offset, record)| RecordView::new(self.partition, *offset, record)));
+            self.undecoded.extend(records.into_iter().filter(|(offset, _)| (self.next..self.end).contains(offset)));
         }
-        if self.ready.is_empty() {
+        if self.undecoded.is_empty() {
             // Records that came after the call began were not shown, and must not be committed.
             self.next = next.min(self.end);
         }
@@ -264,12 +311,13 @@ fn text(record: RecordView) -> String {
     if let Some(formatted) = record.formatted {
         return formatted;
     }
-    let value = match record.value.as_deref() {
+    let value = record.value_text();
+    let value = match value.as_deref() {
         Some("") => " ",
         Some(value) => value,
         None => "(null)",
     };
-    match record.key {
+    match record.key_text() {
         Some(key) => format!("{key}\t{value}"),
         None => value.to_owned(),
     }

@@ -27,8 +27,9 @@ struct Input {
     /// How many nodes store each partition. By default up to three, growing as nodes join, or the cluster's `default.replication.factor`.
     #[schemars(range(min = 1, max = 512))]
     replication_factor: Option<u16>,
-    /// Topic settings, under the names that Kafka uses.
+    /// Topic settings, under the names that Kafka uses. Times and sizes may have a unit: `retention.ms=1d`.
     #[serde(default)]
+    #[serde(deserialize_with = "crate::common::settings_with_units")]
     config: BTreeMap<String, String>,
 }
 

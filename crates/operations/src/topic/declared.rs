@@ -27,6 +27,7 @@ struct Entry {
     #[schemars(range(min = 1, max = 512))]
     replication_factor: Option<u16>,
     #[serde(default)]
+    #[serde(deserialize_with = "crate::common::settings_with_units")]
     config: BTreeMap<String, String>,
 }
 

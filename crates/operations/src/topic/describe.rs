@@ -25,6 +25,8 @@ struct Input {
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     topic: TopicView,
+    #[serde(flatten)]
+    kept: super::Kept,
     partitions: Vec<PartitionView>,
     /// The settings in force: all that have an effect, and those without one that the topic sets.
     settings: Vec<SettingView>,
@@ -51,6 +53,10 @@ struct PartitionView {
     voters: Vec<String>,
     /// The nodes that an operator has assigned it to; null if muster chooses them.
     assigned: Option<Vec<String>>,
+    /// The nodes with a replica that do not answer.
+    down: Vec<String>,
+    #[serde(flatten)]
+    kept: super::Kept,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -62,12 +68,14 @@ struct SettingView {
 }
 
 const LINES: &[Column] = &[
-    Column::plain("name", "/name"),
-    Column::plain("topic id", "/topic_id"),
-    Column::plain("partitions", "/partitions"),
-    Column::plain("replication factor", "/replication_factor"),
-    Column::plain("voters min", "/voters_min"),
-    Column::duration("age", "/age_ms"),
+    Column::plain("name", "/topic/name"),
+    Column::plain("topic id", "/topic/topic_id"),
+    Column::plain("partitions", "/topic/partitions"),
+    Column::plain("replication factor", "/topic/replication_factor"),
+    Column::plain("voters min", "/topic/voters_min"),
+    Column::plain("records", "/records_kept"),
+    Column::bytes("size", "/size_bytes"),
+    Column::duration("age", "/topic/age_ms"),
 ];
 
 const SETTINGS: &[Column] =
@@ -95,6 +103,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let topic = super::find(&metadata, &input.name)?;
     let asked = ask_every_node(&call, &metadata).await;
     let leaders = super::leaders(&asked);
+    let sizes = super::Replicas::new(&asked);
     let partitions = topic.partitions.iter().enumerate().map(|(partition, group)| {
         let leader = leaders.get(group);
         let (replicas, voters) = super::replica_names(&metadata, *group);
@@ -108,6 +117,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             replicas,
             voters,
             assigned: super::assigned_names(&metadata, *group),
+            down: super::down(&metadata, &asked, *group),
+            kept: sizes.kept(&[*group]),
         }
     });
     let silent = asked.iter().filter_map(|one| {
@@ -117,6 +128,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output {
         topic: super::view(&metadata, topic, age_ms(&call, topic.created)),
         partitions: partitions.collect(),
+        kept: sizes.kept(&topic.partitions),
         settings: settings(&metadata, topic),
         unreachable: silent.collect(),
     })
@@ -140,19 +152,23 @@ fn settings(metadata: &Metadata, topic: &TopicRecord) -> Vec<SettingView> {
 
 fn text(output: Output) -> String {
     let row = |it: &PartitionView| {
+        let marked = |node: &String| if it.down.contains(node) { format!("{node}(down)") } else { node.clone() };
+        let replicas: Vec<_> = it.replicas.iter().map(marked).collect();
         vec![
             it.partition.to_string(),
             it.group.to_string(),
             human::optional(it.leader.as_ref(), "unknown"),
             human::optional(it.term, "unknown"),
             human::optional(it.high_watermark, "unknown"),
-            human::list(&it.replicas),
+            human::list(&replicas),
             human::list(&it.voters),
+            human::optional(it.kept.records_kept, "unknown"),
+            human::optional(it.kept.size_bytes.map(human::size), "unknown"),
         ]
     };
     let rows: Vec<_> = output.partitions.iter().map(row).collect();
-    let header = ["PARTITION", "GROUP", "LEADER", "TERM", "HIGH WATERMARK", "REPLICAS", "VOTERS"];
-    let mut text = format!("{}\n\n{}", human::record_of(LINES, &output.topic), human::table(&header, &rows));
+    let header = ["PARTITION", "GROUP", "LEADER", "TERM", "HIGH WATERMARK", "REPLICAS", "VOTERS", "RECORDS", "SIZE"];
+    let mut text = format!("{}\n\n{}", human::record_of(LINES, &output), human::table(&header, &rows));
     for partition in &output.partitions {
         if let Some(assigned) = &partition.assigned {
             text += &format!("\npartition {} is assigned to {}", partition.partition, human::list(assigned));

@@ -7,13 +7,15 @@ use super::records::RecordView;
 
 type Render = fn(&RecordView) -> String;
 
-const FIELDS: [(&str, Render); 6] = [
+const FIELDS: [(&str, Render); 8] = [
     ("partition", |record| record.partition.to_string()),
     ("offset", |record| record.offset.to_string()),
     ("timestamp", timestamp),
     ("key", |record| or_null(record.key.as_deref())),
     ("value", |record| or_null(record.value.as_deref())),
     ("headers", headers),
+    ("decoded_key", |record| or_null(record.key_text().as_deref())),
+    ("decoded_value", |record| or_null(record.value_text().as_deref())),
 ];
 
 /// A template that was checked.

@@ -20,13 +20,26 @@ struct Input {
     /// Answer from this node's own copy, which may be behind, without asking the leader.
     #[serde(default)]
     stale: bool,
+    /// Leave out the topics that muster itself writes.
+    #[serde(default)]
+    hide_system: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
-    topics: Vec<TopicView>,
+    topics: Vec<ListedTopic>,
     /// Pass this as `after` to get the next topics; null at the end of the list.
     next: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ListedTopic {
+    #[serde(flatten)]
+    topic: TopicView,
+    #[serde(flatten)]
+    kept: super::Kept,
+    /// How many of its replicas are on nodes that do not answer.
+    replicas_down: usize,
 }
 
 const COLUMNS: &[Column] = &[
@@ -34,6 +47,8 @@ const COLUMNS: &[Column] = &[
     Column::plain("PARTITIONS", "/partitions"),
     Column::plain("FACTOR", "/replication_factor"),
     Column::plain("MIN VOTERS", "/voters_min"),
+    Column::plain("RECORDS", "/records_kept"),
+    Column::bytes("SIZE", "/size_bytes"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("CONFIG", "/config"),
 ];
@@ -42,7 +57,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("topic.list", "List the topics", (Method::Get, "/v1/topics"), run)
         .docs(
             "An empty replication factor means that the topic gets up to three replicas as nodes join. The number of voters is \
-             that of the partition with the fewest.",
+             that of the partition with the fewest. The size is that of one replica, as compressed.",
         )
         .examples(&[Example { command: "muster topic list", says: "all topics" }])
         .guard(Guard::Handler)
@@ -54,13 +69,21 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
+    let asked = crate::common::ask_heard_nodes(&call, &metadata).await;
     let topics = metadata.topics.range(keys_after(input.after)).filter(|(name, _)| rights::sees_topic(&call, name));
+    let topics = topics.filter(|(name, _)| !input.hide_system || metadata.own_topic(name).is_none());
     let topics = topics.map(|(_, topic)| super::view(&metadata, topic, age_ms(&call, topic.created)));
     let size = |topic: &TopicView| {
-        384 + 128 * topic.notes.len()
+        480 + 128 * topic.notes.len()
             + topic.name.len()
             + topic.config.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
     };
     let (topics, next) = page(topics, input.limit, size, |last| last.name.clone());
-    Ok(Output { topics, next })
+    let replicas = super::Replicas::new(&asked);
+    let listed = |topic: TopicView| {
+        let groups = &metadata.topics[&topic.name].partitions;
+        let replicas_down = groups.iter().map(|group| super::down(&metadata, &asked, *group).len()).sum();
+        ListedTopic { kept: replicas.kept(groups), replicas_down, topic }
+    };
+    Ok(Output { topics: topics.into_iter().map(listed).collect(), next })
 }

@@ -17,6 +17,7 @@ pub(crate) mod configure;
 pub(crate) mod consume;
 pub(crate) mod create;
 pub(crate) mod declared;
+pub(crate) mod decoding;
 pub(crate) mod delete;
 pub(crate) mod describe;
 mod format;
@@ -65,6 +66,42 @@ pub(crate) struct TopicView {
     pub notes: Vec<String>,
     /// How long ago it was created.
     pub age_ms: u64,
+    /// Whether muster itself writes it.
+    pub system: bool,
+}
+
+/// The amount that a topic or partition keeps. A figure is null if no replica of some partition tells it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Kept {
+    /// The size of one copy of its record batches, as compressed.
+    pub size_bytes: Option<u64>,
+    /// Counted by offsets, so it includes the ends of transactions and the records that compaction has removed.
+    pub records_kept: Option<i64>,
+}
+
+/// The replica of each group that has applied the most.
+pub(crate) struct Replicas<'a>(BTreeMap<GroupId, &'a GroupView>);
+
+impl<'a> Replicas<'a> {
+    pub fn new(asked: &'a [NodeAnswer]) -> Self {
+        let mut best = BTreeMap::<GroupId, &GroupView>::new();
+        let all = crate::common::statuses(asked).flat_map(|status| &status.groups);
+        for replica in all.filter(|replica| !matches!(replica.role.as_str(), "recovering" | "learner")) {
+            let known = best.entry(replica.group).or_insert(replica);
+            if replica.applied > known.applied {
+                *known = replica;
+            }
+        }
+        Replicas(best)
+    }
+
+    pub fn kept(&self, partitions: &[GroupId]) -> Kept {
+        let replicas = || partitions.iter().map(|group| self.0.get(group));
+        Kept {
+            size_bytes: replicas().map(|replica| replica?.bytes).sum(),
+            records_kept: replicas().map(|replica| Some(replica?.high_watermark? - replica?.log_start_offset?)).sum(),
+        }
+    }
 }
 
 pub(crate) fn view(metadata: &Metadata, topic: &TopicRecord, age_ms: u64) -> TopicView {
@@ -76,6 +113,7 @@ pub(crate) fn view(metadata: &Metadata, topic: &TopicRecord, age_ms: u64) -> Top
         voters_min: topic.partitions.iter().map(|group| metadata.voters(*group)).min().unwrap_or(0),
         config: topic.config.iter().cloned().collect(),
         notes: caveats(&topic.config),
+        system: metadata.own_topic(&topic.name).is_some(),
         age_ms,
     }
 }
@@ -159,4 +197,12 @@ pub(crate) fn replica_names(metadata: &Metadata, group: GroupId) -> (Vec<String>
 fn assigned_names(metadata: &Metadata, group: GroupId) -> Option<Vec<String>> {
     let assignment = metadata.partitions.get(&group)?.assignment.as_ref()?;
     Some(assignment.nodes.iter().map(|node| node_name(metadata, *node)).collect())
+}
+
+/// The names of a partition's nodes that did not answer.
+fn down(metadata: &Metadata, asked: &[NodeAnswer], group: GroupId) -> Vec<String> {
+    let has_replica =
+        |node| metadata.partitions.get(&group).is_some_and(|it| it.replicas.iter().any(|it| it.node == node));
+    let down = asked.iter().filter(|one| one.answer.is_err() && has_replica(one.record.member.node));
+    down.map(|one| one.record.member.name.clone()).collect()
 }

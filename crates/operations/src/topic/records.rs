@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use stream::record::decode_batch;
 use stream::{BatchError, BatchHeader, Record};
 
+use super::decoding::{Decoded, DecodedRecord};
 use crate::kv::{Encoding, plain_text};
 
 /// A record of a topic.
@@ -29,6 +30,8 @@ pub struct RecordView {
     /// The record in the `format` that was asked for, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub formatted: Option<String>,
+    #[serde(flatten)]
+    pub(crate) decoded: DecodedRecord,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -40,6 +43,15 @@ pub(crate) struct HeaderView {
 }
 
 impl RecordView {
+    /// The key as people read it: decoded if it has a schema.
+    pub(crate) fn key_text(&self) -> Option<String> {
+        readable(self.key.as_deref(), self.decoded.decoded_key.as_ref())
+    }
+
+    pub(crate) fn value_text(&self) -> Option<String> {
+        readable(self.value.as_deref(), self.decoded.decoded_value.as_ref())
+    }
+
     pub fn new(partition: usize, offset: i64, record: &Record) -> RecordView {
         let (key, key_encoding) = shown(record.key.as_ref());
         let (value, encoding) = shown(record.value.as_ref());
@@ -58,8 +70,17 @@ impl RecordView {
             encoding,
             headers,
             formatted: None,
+            decoded: DecodedRecord::default(),
         }
     }
+}
+
+fn readable(stored: Option<&str>, decoded: Option<&Decoded>) -> Option<String> {
+    Some(match decoded {
+        Some(Decoded { json: Some(json), .. }) => json.clone(),
+        Some(Decoded { problem: Some(problem), .. }) => format!("({}) {}", rpc::human::one_line(problem), stored?),
+        _ => stored?.to_owned(),
+    })
 }
 
 fn shown(bytes: Option<&Bytes>) -> (Option<String>, Encoding) {

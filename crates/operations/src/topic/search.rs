@@ -43,6 +43,9 @@ struct Input {
     /// Show this many bytes of each key and value; 4,096 by default.
     #[schemars(range(min = 1, max = SEARCH_PREVIEW_BYTES_MAX))]
     preview_bytes: Option<usize>,
+    /// Do not decode keys and values by their registered schemas. This is faster, and still finds their strings.
+    #[serde(default)]
+    raw: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -91,6 +94,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let partitions: Vec<_> = super::chosen(topic, input.partition)?.into_iter().map(|(number, _)| number).collect();
     let mut cursor = Cursor::parse(input.cursor.as_deref(), partitions.len())?;
     let leaders = Leaders::new(&call, &topic.partitions, Millis(input.search_ms.unwrap_or(10_000)));
+    let leaders = leaders.decoding((!input.raw).then_some(&input.name));
     let located: Vec<_> = partitions
         .iter()
         .zip(&cursor.0)
@@ -172,8 +176,8 @@ fn text(output: Output) -> String {
             time_text(record.timestamp_ms),
             record.partition.to_string(),
             record.offset.to_string(),
-            human::shorten(&human::optional(record.key, ""), 40),
-            human::shorten(&human::optional(record.value, ""), 200),
+            human::shorten(&human::optional(record.key_text(), ""), 40),
+            human::shorten(&human::optional(record.value_text(), ""), 200),
         ]
     };
     let rows: Vec<_> = output.records.into_iter().map(row).collect();

@@ -27,6 +27,7 @@ pub(crate) mod metrics;
 pub(crate) mod phase;
 pub(crate) mod program;
 mod references;
+mod restart;
 pub(crate) mod roles;
 pub(crate) mod rollback;
 #[cfg(test)]
@@ -50,6 +51,7 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
         list::operation(),
         logs::operation(),
         metrics::operation(),
+        restart::operation(),
         rollback::operation(),
         start::operation(),
         stop::operation(),

@@ -23,9 +23,17 @@ struct Input {
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
-    volumes: Vec<VolumeView>,
+    volumes: Vec<ListedVolume>,
     /// Pass this as `after` to get the next volumes; null at the end of the list.
     next: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ListedVolume {
+    #[serde(flatten)]
+    volume: VolumeView,
+    /// The space that it takes on its node, with its snapshots; null if the node does not tell.
+    used_bytes: Option<u64>,
 }
 
 const COLUMNS: &[Column] = &[
@@ -33,6 +41,7 @@ const COLUMNS: &[Column] = &[
     Column::plain("STATE", "/state"),
     Column::plain("NODE", "/node"),
     Column { title: "SIZE", pointer: "/size_mib", cell: Cell::Mebibytes },
+    Column::bytes("USED", "/used_bytes"),
     Column::plain("SNAPSHOTS", "/snapshot_count"),
     Column::plain("VMS", "/vms"),
     Column::duration("AGE", "/age_ms"),
@@ -53,11 +62,17 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
-    let nodes = metadata.volumes.values().map(|volume| volume.node).collect();
-    let silent = super::SilentNodes::among(&call, nodes).await;
+    let nodes: std::collections::BTreeSet<_> = metadata.volumes.values().map(|volume| volume.node).collect();
+    let files =
+        crate::usage::ask(&call, &metadata, Vec::from_iter(nodes.clone()), crate::GetFiles { with_journal: false });
+    let (silent, files) = futures::join!(super::SilentNodes::among(&call, nodes), files);
     let visible = metadata.volumes.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
     let all = visible.map(|(_, volume)| super::current_view(&call, &metadata, volume, &silent));
     let (volumes, next) =
-        page(all, input.limit, |volume| 320 + volume.reason.len() + 66 * volume.vms.len(), |last| last.name.clone());
-    Ok(Output { volumes, next })
+        page(all, input.limit, |volume| 350 + volume.reason.len() + 66 * volume.vms.len(), |last| last.name.clone());
+    let listed = |volume: VolumeView| {
+        let files = files.get(&metadata.volumes[&volume.name].node);
+        ListedVolume { used_bytes: files.and_then(|files| files.volumes.get(&volume.id).copied()), volume }
+    };
+    Ok(Output { volumes: volumes.into_iter().map(listed).collect(), next })
 }

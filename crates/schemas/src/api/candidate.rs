@@ -80,7 +80,7 @@ impl Call<'_> {
         let given = body.references.unwrap_or_default();
         check_count(given.len())?;
         let references = given.into_iter().map(|given| self.reference(given)).collect::<Result<Vec<_>, _>>()?;
-        let new = self.source(format, text, &references)?;
+        let new = source(self.store, format, text, &references)?;
         let check = Check { new, earlier: Vec::new(), backward: false, forward: false };
         let Checked { text, descriptor, canonical, normalized, .. } = (self.checker)(&check)?;
         let [metadata, rule_set] =
@@ -116,29 +116,34 @@ impl Call<'_> {
             Err(_) => Err(invalid(&format!("it refers to version {version} of '{subject}', which does not exist"))),
         }
     }
+}
 
-    /// A schema with all that it refers to, directly or not.
-    pub(super) fn source(&self, format: Format, text: &str, references: &[Reference]) -> Result<Source, Error> {
-        let mut source = Source { format, text: text.into(), imports: Vec::new() };
-        let mut seen = BTreeSet::new();
-        // Depth first. A reference is visited twice: to queue its own references, and after them to add it.
-        let mut pending: Vec<_> = references.iter().rev().map(|to| (to, false)).collect();
-        while let Some((to, ready)) = pending.pop() {
-            // What is referred to cannot be deleted permanently.
-            let schema = &self.store.schemas[&self.store.subjects[&to.subject].versions[&to.version].id];
-            if schema.format != format {
-                return Err(invalid(&format!("it refers to '{}', which is {}", to.subject, schema.format.name())));
-            } else if ready {
-                source.imports.push((to.name.clone(), schema.text.clone()));
-                check_total(source.bytes())?;
-            } else if seen.insert(to) {
-                check_count(seen.len())?;
-                pending.push((to, true));
-                pending.extend(schema.references.iter().rev().map(|to| (to, false)));
-            }
+/// A schema with all that it refers to, directly or not.
+pub(crate) fn source(
+    store: &metadata::schemas::Store,
+    format: Format,
+    text: &str,
+    references: &[Reference],
+) -> Result<Source, Error> {
+    let mut source = Source { format, text: text.into(), imports: Vec::new() };
+    let mut seen = BTreeSet::new();
+    // Depth first. A reference is visited twice: to queue its own references, and after them to add it.
+    let mut pending: Vec<_> = references.iter().rev().map(|to| (to, false)).collect();
+    while let Some((to, ready)) = pending.pop() {
+        // What is referred to cannot be deleted permanently.
+        let schema = &store.schemas[&store.subjects[&to.subject].versions[&to.version].id];
+        if schema.format != format {
+            return Err(invalid(&format!("it refers to '{}', which is {}", to.subject, schema.format.name())));
+        } else if ready {
+            source.imports.push((to.name.clone(), schema.text.clone()));
+            check_total(source.bytes())?;
+        } else if seen.insert(to) {
+            check_count(seen.len())?;
+            pending.push((to, true));
+            pending.extend(schema.references.iter().rev().map(|to| (to, false)));
         }
-        Ok(source)
     }
+    Ok(source)
 }
 
 fn invalid(reason: &str) -> Error {

@@ -1,6 +1,6 @@
 //! The routes. Each is a function of the request and the tables.
 
-mod candidate;
+pub(crate) mod candidate;
 mod delete;
 mod read;
 mod register;

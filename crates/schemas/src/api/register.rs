@@ -126,7 +126,7 @@ impl Call<'_> {
         let (mut earlier, mut bytes) = (Vec::new(), new.source.bytes());
         for (number, version) in versions {
             let schema = &self.store.schemas[&version.id];
-            let source = self.source(schema.format, &schema.text, &schema.references)?;
+            let source = super::candidate::source(self.store, schema.format, &schema.text, &schema.references)?;
             bytes += source.bytes();
             check_total(bytes)?;
             earlier.push((number, source));

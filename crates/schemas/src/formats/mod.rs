@@ -115,6 +115,66 @@ impl Check {
     }
 }
 
+/// Turns the data of one schema into JSON. Like a check, it bounds neither stack, memory nor time.
+pub struct Reader(ReaderOf);
+
+enum ReaderOf {
+    Avro(Box<avro::Avro>),
+    Json,
+    Protobuf(protobuf::Protobuf),
+}
+
+/// Why data does not fit its schema.
+#[derive(Debug, thiserror::Error)]
+pub enum DataError {
+    #[error("its schema cannot be used: {0}")]
+    Schema(String),
+    #[error("it ends too early")]
+    Truncated,
+    #[error("{0} bytes are left over at its end")]
+    TrailingBytes(usize),
+    #[error("it names a message that its schema does not have")]
+    NoSuchMessage,
+    #[error("it has a field {number}, which {message} does not have")]
+    UnknownField { message: String, number: u32 },
+    #[error("as JSON it is larger than {} MiB", crate::limits::DECODED_BYTES_MAX >> 20)]
+    TooLarge,
+    #[error(transparent)]
+    Avro(#[from] apache_avro::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Protobuf(#[from] prost_reflect::prost::DecodeError),
+}
+
+impl Reader {
+    /// # Errors
+    /// If the schema is not valid.
+    pub fn new(source: &Source) -> Result<Reader, DataError> {
+        let reader = match source.format {
+            Format::Avro => avro::Avro::for_data(source).map(|avro| ReaderOf::Avro(Box::new(avro))),
+            Format::Json => Ok(ReaderOf::Json),
+            Format::Protobuf => protobuf::Protobuf::parse(source).map(ReaderOf::Protobuf),
+        };
+        reader.map(Reader).map_err(|error| DataError::Schema(error.to_string()))
+    }
+
+    /// `data` is what follows the schema's id in a record.
+    ///
+    /// # Errors
+    /// Unless the schema accounts for all of the data.
+    pub fn json(&self, data: &[u8]) -> Result<String, DataError> {
+        let json = match &self.0 {
+            ReaderOf::Avro(avro) => avro.json(data)?,
+            ReaderOf::Json => {
+                serde_json::from_slice::<serde_json::Value>(data).map(|_| minified(&String::from_utf8_lossy(data)))?
+            }
+            ReaderOf::Protobuf(protobuf) => protobuf.json(data)?,
+        };
+        if json.len() > crate::limits::DECODED_BYTES_MAX { Err(DataError::TooLarge) } else { Ok(json) }
+    }
+}
+
 pub(crate) fn digest(bytes: impl AsRef<[u8]>) -> Digest {
     Digest(Sha256::digest(bytes).into())
 }

@@ -1,6 +1,7 @@
 //! The registry's routes and rules against the real tables, without sockets and worker processes.
 
 mod avro;
+mod data;
 mod json;
 mod protobuf;
 mod random;

@@ -23,6 +23,8 @@ pub struct Outside {
     has_faults: bool,
     /// Faults have stopped.
     pub calm: bool,
+    /// The nodes can read their figures, and write them to `muster.history`.
+    pub keeps_history: bool,
     /// The clients are to make their last checks, and finish.
     pub closing: bool,
     /// The cluster's state after the last committed command.
@@ -73,6 +75,7 @@ impl Shared {
             random: SplitMix64::new(seed),
             has_faults,
             calm: false,
+            keeps_history: false,
             closing: false,
             state: Arc::default(),
             processes: BTreeMap::new(),
@@ -212,6 +215,11 @@ impl Outside {
                 let verdict = self.own_topics.audited(record);
                 self.check(own_topics::AUDITED, verdict);
                 self.counts.push("audit entries compared");
+            }
+        } else if topic == metadata::HISTORY_TOPIC {
+            for record in self.own_topics.new_records(group, update) {
+                let verdict = self.own_topics.sample_written(record);
+                self.check(own_topics::HISTORY, verdict);
             }
         } else if topic == OFFSETS_TOPIC {
             for record in self.own_topics.new_records(group, update) {

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use testkit::{Api, Cluster, Folder, Process, Start, free_port, wait_until};
 
@@ -76,6 +76,11 @@ fn write_and_read(folder: &Folder, cluster: &Cluster, registries: &[SocketAddr],
     let written =
         |n| ["avro", "json", "protobuf"].map(|name| json!([format!("{name} {n}"), (n == 2).then_some("new")]));
     ensure!(read.eq((1..=generation).flat_map(written)), "it read {records:?}");
+    let shell = testkit::Shell::new(folder, cluster.running().next().context("no node runs")?);
+    let shown = shell.run("muster topic consume orders --format '{decoded_value}'")?;
+    let shown = shown.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>().context(shown.clone())?;
+    let decoded = shown.iter().map(|record| json!([record["item"]["name"], record["note"]]));
+    ensure!(decoded.eq((1..=generation).flat_map(written)), "muster shows {shown:?}");
     Ok(())
 }
 

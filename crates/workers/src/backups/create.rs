@@ -184,7 +184,7 @@ impl Backups {
         for (name, record) in &metadata.topics {
             if matches!(
                 metadata.own_topic(name),
-                Some(OwnTopic::Console { .. } | OwnTopic::Samples { .. } | OwnTopic::Offsets)
+                Some(OwnTopic::Console { .. } | OwnTopic::Samples { .. } | OwnTopic::Offsets | OwnTopic::History)
             ) {
                 continue;
             }

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::Record;
 
+use crate::topic::decoding::{DecodedRecord, json_of};
 use crate::topic::records::RecordView;
 
 /// What a header costs in an answer, apart from its name and value.
@@ -32,14 +33,26 @@ impl Filter {
         Ok(Filter { text: text.map_err(|_| OpError::field("text", "is too long to search for"))?, key })
     }
 
-    pub fn matches(&self, record: &Record) -> bool {
-        if self.key.as_ref().is_some_and(|key| record.key.as_deref() != Some(key.as_bytes())) {
+    pub fn is_empty(&self) -> bool {
+        self.text.is_none() && self.key.is_none()
+    }
+
+    pub fn matches(&self, record: &Record, decoded: &DecodedRecord) -> bool {
+        let [json_key, json_value] = [&decoded.decoded_key, &decoded.decoded_value].map(json_of);
+        let is_key = |key: &str| {
+            record.key.as_deref() == Some(key.as_bytes())
+                || json_key.is_some_and(|json| {
+                    json == key || serde_json::from_str::<String>(json).is_ok_and(|text| text == key)
+                })
+        };
+        if !self.key.as_deref().is_none_or(is_key) {
             return false;
         }
         let Some(text) = &self.text else { return true };
         let has = |part: &Option<Bytes>| part.as_ref().is_some_and(|bytes| text.is_match(bytes));
         has(&record.value)
             || has(&record.key)
+            || json_key.into_iter().chain(json_value).any(|json| text.is_match(json.as_bytes()))
             || record.headers.iter().any(|(name, value)| text.is_match(name.as_bytes()) || has(value))
     }
 }
@@ -59,6 +72,20 @@ pub(crate) struct Match {
 }
 
 impl Match {
+    pub fn with_decoded(mut self, mut decoded: DecodedRecord, preview_bytes: usize) -> Match {
+        for part in [&mut decoded.decoded_key, &mut decoded.decoded_value].into_iter().flatten() {
+            if let Some(json) = &mut part.json
+                && json.len() > preview_bytes
+            {
+                *json = String::from_utf8_lossy(&cut(&std::mem::take(json).into(), preview_bytes)).into_owned();
+                self.truncated = true;
+            }
+            self.weight += RECORD_OVERHEAD_BYTES + part.json.as_ref().or(part.problem.as_ref()).map_or(0, String::len);
+        }
+        self.record.decoded = decoded;
+        self
+    }
+
     pub fn new(partition: usize, offset: i64, whole: &Record, preview_bytes: usize) -> Match {
         let length = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
         let [key, value] = [&whole.key, &whole.value].map(|part| part.as_ref().map(|it| cut(it, preview_bytes)));

@@ -16,10 +16,12 @@ use futures::future::{BoxFuture, join_all};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use stream::record::Record;
 
 pub(crate) use filter::{Filter, Match};
 use partition::PartitionScan;
 
+use super::decoding::{DecodedRecord, decode};
 use super::position::read_partition;
 use crate::Ports;
 use crate::limits::SEARCH_PAGE_BYTES_MAX;
@@ -60,6 +62,11 @@ pub(crate) struct Page {
 pub(crate) trait Source: Sync {
     fn read(&self, partition: usize, offset: i64) -> BoxFuture<'_, Result<PartitionBatches, OpError>>;
     fn has_time(&self) -> bool;
+
+    /// One result for each record, or none if records are not decoded.
+    fn decode<'a>(&'a self, _records: &'a [(i64, Record)]) -> BoxFuture<'a, Vec<DecodedRecord>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
 }
 
 /// The leaders of a topic's partitions.
@@ -67,12 +74,18 @@ pub(crate) struct Leaders<'a> {
     call: &'a Call<Ports>,
     groups: &'a [GroupId],
     until: Mono,
+    /// The topic's name, if its records are decoded.
+    decodes: Option<&'a str>,
 }
 
 impl<'a> Leaders<'a> {
     pub fn new(call: &'a Call<Ports>, groups: &'a [GroupId], time: Millis) -> Self {
         let now = call.clock.now().mono;
-        Leaders { call, groups, until: now.plus(time.min(Millis(call.deadline.since(now).0 * 2 / 3))) }
+        Leaders { call, groups, decodes: None, until: now.plus(time.min(Millis(call.deadline.since(now).0 * 2 / 3))) }
+    }
+
+    pub fn decoding(self, topic: Option<&'a str>) -> Self {
+        Leaders { decodes: topic, ..self }
     }
 
     /// Where a partition begins and ends, and the first offset at or after the time `since`.
@@ -95,6 +108,15 @@ impl<'a> Leaders<'a> {
 }
 
 impl Source for Leaders<'_> {
+    fn decode<'a>(&'a self, records: &'a [(i64, Record)]) -> BoxFuture<'a, Vec<DecodedRecord>> {
+        Box::pin(async move {
+            match self.decodes {
+                Some(topic) => decode(self.call, topic, records).await,
+                None => Vec::new(),
+            }
+        })
+    }
+
     fn read(&self, partition: usize, offset: i64) -> BoxFuture<'_, Result<PartitionBatches, OpError>> {
         Box::pin(self.ask(partition, offset, READ_BYTES, None))
     }
@@ -138,7 +160,7 @@ async fn advance(source: &dyn Source, scan: &mut PartitionScan<'_>) -> Result<()
         let (partition, offset) = (scan.partition, scan.next_offset());
         let read = source.read(partition, offset).await.map_err(|error| (partition, error))?;
         let corrupt = |error| OpError::new(ErrorCode::Corrupt, format!("cannot read from offset {offset}: {error}"));
-        if scan.on_read(&read).map_err(|error| (partition, corrupt(error)))? {
+        if scan.on_read(source, &read).await.map_err(|error| (partition, corrupt(error)))? {
             break;
         }
     }

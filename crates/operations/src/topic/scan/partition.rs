@@ -11,6 +11,7 @@ use engine::PartitionBatches;
 use stream::{BatchError, BatchHeader};
 
 use super::{Match, Order, Query, READ_BYTES};
+use crate::topic::decoding::DECODED_AT_ONCE;
 use crate::topic::records::visible_records;
 
 pub(super) struct PartitionScan<'a> {
@@ -55,7 +56,7 @@ impl<'a> PartitionScan<'a> {
     }
 
     /// Takes what was read at [`next_offset`](Self::next_offset). Returns false if that was too far back.
-    pub fn on_read(&mut self, read: &PartitionBatches) -> Result<bool, BatchError> {
+    pub async fn on_read(&mut self, source: &dyn super::Source, read: &PartitionBatches) -> Result<bool, BatchError> {
         let from = self.next_offset();
         let parsed = read.batches.iter().map(|batch| Ok((BatchHeader::parse(batch)?, batch)));
         let mut batches = parsed.collect::<Result<Vec<_>, BatchError>>()?;
@@ -74,32 +75,55 @@ impl<'a> PartitionScan<'a> {
                 self.window = (to - from).saturating_mul(2);
             }
         }
-        let (mut found_bytes, mut unpacked_bytes) = (0, 0);
+        let at_once =
+            if self.query.filter.is_empty() { self.query.limit.min(DECODED_AT_ONCE) } else { DECODED_AT_ONCE };
+        let mut unpacked_bytes = 0;
+        let mut waiting = Vec::new();
         for (header, batch) in batches {
             let mut records = visible_records(read, &header, batch)?;
             if backwards {
                 records.reverse();
             }
-            for (offset, record) in records.iter().filter(|(offset, _)| (from..to).contains(offset)) {
-                self.pass(*offset..offset + 1);
-                self.reached_ms = Some(record.timestamp);
+            for (offset, record) in records.into_iter().filter(|(offset, _)| (from..to).contains(offset)) {
                 unpacked_bytes += record.size();
-                if self.query.filter.matches(record) {
-                    let found = Match::new(self.partition, *offset, record, self.query.preview_bytes);
-                    found_bytes += found.weight;
-                    self.found.push_back(found);
-                    if self.found.len() >= self.query.limit || found_bytes >= self.found_bytes_max {
-                        return Ok(true);
-                    }
+                waiting.push((offset, record));
+                if waiting.len() == at_once && self.judge(source, std::mem::take(&mut waiting)).await {
+                    return Ok(true);
                 }
             }
             // Compressed batches can hold a thousand times their size, and the clock is only read between reads.
             if unpacked_bytes > 16 * READ_BYTES as usize {
+                self.judge(source, waiting).await;
                 return Ok(true);
             }
         }
-        self.pass(from..to);
+        if !self.judge(source, waiting).await {
+            self.pass(from..to);
+        }
         Ok(true)
+    }
+
+    /// Keeps the records that match. Returns whether that is enough for now.
+    async fn judge(&mut self, source: &dyn super::Source, records: Vec<(i64, stream::record::Record)>) -> bool {
+        let mut decoded = source.decode(&records).await.into_iter();
+        let mut found_bytes: usize = self.found.iter().map(|it| it.weight).sum();
+        for (offset, record) in &records {
+            self.pass(*offset..offset + 1);
+            self.reached_ms = Some(record.timestamp);
+            let decoded = decoded.next().unwrap_or_default();
+            if self.query.filter.matches(record, &decoded) {
+                let preview_bytes = self.query.preview_bytes;
+                let found =
+                    Match::new(self.partition, *offset, record, preview_bytes).with_decoded(decoded, preview_bytes);
+                found_bytes += found.weight;
+                self.found.push_back(found);
+                if self.found.len() >= self.query.limit || found_bytes >= self.found_bytes_max {
+                    return true;
+                }
+            }
+        }
+        // Decoding a whole read can take seconds.
+        records.len() == DECODED_AT_ONCE && !source.has_time()
     }
 
     fn pass(&mut self, offsets: Range<i64>) {

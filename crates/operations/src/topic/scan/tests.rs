@@ -95,7 +95,8 @@ fn a_silent_partition_is_named_and_keeps_its_place() {
 fn text_is_literal_and_found_in_any_part_and_case() {
     let headers = vec![("Trace".to_owned(), Some("x-9".into()))];
     let record = Record { key: Some("Köln".into()), headers, ..record(0, &b"\xff(a+b)\0"[..]) };
-    let finds = |text, key: Option<&str>| Filter::new(text, key.map(Into::into)).unwrap().matches(&record);
+    let finds =
+        |text, key: Option<&str>| Filter::new(text, key.map(Into::into)).unwrap().matches(&record, &Default::default());
     assert!(["kÖLN", "(A+B", "trace", "X-9"].into_iter().all(|text| finds(Some(text), None)));
     assert!(finds(None, Some("Köln")) && !finds(None, Some("Köl")) && !finds(Some("a.b"), None));
 }

@@ -18,6 +18,8 @@ pub(super) enum Form {
     /// Without logical types and the values of defaults. Registries in use hold schemas in which these are invalid, such
     /// as `null` for a string, and it must be possible to import them.
     Wire,
+    /// The same with logical types, to show data.
+    Data,
 }
 
 /// The schema with full names and sorted keys. What is malformed is left for the parser to report.
@@ -71,7 +73,7 @@ impl Rewriter {
             return Err(InvalidSchema::DefinedTwice { name: name.trim_start_matches('.').to_owned() });
         }
         object.insert("name".into(), name.as_str().into());
-        if self.form == Form::Wire && object["type"] == "error" {
+        if self.form != Form::Whole && object["type"] == "error" {
             object["type"] = "record".into();
         }
         sort_aliases(object, |alias| self.full_name(alias, namespace));
@@ -85,7 +87,7 @@ impl Rewriter {
     fn field(&mut self, field: &mut Map<String, Value>, namespace: &str) -> Result<(), InvalidSchema> {
         sort_aliases(field, str::to_owned);
         field.retain(|key, value| !(key == "order" && value == "ascending" || key == "doc" && value.is_null()));
-        if self.form == Form::Wire && field.remove("default").is_some() {
+        if self.form != Form::Whole && field.remove("default").is_some() {
             field.insert(HAS_DEFAULT.into(), true.into());
         }
         self.schema(field.get_mut("type").ok_or(InvalidSchema::FieldWithoutType)?, namespace)
@@ -97,7 +99,7 @@ impl Rewriter {
         match self.form {
             Form::Whole => format!("{namespace}.{name}"),
             // Connectors derive namespaces from topic names, hyphens included.
-            Form::Wire => format!("{}.{name}", namespace.replace('-', "_")),
+            Form::Wire | Form::Data => format!("{}.{name}", namespace.replace('-', "_")),
         }
     }
 }

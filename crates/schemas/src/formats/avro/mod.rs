@@ -2,6 +2,7 @@
 //! named types or their aliases, so records and unions are walked here (specification, "Schema Resolution").
 
 mod canonical;
+mod data;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,8 @@ use super::error::{Incompatibility, InvalidSchema, Mismatch};
 use super::{Checked, Language, Source, digest, minified, parse_json};
 
 pub(super) struct Avro {
+    /// A record with the imports and the schema as its fields.
+    all: Schema,
     root: Schema,
     /// Definitions by full name.
     named: BTreeMap<String, Schema>,
@@ -24,19 +27,7 @@ pub(super) struct Avro {
 
 impl Language for Avro {
     fn parse(source: &Source) -> Result<Avro, InvalidSchema> {
-        // As fields of one record, each schema sees all names of those before it, whatever their own type is.
-        let mut fields = Vec::new();
-        for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
-            fields.push(
-                json!({ "name": format!("f{}", fields.len()), "type": rewritten(parse_json(text)?, Form::Wire)? }),
-            );
-        }
-        let all = Schema::parse(&json!({ "type": "record", "name": "__imports", "fields": fields }))?;
-        let mut named = BTreeMap::new();
-        collect(&all, &mut named);
-        let Schema::Record(mut all) = all else { unreachable!("a record was parsed") };
-        let root = all.fields.pop().expect("the schema itself is the last field").schema;
-        Ok(Avro { root, named, canonical: rewritten(parse_json(&source.text)?, Form::Whole)?.to_string() })
+        Avro::parse_as(source, Form::Wire)
     }
 
     fn describe(&self, source: &Source) -> Checked {
@@ -53,6 +44,25 @@ impl Language for Avro {
 }
 
 impl Avro {
+    /// A schema with an invalid logical type is read without any.
+    pub(super) fn for_data(source: &Source) -> Result<Avro, InvalidSchema> {
+        Avro::parse_as(source, Form::Data).or_else(|_| Avro::parse(source))
+    }
+
+    fn parse_as(source: &Source, form: Form) -> Result<Avro, InvalidSchema> {
+        // As fields of one record, each schema sees all names of those before it, whatever their own type is.
+        let mut fields = Vec::new();
+        for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
+            fields.push(json!({ "name": format!("f{}", fields.len()), "type": rewritten(parse_json(text)?, form)? }));
+        }
+        let all = Schema::parse(&json!({ "type": "record", "name": "__imports", "fields": fields }))?;
+        let mut named = BTreeMap::new();
+        collect(&all, &mut named);
+        let Schema::Record(record) = &all else { unreachable!("a record was parsed") };
+        let root = record.fields.last().expect("the schema itself is the last field").schema.clone();
+        Ok(Avro { all, root, named, canonical: rewritten(parse_json(&source.text)?, Form::Whole)?.to_string() })
+    }
+
     fn definition<'a>(&'a self, schema: &'a Schema) -> &'a Schema {
         schema.name().and_then(|name| self.named.get(&name.fullname(None))).unwrap_or(schema)
     }

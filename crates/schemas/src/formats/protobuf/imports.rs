@@ -9,25 +9,25 @@ use crate::formats::Source;
 /// The file name of the schema itself.
 pub(super) const ROOT: &str = "default";
 
-/// The types in `google/type/NAME.proto`. They never change and are never served, so their names are all that is needed.
+/// The types in `google/type/NAME.proto`. They are never served. The common ones have their fields, to decode records.
 const GOOGLE_TYPES: &[(&str, &str)] = &[
     ("calendar_period", "enum CalendarPeriod { CALENDAR_PERIOD_UNSPECIFIED = 0; }"),
     ("color", "message Color {}"),
-    ("date", "message Date {}"),
+    ("date", "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
     ("datetime", "message DateTime {} message TimeZone {}"),
     ("dayofweek", "enum DayOfWeek { DAY_OF_WEEK_UNSPECIFIED = 0; }"),
-    ("decimal", "message Decimal {}"),
+    ("decimal", "message Decimal { string value = 1; }"),
     ("expr", "message Expr {}"),
     ("fraction", "message Fraction {}"),
     ("interval", "message Interval {}"),
-    ("latlng", "message LatLng {}"),
+    ("latlng", "message LatLng { double latitude = 1; double longitude = 2; }"),
     ("localized_text", "message LocalizedText {}"),
-    ("money", "message Money {}"),
+    ("money", "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"),
     ("month", "enum Month { MONTH_UNSPECIFIED = 0; }"),
     ("phone_number", "message PhoneNumber { message ShortCode {} }"),
     ("postal_address", "message PostalAddress {}"),
     ("quaternion", "message Quaternion {}"),
-    ("timeofday", "message TimeOfDay {}"),
+    ("timeofday", "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
 ];
 
 /// The options with which Confluent's serializers annotate schemas.
@@ -70,7 +70,9 @@ pub(super) fn serialized(text: &str) -> Option<Vec<u8>> {
 fn built_in(name: &str) -> Option<String> {
     Some(match name.strip_suffix(".proto")? {
         "confluent/meta" => META.into(),
-        "confluent/type/decimal" => "package confluent.type; message Decimal {}".into(),
+        "confluent/type/decimal" => {
+            "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }".into()
+        }
         "confluent/type/variant" => "package confluent.type; message Variant {}".into(),
         "confluent/types/decimal" => "import public \"confluent/type/decimal.proto\";".into(),
         other => {

@@ -1,6 +1,7 @@
 //! Protobuf, compiled by `protox`. Some serializers send the text of a `.proto` file, others its `FileDescriptorProto` in
 //! base64, and each wants its own form back. Both are reduced to one printed text, so that they get the same id.
 
+mod data;
 mod imports;
 mod options;
 mod print;

@@ -7,6 +7,7 @@ mod apps;
 mod attachments;
 mod backups;
 mod cluster_keys;
+mod history;
 mod images;
 mod jobs;
 mod own_topics;
@@ -34,6 +35,11 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     if cfg.apps {
         tasks.spawn(apps::deploy(client()).boxed());
         tasks.spawn(apps::connect(client()).boxed());
+        return;
+    }
+    if cfg.history {
+        outside.lock().keeps_history = true;
+        tasks.spawn(history::run(client()).boxed());
         return;
     }
     if cfg.batch {

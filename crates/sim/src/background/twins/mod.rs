@@ -3,6 +3,7 @@
 mod authority;
 mod erlang;
 mod files;
+pub mod gauges;
 mod guests;
 pub mod programs;
 mod receivers;
@@ -30,6 +31,7 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
         authority: Arc::new(authority::Authority { outside: outside.clone(), process: process.clone() }),
         files: host.clone(),
         gates: Arc::default(),
+        gauges: Arc::new(gauges::Gauges(outside.clone())),
         guests: Arc::new(guests::Guests(outside.clone())),
         receivers: Arc::new(receivers::Receivers(outside.clone())),
         secrets: Arc::new(secrets::Secrets(process.clone())),

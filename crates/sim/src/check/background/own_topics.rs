@@ -11,6 +11,7 @@ use stream::{Record, Update};
 
 pub const AUDITED: &str = "each audit entry is written once, in order";
 pub const CONSOLE: &str = "a console repeats no line, and recovers from faults";
+pub const HISTORY: &str = "each node keeps writing its history, and no sample twice";
 pub const OFFSETS: &str = "__consumer_offsets follows the coordinators";
 
 /// The version of Kafka's `OffsetCommitKey`.
@@ -22,6 +23,8 @@ pub struct OwnTopics {
     ends: BTreeMap<GroupId, i64>,
     /// The entries that are not in the audit trail yet, by the name of their process.
     pub unwritten: BTreeMap<String, VecDeque<String>>,
+    /// The times of the readings in the history, by node.
+    pub sampled: BTreeMap<Bytes, BTreeSet<u64>>,
     pub console_lines: BTreeSet<Bytes>,
     /// The offsets in partition 0 that a monitor would show, by group and topic.
     pub offsets: BTreeMap<String, BTreeMap<String, i64>>,
@@ -65,6 +68,15 @@ impl OwnTopics {
             Some(line) => Err(format!("the line {line:?} is there twice")),
             None => Ok(()),
         }
+    }
+
+    /// # Errors
+    /// If the record is no reading, or the history has it already.
+    pub fn sample_written(&mut self, record: Record) -> Result<(), String> {
+        let reading: operations::Reading =
+            serde_json::from_slice(&record.value.unwrap_or_default()).map_err(|error| error.to_string())?;
+        let is_new = self.sampled.entry(record.key.unwrap_or_default()).or_default().insert(reading.uptime_ms);
+        is_new.then_some(()).ok_or_else(|| format!("{reading:?} is there twice"))
     }
 
     /// Reads a record of `__consumer_offsets` as a monitor does.

@@ -220,6 +220,11 @@ fn templates() -> anyhow::Result<()> {
 }
 
 #[test]
+fn command_line() -> anyhow::Result<()> {
+    try_page("command-line", "docs/guides/command-line.md")
+}
+
+#[test]
 fn queues() -> anyhow::Result<()> {
     try_page("queues", "docs/guides/queues.md")
 }

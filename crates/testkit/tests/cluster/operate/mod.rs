@@ -4,11 +4,14 @@ mod alerts;
 mod apply;
 mod backup;
 mod bundle;
+mod decoding;
 mod doctor;
+mod habits;
 mod inside;
 mod output;
 mod packages;
 mod prometheus;
+mod usage;
 
 /// Whether `make test-long` runs this.
 fn long_form() -> bool {

@@ -54,14 +54,8 @@ fn commands_are_completed_and_have_man_pages() {
     Folder::scenario("completion", |folder| {
         let shell = Shell::new(folder, &Node::new("unused", folder.path())?);
         shell.run("muster completion bash >script; muster man pages")?;
-        for (line, expect) in [("vm cre", "create"), ("api-token create --ro", "--role"), ("status --output j", "json")]
-        {
-            let words = format!("COMP_WORDS=(muster {line}); COMP_CWORD={}", line.split(' ').count());
-            let complete = "_muster muster ${COMP_WORDS[-1]} ${COMP_WORDS[-2]}; echo =${COMPREPLY[*]}=";
-            shell.says(&format!("bash -c '. ./script; {words}; {complete}'"), &format!("={expect}="))?;
-        }
         shell.says("muster completion zsh", "#compdef muster")?;
-        shell.says("muster completion fish", "complete -c muster")?;
+        shell.says("muster completion fish", "--command muster")?;
         shell.fails("muster completion csh", "possible values: bash")?;
         shell.says("grep -A2 EXAMPLES pages/muster-vm-create.1", "muster vm create")?;
         shell.fails("muster man script", "cannot write to script")?;

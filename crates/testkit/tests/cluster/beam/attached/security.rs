@@ -144,3 +144,26 @@ fn token(node: &Node, role: &str) -> anyhow::Result<String> {
     let created = json(node, &format!("api-token create {role} --role {role}:shop-"))?;
     Ok(created["token"].as_str().context("no token")?.to_owned())
 }
+
+#[test]
+fn only_administrators_load_code_and_it_is_audited() {
+    Folder::scenario("beam-load", |folder| {
+        let nodes = start_shop(folder, &["--size", "1"])?;
+        let cluster = Cluster::start(folder, 1)?;
+        let node = &cluster.nodes[0];
+        let shell = testkit::Shell::new(folder, node);
+        shell.run(&format!("muster {}; muster access enable", attach("shop", &nodes)))?;
+        shell.run("echo '-module(fix). -export([v/0]). v() -> mended.' >fix.erl; erlc fix.erl")?;
+        let token = json(node, "api-token create t --role operator")?;
+        shell
+            .with(&format!("export MUSTER_TOKEN={}", token["token"]))
+            .fails("muster beam load fix.beam --all", "admin")?;
+        shell.fails("muster beam load fix.beam", "--node or --all")?;
+        shell.says("muster beam load fix.beam --node a; muster beam call fix:v", "mended")?;
+        let sum = shell.run("sha256sum fix.beam")?;
+        comes_to_say(node, "audit --action beam.load --outcome ok", &[&sum[..64], "fix", "a@127.0.0.1"])?;
+        says(node, "beam ets", &["code_server"])?;
+        says(node, "beam ports", &["tcp_inet"])?;
+        comes_to_say(node, "beam history --period week", &["a@127.0.0.1", "MiB"]).map(drop)
+    });
+}
