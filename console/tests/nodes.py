@@ -76,7 +76,7 @@ class Node:
 
     def start(self, *verb):
         addresses = ["--api-listen", self.api, "--kafka-listen", self.kafka, "--peer-listen", self.peer]
-        addresses += ["--http-listen", self.entrance]
+        addresses += ["--http-listen", self.entrance, "--history-interval", "1s"]
         command = [MUSTER, *(verb or ["up"]), "--name", self.name, "--data-dir", self.data, *addresses]
         with self.log.open("a") as log:
             self.process = subprocess.Popen([*command, "--parent", str(os.getpid())], stdout=log, stderr=log)

@@ -100,7 +100,7 @@ def test_a_dialog_by_keyboard(console):
     page = console.open("nodes")
     button = page.get_by_role("button", name="Add a node")
     button.press("Enter")
-    expect(page.get_by_label("Expires in minutes")).to_be_focused()
+    expect(page.get_by_label("Number of new nodes")).to_be_focused()
     console.check("dialog")
     page.keyboard.press("Enter")
     expect(page.get_by_role("dialog")).to_contain_text("It is not shown again")

@@ -68,6 +68,13 @@ def test_an_erlang_cluster(console, erlang):
     page.get_by_label("Filter these processes").fill("code_server")
     expect(rows(page, "Processes")).to_have_count(2)
     console.check("erlang-processes")
+    console.section("History")
+    expect(page.locator(".legend").first).to_contain_text("MiB")
+    console.check("erlang-history")
+    for section, table, text in [("Tables", "ETS tables", "code_server"), ("Ports", "Ports", "tcp_inet")]:
+        console.section(section)
+        expect(rows(page, table).filter(has_text=text).first).to_be_visible()
+        console.check(f"erlang-{section}")
     console.section("Supervisors")
     page.get_by_label("Application").fill("sasl")
     page.get_by_label("Node", exact=True).fill("b")

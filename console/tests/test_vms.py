@@ -138,7 +138,11 @@ def test_editing_a_vm_keeps_what_was_not_changed(cluster, console):
     cluster.call("vm.create", name="edited", node_label={"gpu": "yes"}, cpus=2, **given)
     before = settings()
     console.open("vms/edited")
-    form = console.form("Edit", workdir="", egress="")
+    form = console.form("Edit")
+    for section, name in [("More options", "workdir"), ("Network and access", "egress")]:
+        form.get_by_text(section).click()
+        form.locator(f"[name={name}]").fill("")
+    console.check("vm-edit", long=True)
     expect(form.locator("[name=cpus]")).to_have_value("2")
     for name, old, new in [("publish", ":80", ":80\n18443:443"), ("env", "B=(hidden)", "C=3"), ("command", "2", "3")]:
         field = form.locator(f"[name={name}]")

@@ -18,7 +18,7 @@ interface Command {
   words: string[];
   positional: string[];
   flags: Record<string, string>;
-  local: Record<string, "text" | "secret" | "time" | "environment" | "files">;
+  local: Record<string, "text" | "binary" | "secret" | "time" | "environment" | "files">;
   trailing?: string;
   stdin?: string;
 }

@@ -4,17 +4,20 @@ import {
   Badge,
   Card,
   type Column,
-  Empty,
   Facts,
   Filter,
   Link,
   Loaded,
   OperationButton,
   Page,
+  Prose,
   Table,
   useFilter,
 } from "../components";
-import { count, mebibytes, plural } from "../format";
+import { bytes, count, mebibytes, plural } from "../format";
+import { Meter } from "../views/shared";
+import { Load } from "./Load";
+import { NodeUse } from "./NodeUse";
 import { Peers } from "./Peers";
 
 type Member = Output<"node.list">["nodes"][number];
@@ -25,6 +28,18 @@ function state({ state, lifecycle }: Member) {
   return <Badge tone={text === "ready" ? "good" : "warn"}>{text}</Badge>;
 }
 
+function share(title: string, percent: (usage: NonNullable<Member["usage"]>) => number): Column<Member> {
+  const cell = ({ usage }: Member) =>
+    usage ? (
+      <Meter value={percent(usage)} max={100}>
+        {Math.round(percent(usage))}%
+      </Meter>
+    ) : (
+      "–"
+    );
+  return { title, width: 140, right: true, cell, sort: ({ usage }) => usage && percent(usage) };
+}
+
 const COLUMNS: Column<Member>[] = [
   { title: "Node", cell: (node) => <Link to={["nodes", node.name]} />, sort: (node) => node.name },
   { title: "State", cell: state, sort: (node) => node.state },
@@ -33,8 +48,9 @@ const COLUMNS: Column<Member>[] = [
   { title: "Version", width: 80, cell: (node) => node.version },
   { title: "Replicas", width: 90, right: true, cell: (node) => count(node.replicas), sort: (node) => node.replicas },
   { title: "VMs", width: 70, right: true, cell: (node) => count(node.vms_running), sort: (node) => node.vms_running },
-  { title: "Cores", width: 70, right: true, cell: (node) => node.cores },
-  { title: "Memory", right: true, cell: (node) => mebibytes(node.memory_mib) },
+  share("CPU", (it) => it.cpu_percent),
+  share("Memory", (it) => (100 * it.memory_used_bytes) / it.memory_total_bytes),
+  share("Disk", (it) => it.disk_percent),
 ];
 
 export function Nodes() {
@@ -92,7 +108,6 @@ function Details({ node }: { node: Member }) {
       <Card title="In the cluster">
         <Facts
           facts={{
-            Problem: node.reason,
             Lifecycle: node.lifecycle,
             Role: node.meta_role,
             Replicas: count(node.replicas),
@@ -111,7 +126,9 @@ function Details({ node }: { node: Member }) {
             Peers: node.peer.join(", "),
             CPU: `${plural(node.cores, "core")}, ${node.architecture}`,
             Memory: mebibytes(node.memory_mib),
-            Disk: `${mebibytes(node.disk_mib)}${node.disk_full ? ", full" : ""}`,
+            Disk:
+              node.usage &&
+              `${bytes(node.usage.disk_used_bytes + node.usage.disk_free_bytes)}${node.disk_full ? ", full" : ""}`,
             Accelerator: node.accelerator,
             "Why not KVM": node.without_kvm,
           }}
@@ -122,12 +139,23 @@ function Details({ node }: { node: Member }) {
 }
 
 export function Node({ name }: { name: string }) {
-  const live = useLive("node.list", {});
-  const node = live.data?.nodes.find((it) => it.name === name);
+  const live = useLive("node.inspect", { node: name });
+  const node = live.data;
   return (
     <Page title={name} status={node && state(node)} actions={node && <Actions node={node} />}>
       <Loaded live={live}>
-        {() => (node ? <Details node={node} /> : <Empty title="The cluster has no such node" />)}
+        {(it) => (
+          <>
+            {it.reason && (
+              <p class="notice warn">
+                <Prose text={it.reason} />
+              </p>
+            )}
+            <NodeUse node={it} />
+            <Load node={name} />
+            <Details node={it} />
+          </>
+        )}
       </Loaded>
     </Page>
   );

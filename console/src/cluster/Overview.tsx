@@ -5,8 +5,8 @@ import { count, mebibytes, plural } from "../format";
 import { Doctor } from "./Doctor";
 import { RecentEvents } from "./Events";
 import { Health, type Status } from "./Health";
+import { Load } from "./Load";
 import { Peers } from "./Peers";
-import { Throughput } from "./Throughput";
 
 function Figures({ status: { nodes, meta, topics, vms, answered_by } }: { status: Status }) {
   const leaders = topics.flatMap((topic) => topic.leaders);
@@ -44,7 +44,7 @@ export function Overview() {
           </>
         )}
       </Loaded>
-      <Throughput live={live} />
+      <Load />
       <div class="columns">
         <Peers />
         {may("topic.consume", "muster.events") && <RecentEvents />}

@@ -19,6 +19,17 @@ interface Props {
   format?: (value: number) => string;
 }
 
+function tickText(at: number, stepMs: number): string {
+  const text = time(at);
+  return text.endsWith("00:00:00") ? text.slice(5, 10) : text.slice(11, stepMs < 60_000 ? 19 : 16);
+}
+
+/** The points that no line leads to. */
+function lonePoints({ data }: uPlot, line: number): number[] {
+  const values = [...(data[line] ?? [])];
+  return [...values.keys()].filter((at) => values[at] != null && values[at - 1] == null && values[at + 1] == null);
+}
+
 function options(element: HTMLElement, lines: number, format: (value: number) => string): uPlot.Options {
   const { color, borderColor } = getComputedStyle(element);
   const axis = { stroke: color, font: "11px system-ui, sans-serif", ticks: { show: false } };
@@ -27,7 +38,7 @@ function options(element: HTMLElement, lines: number, format: (value: number) =>
     fill: `${stroke}18`,
     width: 2,
     dash: index ? [6, 2 * index] : [],
-    points: { show: false },
+    points: { show: false, filter: lonePoints },
   });
   return {
     width: element.clientWidth,
@@ -42,7 +53,7 @@ function options(element: HTMLElement, lines: number, format: (value: number) =>
           return [Math.min(times[0] ?? last, last - SPAN_MIN_MS), last];
         },
       },
-      y: { range: (_, _min, max) => [0, Math.max(4, max * 1.1)] },
+      y: { range: (_, _min, max) => [0, Math.max(4, (max ?? 0) * 1.1)] },
     },
     axes: [
       {
@@ -50,7 +61,7 @@ function options(element: HTMLElement, lines: number, format: (value: number) =>
         size: 24,
         space: 80,
         grid: { show: false },
-        values: (_, ticks) => ticks.map((at) => time(at).slice(11)),
+        values: (_, ticks) => ticks.map((at) => tickText(at, (ticks[1] ?? 0) - (ticks[0] ?? 0))),
       },
       {
         ...axis,

@@ -5,12 +5,14 @@ import { texts } from "../api/http";
 import { Problem, Prose } from "../components";
 import { label, visible } from "../format";
 import { canBeEmpty, choices, isSecret, kindOf } from "./draft";
+import type { Look } from "./guided/layout";
 
 interface Props {
   spec: Spec;
   name: string;
   text: string;
   fixed: boolean;
+  look?: Look;
   error?: ApiError;
   onText: (text: string) => void;
 }
@@ -35,6 +37,14 @@ function Control({ id, spec, name, text, fixed, error, onText }: Props & { id: s
         onChange={({ currentTarget: { checked } }) => onText(checked === usual ? "" : String(checked))}
       />
     );
+  }
+  if (spec.command.local[name] === "binary") {
+    const read = (file?: File) => {
+      const reader = new FileReader();
+      reader.onload = () => onText(String(reader.result).split(",").at(-1) ?? "");
+      if (file) reader.readAsDataURL(file);
+    };
+    return <input {...described} type="file" required onChange={(it) => read(it.currentTarget.files?.[0])} />;
   }
   if (fixed) return <input {...described} readOnly value={visible(text)} />;
   const common = {
@@ -78,20 +88,28 @@ function Control({ id, spec, name, text, fixed, error, onText }: Props & { id: s
 
 /** One input field, drawn from its schema. */
 export function Field(props: Props) {
-  const { spec, name, fixed } = props;
+  const { spec, name, fixed, look, text, onText } = props;
   const [id, schema] = [useId(), spec.fields[name] ?? {}];
-  const control = <Control id={id} {...props} />;
+  const title = look?.label ?? label(name);
+  const help = look?.help ?? schema.description?.replaceAll("\n", " ") ?? "";
+  const attributes = { id, name, "aria-describedby": `${id}-help`, "aria-invalid": !!props.error };
+  const control =
+    look?.control && !fixed ? (
+      <look.control attributes={attributes} label={title} text={text} onText={onText} />
+    ) : (
+      <Control id={id} {...props} />
+    );
   const inline = kindOf(schema) === "boolean";
   return (
     <div class="field">
       <label for={id}>
         {inline && control}
-        {label(name)}
+        {title}
       </label>
       {!inline && control}
       <Problem error={props.error} />
-      <small id={`${id}-help`} hidden={fixed}>
-        <Prose text={schema.description?.replaceAll("\n", " ") ?? ""} />
+      <small id={`${id}-help`} hidden={fixed || !help}>
+        <Prose text={help} />
       </small>
     </div>
   );

@@ -9,7 +9,7 @@ export interface Request<O extends Operation = Operation> {
   input?: Partial<Input<O>>;
   /** The optional fields to show at once. The others are under "More options". */
   fields?: string[];
-  onDone?: (output: Output<O>) => void;
+  onDone?: (output: Output<O>, input: Input<O>) => void;
 }
 
 export const requested = new Store<Request | null>(null);

@@ -5,7 +5,7 @@ import { requestFor, texts } from "../api/http";
 import { HIDDEN } from "../format";
 import { isSecret } from "./draft";
 
-function quote(word: string): string {
+export function quote(word: string): string {
   if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word;
   if (word.search(HIDDEN) < 0) return `'${word.replaceAll("'", "'\\''")}'`;
   // Pasted as they are, control characters would act on the terminal.
@@ -18,7 +18,7 @@ function argumentsOf(spec: Spec, field: string, value: unknown): string[] {
   const how = spec.command.local[field];
   if (value == null) return [];
   if (how === "files") return [value].flat().map((file) => `FILE:${Object(file).path}`);
-  if (how === "text" || how === "secret") return [`${field.toUpperCase()}_FILE`];
+  if (how === "text" || how === "binary" || how === "secret") return [`${field.toUpperCase()}_FILE`];
   if (isSecret(spec, field)) return [spec.command.stdin === field ? "-" : field.toUpperCase()];
   return texts(value);
 }

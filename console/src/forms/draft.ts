@@ -25,7 +25,8 @@ export function kindOf(schema: Schema): string {
 
 /** Such fields are masked, and appear neither in links nor in the commands that a form shows. */
 export function isSecret(spec: Spec, field: string): boolean {
-  if (spec.command.local[field] === "secret" || ["password", "tls_key"].includes(field)) return true;
+  if (["secret", "binary"].includes(spec.command.local[field] ?? "") || ["password", "tls_key"].includes(field))
+    return true;
   return spec.command.stdin === field && !/^(kv|topic)\./.test(spec.name);
 }
 

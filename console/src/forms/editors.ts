@@ -7,6 +7,8 @@ import type { Values } from "../api/catalog";
 const HIDDEN = "(hidden)";
 
 export interface Editor {
+  /** Without a name to begin with, the form creates something. */
+  alsoCreates?: boolean;
   /** The current state of the object, as an input of the operation. */
   load: (name: string) => Promise<Values>;
   /** The input that leads from one state of the form to the other. `changed` names the fields that differ. */
@@ -28,6 +30,13 @@ async function vmSettings(name: string): Promise<Values> {
   const files = settings?.files.map((path) => ({ path, content: HIDDEN }));
   const cloud_init = settings?.cloud_init && HIDDEN;
   return { ...settings, image, cpus, memory_mib, node: pinned_to, env, files, cloud_init };
+}
+
+async function appSettings(name: string): Promise<Values> {
+  const { apps } = await call("manifest.export", { only: ["apps"], prefix: name });
+  const entry = list(apps).find((it) => Object(it).name === name);
+  if (!entry) throw new ApiError("not_found", `there is no app ${name}`);
+  return Object(entry);
 }
 
 /** The node adds variables and files to those that it has, so the removed ones have to be named. */
@@ -52,7 +61,7 @@ function vmChanges(before: Values, after: Values, changed: string[]): Values {
       if (field === "secret" && before.secret) unset.push(field);
     } else if (field === "egress") {
       throw refuse(field, "is empty: write `all` or `none`");
-    } else if (/^(image|cpus|memory_mib|health_(?!cmd).*)$/.test(field)) {
+    } else if (/^(image|replicas|cpus|memory_mib|health_(?!cmd).*)$/.test(field)) {
       if (after.health_cmd || !field.startsWith("health_")) throw refuse(field, "needs a value");
     } else {
       unset.push(field.replaceAll("_", "-"));
@@ -126,6 +135,7 @@ function scheduleChanges(_: Values, after: Values, changed: string[]): Values {
 }
 
 export const EDITORS: Record<string, Editor> = {
+  "app.deploy": { load: appSettings, input: vmChanges, alsoCreates: true },
   "backup.schedule": { load: backupSchedule, input: scheduleChanges },
   "cluster.configure": { load: clusterSettings, input: configChanges },
   "sso.configure": { load: signOn, input: (_, after) => withoutHidden(after) },

@@ -4,13 +4,17 @@ import type { IconName } from "../components/Icon";
 import { App } from "./apps/App";
 import { Apps } from "./apps/Apps";
 import { Audit } from "./audit/Audit";
+import { Backups } from "./backups/Backups";
 import { Cluster } from "./erlang/Cluster";
 import { Clusters } from "./erlang/Clusters";
 import { Group } from "./groups/Group";
 import { Groups } from "./groups/Groups";
+import { Images } from "./images/Images";
 import { Job } from "./jobs/Job";
 import { Jobs } from "./jobs/Jobs";
 import { Keys } from "./keys/Keys";
+import { Schema, Schemas } from "./schemas/Schemas";
+import { Secrets } from "./secrets/Secrets";
 import { Tasks } from "./tasks/Tasks";
 import { Templates } from "./templates/Templates";
 import { Topic } from "./topics/Topic";
@@ -21,6 +25,7 @@ import { Vm } from "./vms/Vm";
 import { Vms } from "./vms/Vms";
 import { Volume } from "./volumes/Volume";
 import { Volumes } from "./volumes/Volumes";
+import { Webhooks } from "./webhooks/Webhooks";
 
 export interface View {
   /** The first part of its links. */
@@ -56,10 +61,20 @@ export const views: View[] = [
     list: Groups,
     detail: Group,
   },
+  {
+    path: "schemas",
+    title: "Schemas",
+    icon: "schemas",
+    section: "Data",
+    needs: "schema.list",
+    list: Schemas,
+    detail: Schema,
+  },
   { path: "keys", title: "Keys and locks", icon: "keys", section: "Data", needs: "kv.list", list: Keys },
   { path: "apps", title: "Apps", icon: "apps", section: "Compute", needs: "app.list", list: Apps, detail: App },
   { path: "jobs", title: "Jobs", icon: "jobs", section: "Compute", needs: "job.list", list: Jobs, detail: Job },
   { path: "vms", title: "Virtual machines", icon: "vms", section: "Compute", needs: "vm.list", list: Vms, detail: Vm },
+  { path: "images", title: "Images", icon: "images", section: "Compute", needs: "image.list", list: Images },
   {
     path: "templates",
     title: "Templates",
@@ -96,5 +111,8 @@ export const views: View[] = [
     list: Users,
     detail: User,
   },
+  { path: "backups", title: "Backups", icon: "backups", section: "Manage", needs: "backup.status", list: Backups },
+  { path: "secrets", title: "Secrets", icon: "secrets", section: "Manage", needs: "secret.list", list: Secrets },
+  { path: "webhooks", title: "Webhooks", icon: "webhooks", section: "Manage", needs: "webhook.list", list: Webhooks },
   { path: "audit", title: "Audit", icon: "audit", section: "Manage", needs: "audit.list", list: Audit },
 ];

@@ -79,6 +79,9 @@ export function App({ name }: { name: string }) {
       <OperationButton operation="app.scale" input={{ name, replicas: app.replicas }}>
         Scale
       </OperationButton>
+      <OperationButton operation="app.deploy" input={{ name }}>
+        Edit
+      </OperationButton>
       <OperationButton operation="app.restart" input={{ name }}>
         Restart
       </OperationButton>

@@ -6,8 +6,6 @@ import { NoRows, numberColumn, State, textColumn } from "../shared";
 
 type Listed = Output<"app.list">["apps"][number];
 
-const MAIN_SETTINGS = ["image", "replicas", "command", "publish", "host"];
-
 const COLUMNS: Column<Listed>[] = [
   textColumn("Name", (it) => it.name, { cell: (it) => <Link to={["apps", it.name]} />, width: 130 }),
   textColumn("State", (it) => it.state, { cell: (it) => <State value={it.state} />, width: 120, grow: 0 }),
@@ -23,12 +21,7 @@ export function Apps() {
   const live = useLive("app.list", { stale: true });
   const apps = useFilter(live.data?.apps, (it) => [it.name, it.state, it.image, ...it.publish, ...it.host].join(" "));
   const deploy = (
-    <OperationButton
-      class="primary"
-      operation="app.deploy"
-      fields={MAIN_SETTINGS}
-      onDone={(it) => navigate(href(["apps", it.name]))}
-    >
+    <OperationButton class="primary" operation="app.deploy" onDone={(it) => navigate(href(["apps", it.name]))}>
       Deploy app
     </OperationButton>
   );

@@ -1,8 +1,10 @@
 import { OperationButton, Page, Tabs } from "../../components";
 import { href, navigate, useQuery } from "../../router";
+import { Charts } from "./Charts";
 import { Nodes } from "./Nodes";
 import { ProcessDialog } from "./ProcessDialog";
 import { Processes, Supervisors } from "./Processes";
+import { Ports, Tables } from "./Resources";
 
 export function Cluster({ name: cluster }: { name: string }) {
   const [process, setProcess] = useQuery("process");
@@ -11,8 +13,15 @@ export function Cluster({ name: cluster }: { name: string }) {
       <OperationButton operation="beam.call" input={{ cluster }}>
         Call function
       </OperationButton>
-      <OperationButton operation="beam.trace" input={{ cluster }}>
+      <OperationButton
+        operation="beam.trace"
+        input={{ cluster }}
+        fields={["process", "returns", "sends", "receives", "spawns", "gc", "count", "duration_s", "node"]}
+      >
         Trace
+      </OperationButton>
+      <OperationButton operation="beam.load" input={{ cluster }}>
+        Load module
       </OperationButton>
       <OperationButton
         class="danger"
@@ -29,8 +38,11 @@ export function Cluster({ name: cluster }: { name: string }) {
       <Tabs
         tabs={{
           Nodes: <Nodes cluster={cluster} />,
+          History: <Charts cluster={cluster} />,
           Processes: <Processes cluster={cluster} />,
           Supervisors: <Supervisors cluster={cluster} />,
+          Tables: <Tables cluster={cluster} />,
+          Ports: <Ports cluster={cluster} />,
         }}
       />
       {process && <ProcessDialog key={process} cluster={cluster} process={process} onClose={() => setProcess("")} />}

@@ -6,10 +6,12 @@ import { State } from "../shared";
 function facts({ process, ...it }: Output<"beam.inspect">) {
   return {
     Name: process.name,
+    Label: process.label,
     Status: <State value={process.status} />,
     Application: it.application,
     "Initial call": process.initial_call,
     Memory: bytes(process.memory_bytes),
+    Binaries: bytes(process.binary_bytes),
     Reductions: count(process.reductions),
     Queue: count(process.queue),
     Parent: it.parent,

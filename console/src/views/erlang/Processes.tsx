@@ -7,33 +7,38 @@ import { setQuery, useQuery } from "../../router";
 import { Missing, numberColumn, QueryForm, Select, TreeLabel, textColumn } from "../shared";
 
 /** Each load visits every process of every node. */
-const EVERY_MS = 10_000;
-const TOP = 200;
+export const EVERY_MS = 10_000;
+export const TOP = 200;
 const RANKS = [
   ["memory", "Most memory"],
+  ["binaries", "Most binaries"],
   ["reductions", "Most reductions"],
   ["queue", "Longest queue"],
 ];
 
 const RANKED: Column<Output<"beam.top">["processes"][number]>[] = [
-  textColumn("Process", (it) => it.name ?? it.initial_call, { width: 180, grow: 2 }),
+  textColumn("Process", (it) => it.name ?? it.label ?? it.initial_call, { width: 180, grow: 2 }),
   textColumn("Node", (it) => it.node),
   textColumn("Pid", (it) => it.pid, { grow: 0 }),
   textColumn("Current function", (it) => it.current_function, { width: 180, grow: 2 }),
   numberColumn("Memory", (it) => it.memory_bytes, bytes),
+  numberColumn("Binaries", (it) => it.binary_bytes, bytes),
   numberColumn("Reductions", (it) => it.reductions, count, 130),
   numberColumn("Queue", (it) => it.queue),
 ];
 const TREE: Column<Output<"beam.tree">["entries"][number]>[] = [
   {
     title: "Process",
-    cell: (it) => <TreeLabel depth={it.depth} branch={it.supervisor} text={it.name ?? it.id ?? it.pid ?? ""} />,
+    cell: (it) => (
+      <TreeLabel depth={it.depth} branch={it.supervisor} text={it.name ?? it.id ?? it.label ?? it.pid ?? ""} />
+    ),
     width: 300,
     grow: 3,
   },
   { title: "Node", cell: (it) => it.node },
   { title: "Pid", cell: (it) => it.pid },
   { title: "Application", cell: (it) => it.application },
+  { title: "Restarts", cell: (it) => it.restarts?.count, width: 90, grow: 0, right: true },
   { title: "Note", cell: (it) => it.note },
 ];
 
@@ -41,10 +46,14 @@ const open = ({ node, pid }: { node: string; pid?: string | null }) => pid && se
 
 export function Processes({ cluster }: { cluster: string }) {
   const by = useQuery("by", "memory")[0] as Input<"beam.top">["by"];
-  const live = useLive("beam.top", { cluster, by, limit: TOP }, EVERY_MS);
-  const rows = useFilter(live.data?.processes, (it) => [it.name, it.initial_call, it.node, it.pid].join(" "));
+  const name = useQuery("name")[0] || undefined;
+  const app = useQuery("app")[0] || undefined;
+  const initial_call = useQuery("initial_call")[0] || undefined;
+  const live = useLive("beam.top", { cluster, by, name, app, initial_call, limit: TOP }, EVERY_MS);
+  const rows = useFilter(live.data?.processes, (it) => [it.name, it.label, it.initial_call, it.node, it.pid].join(" "));
   return (
     <>
+      <QueryForm fields={{ name: "Name or label", app: "Application", initial_call: "Initial call" }} />
       <div class="toolbar">
         <Filter label="Filter these processes" />
         <Select label="Ranking" name="by" options={RANKS} />

@@ -3,6 +3,7 @@ import { ApiError, collect, type Output, toJson, useLoad } from "../../api";
 import { CopyButton, Dialog, Loaded, Table } from "../../components";
 import { time, visible } from "../../format";
 import { Payload, Preview } from "../shared";
+import { DecodedPayload } from "./Decoded";
 
 /** A whole message; searches return only the beginning of long ones. */
 export async function readMessage(name: string, partition: number, offset: string, signal: AbortSignal) {
@@ -53,8 +54,20 @@ export function MessageDialog({ topic, place, onClose }: { topic: string; place:
                 <CopyButton label="Copy message" text={() => toJson(message)} />
               </div>
             </div>
-            <Payload title="Key" file={`${topic}-${place}.key`} value={message.key} encoding={message.key_encoding} />
-            <Payload title="Value" file={`${topic}-${place}.value`} value={message.value} encoding={message.encoding} />
+            <DecodedPayload
+              decoded={message.decoded_key}
+              title="Key"
+              file={`${topic}-${place}.key`}
+              value={message.key}
+              encoding={message.key_encoding}
+            />
+            <DecodedPayload
+              decoded={message.decoded_value}
+              title="Value"
+              file={`${topic}-${place}.value`}
+              value={message.value}
+              encoding={message.encoding}
+            />
             {message.headers.length > 0 && <Headers file={`${topic}-${place}.header`} headers={message.headers} />}
           </>
         )}

@@ -4,7 +4,8 @@ import { Age, Badge, type Column, Empty, Problem, Stale, Table } from "../../com
 import { bytes, count, plural, time } from "../../format";
 import { route, setQuery } from "../../router";
 import { useStore } from "../../store";
-import { Missing, Preview, QueryForm, Select } from "../shared";
+import { Missing, QueryForm, Select } from "../shared";
+import { DecodedPreview } from "./Decoded";
 import { DownloadButton } from "./Download";
 import { MessageDialog } from "./MessageDialog";
 import { type Message, PAGE, type Progress, position, Search } from "./search";
@@ -20,8 +21,17 @@ const columns = (mark?: string): Column<Message>[] => [
   { title: "Time", cell: (it) => <span class="muted right">{time(it.timestamp_ms)}</span>, width: 180, grow: 0 },
   { title: "Partition", cell: (it) => it.partition, width: 72, grow: 0, right: true },
   { title: "Offset", cell: (it) => count(it.offset), width: 120, grow: 0, right: true },
-  { title: "Key", cell: (it) => <Preview value={it.key} encoding={it.key_encoding} mark={mark} />, width: 150 },
-  { title: "Value", cell: (it) => <Preview {...it} mark={mark} />, width: 260, grow: 5 },
+  {
+    title: "Key",
+    cell: (it) => <DecodedPreview decoded={it.decoded_key} value={it.key} encoding={it.key_encoding} mark={mark} />,
+    width: 150,
+  },
+  {
+    title: "Value",
+    cell: (it) => <DecodedPreview decoded={it.decoded_value} value={it.value} encoding={it.encoding} mark={mark} />,
+    width: 260,
+    grow: 5,
+  },
   { title: "Size", cell: (it) => bytes(it.value_bytes), width: 110, grow: 0, right: true },
 ];
 

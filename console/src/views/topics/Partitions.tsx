@@ -1,6 +1,6 @@
 import type { Output } from "../../api";
-import { Badge, type Column, OperationButton, Table } from "../../components";
-import { count } from "../../format";
+import { Badge, type Column, OperationButton, Table, Text } from "../../components";
+import { bytes, count } from "../../format";
 import { href } from "../../router";
 import { actionColumn, Meter, Missing, numberColumn, textColumn } from "../shared";
 
@@ -8,7 +8,16 @@ export function Partitions({ topic: { name }, partitions, unreachable }: Output<
   type Partition = (typeof partitions)[number];
   const longest = Math.max(...partitions.map((it) => it.high_watermark ?? 0));
   const replicas = (it: Partition) =>
-    it.replicas.map((node) => (it.voters.includes(node) ? node : `${node} (learner)`));
+    it.replicas.map((node, at) => [
+      at ? ", " : "",
+      it.down.includes(node) ? (
+        <Badge key={node} tone="bad">
+          <Text value={`${node} down`} />
+        </Badge>
+      ) : (
+        <Text key={node} value={it.voters.includes(node) ? node : `${node} (learner)`} />
+      ),
+    ]);
   const columns: Column<Partition>[] = [
     {
       title: "Partition",
@@ -16,11 +25,12 @@ export function Partitions({ topic: { name }, partitions, unreachable }: Output<
       sort: (it) => it.partition,
     },
     textColumn("Leader", (it) => it.leader, { cell: (it) => it.leader ?? <Badge tone="bad">No leader</Badge> }),
-    textColumn("Replicas", (it) => replicas(it).join(", "), { width: 200, grow: 2 }),
+    { title: "Replicas", cell: replicas, width: 240, grow: 2 },
     textColumn("Placement", (it) => it.assigned?.join(", ") ?? "automatic"),
-    numberColumn("Term", (it) => it.term),
+    numberColumn("Records", (it) => it.records_kept),
+    numberColumn("Size", (it) => it.size_bytes, bytes),
     {
-      ...numberColumn("End offset", (it: Partition) => it.high_watermark, count, 210),
+      ...numberColumn("End offset", (it: Partition) => it.high_watermark, count, 170),
       cell: (it) => (
         <Meter value={it.high_watermark} max={longest}>
           {count(it.high_watermark)}

@@ -1,6 +1,6 @@
 import { useLive } from "../../api";
 import { Badge, Loaded, OperationButton, Page, Problem, Tabs } from "../../components";
-import { plural } from "../../format";
+import { bytes, plural } from "../../format";
 import { href, navigate } from "../../router";
 import { GroupTable } from "../groups/Groups";
 import { Messages } from "./Messages";
@@ -17,11 +17,12 @@ export function Topic({ name }: { name: string }) {
       </Page>
     );
   const topic = live.data?.topic;
+  const isOwn = topic?.system ?? isOwnTopic(name);
   const status = topic && (
     <>
-      {isOwnTopic(name) && <Badge>System</Badge>}
+      {isOwn && <Badge>System</Badge>}
       <span class="muted">
-        {plural(topic.partitions, "partition")} · {plural(topic.voters_min, "replica")}
+        {plural(topic.partitions, "partition")} · {plural(topic.voters_min, "replica")} · {bytes(live.data?.size_bytes)}
       </span>
     </>
   );
@@ -37,7 +38,10 @@ export function Topic({ name }: { name: string }) {
           Delete
         </OperationButton>
       )}
-      {!isOwnTopic(name) && (
+      <OperationButton operation="topic.configure" input={{ name }}>
+        Edit
+      </OperationButton>
+      {!isOwn && (
         <OperationButton class="primary" operation="topic.produce" input={{ name }} fields={["key", "value", "header"]}>
           Produce
         </OperationButton>

@@ -9,7 +9,7 @@ import { Metrics } from "./Metrics";
 import { Placement } from "./Placement";
 import { settingFacts } from "./settings";
 import { Terminal } from "./Terminal";
-import { hasGuest, MAIN_SETTINGS, PowerButton } from "./Vms";
+import { hasGuest, PowerButton } from "./Vms";
 import "./vms.css";
 
 type Inspected = Output<"vm.inspect">;
@@ -42,7 +42,7 @@ function Summary({ vm }: { vm: Inspected }) {
           {vm.restarts > 0 && `${vm.restarts} in a row ended within a minute`}
         </Stat>
       </div>
-      {hasGuest(vm) && <Metrics name={vm.name} />}
+      <Metrics name={vm.name} />
       <div class="columns">
         <Card title="Settings">
           <Facts facts={facts} />
@@ -96,7 +96,12 @@ export function Vm({ name }: { name: string }) {
           Suspend
         </OperationButton>
       )}
-      <OperationButton operation="vm.update" input={{ name }} fields={MAIN_SETTINGS}>
+      {hasGuest(vm) && (
+        <OperationButton operation="vm.restart" input={{ name }}>
+          Restart
+        </OperationButton>
+      )}
+      <OperationButton operation="vm.update" input={{ name }}>
         Edit
       </OperationButton>
       <OperationButton class="danger" operation="vm.delete" input={{ name }} onDone={() => navigate(href(["vms"]))}>

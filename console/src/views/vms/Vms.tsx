@@ -6,7 +6,6 @@ import { actionColumn, NoRows, numberColumn, State, textColumn } from "../shared
 
 export type Listed = Output<"vm.list">["vms"][number];
 
-export const MAIN_SETTINGS = ["image", "cpus", "memory_mib", "command", "publish", "volume"];
 export const hasGuest = (vm: Listed) => ["Booting", "Running", "Stopping"].includes(vm.phase);
 
 export function PowerButton({ name, phase, desired, state }: Listed) {
@@ -44,12 +43,7 @@ export function Vms() {
   const vms = useFilter(live.data?.vms, (it) => [it.name, state(it), it.node, it.image].join(" "));
   const columns = [...COLUMNS, ...actionColumn("vm.stop", 90, (it: Listed) => <PowerButton {...it} />)];
   const create = (
-    <OperationButton
-      class="primary"
-      operation="vm.create"
-      fields={MAIN_SETTINGS}
-      onDone={(it) => navigate(href(["vms", it.name]))}
-    >
+    <OperationButton class="primary" operation="vm.create" onDone={(it) => navigate(href(["vms", it.name]))}>
       Create VM
     </OperationButton>
   );

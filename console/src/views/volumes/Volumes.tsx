@@ -1,6 +1,6 @@
 import { type Output, useLive } from "../../api";
 import { type Column, Filter, Link, Loaded, OperationButton, Page, Table, useFilter } from "../../components";
-import { duration, mebibytes } from "../../format";
+import { bytes, duration, mebibytes } from "../../format";
 import { Links, NoRows, numberColumn, State, textColumn } from "../shared";
 
 /** All volumes, or those of a VM with its `mounts`, each as `VOLUME:PATH`. */
@@ -16,6 +16,7 @@ export function VolumeTable({ vm, mounts }: { vm?: string; mounts?: string[] }) 
       ? textColumn("Mounted at", ({ name }) => mounts?.find((it) => it.startsWith(`${name}:`))?.slice(name.length + 1))
       : { title: "Used by", cell: (it) => <Links view="vms" names={it.vms} /> },
     numberColumn("Size", (it) => it.size_mib, mebibytes),
+    numberColumn("Used", (it) => it.used_bytes, bytes),
     numberColumn("Snapshots", (it) => it.snapshot_count),
     numberColumn("Age", (it) => it.age_ms, duration),
   ];
