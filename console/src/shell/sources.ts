@@ -44,7 +44,7 @@ const form =
 const stale = { stale: true };
 
 export const SOURCES = [
-  source("Topic", "topic.list", (it) => it.topics, page("topics"), stale),
+  source("Topic", "topic.list", (it) => it.topics, page("topics"), { ...stale, without_sizes: true }),
   source("App", "app.list", (it) => it.apps, page("apps"), stale),
   source("Job", "job.list", (it) => it.jobs, page("jobs"), stale),
   source("VM", "vm.list", (it) => it.vms, page("vms"), stale),

@@ -38,6 +38,10 @@ impl RestartCounts {
         self.samples += 1;
         for Child { supervisor, id, pid } in children.into_iter().take(WATCHED_MAX) {
             let key = (supervisor, id);
+            // Long ids are cut short, so two children can have one key. The first one counts.
+            if self.children.get(&key).is_some_and(|seen| seen.last_sample == self.samples) {
+                continue;
+            }
             let restarts = self.children.get(&key).map_or(0, |seen| seen.restarts + u64::from(seen.pid != pid));
             self.children.insert(key, Seen { pid, restarts, last_sample: self.samples });
         }

@@ -221,7 +221,19 @@ pub fn with_dashes(command: &Command, words: &[OsString], mut error: clap::Error
         }
         _ => None,
     };
-    let Some(word) = word else { return Err(error) };
+    let leaf = words
+        .iter()
+        .filter_map(|word| word.to_str())
+        .fold(command, |leaf, word| leaf.find_subcommand(word).unwrap_or(leaf));
+    let Some(word) = word else {
+        if error.kind() == ErrorKind::UnknownArgument
+            && leaf.get_positionals().any(Arg::is_last_set)
+            && !words.iter().any(|word| word == "--")
+        {
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec!["put '--' before the command".into()]));
+        }
+        return Err(error);
+    };
     let like_a_flag = error.get(ContextKind::SuggestedArg).is_some();
     if error.kind() == ErrorKind::UnknownArgument
         && !like_a_flag
@@ -229,10 +241,7 @@ pub fn with_dashes(command: &Command, words: &[OsString], mut error: clap::Error
     {
         return Ok(matches);
     }
-    let mut leaf = command;
-    for word in words.iter().filter_map(|word| word.to_str()) {
-        leaf = leaf.find_subcommand(word).unwrap_or(leaf);
-    }
+
     if leaf.get_positionals().next().is_some() {
         let tip = StyledStr::from(format!("to pass '{word}' as a value, use '-- {word}'"));
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));

@@ -14,8 +14,8 @@ use crate::threads::Monitor;
 
 /// The oldest first.
 static COMMANDS: Monitor<Vec<Entry>> = Monitor::new(Vec::new());
-/// Held during a start, which may wait for a disk while other commands go on.
-static STARTING: Monitor<()> = Monitor::new(());
+/// Held during a start, which may wait for a disk while other commands go on. False once no more may start.
+static MAY_START: Monitor<bool> = Monitor::new(true);
 
 struct Entry {
     id: String,
@@ -58,6 +58,11 @@ pub fn close_all() {
     COMMANDS.update(Vec::clear);
 }
 
+/// Without its volumes, a command would write into their empty mount points, and succeed.
+pub fn refuse_new() {
+    *MAY_START.lock() = false;
+}
+
 /// Gives clients time to fetch their exit codes.
 pub fn wait_until_closed(limit: Duration) {
     drop(COMMANDS.wait_at_most(limit, Vec::is_empty));
@@ -74,9 +79,12 @@ fn find(id: &str) -> Result<Arc<Command>, Refusal> {
 }
 
 fn start(id: String, mut process: Process, terminal: Option<TerminalSize>) -> Result<(), Error> {
-    let _turn = STARTING.lock();
+    let may_start = MAY_START.lock();
     if find(&id).is_ok() {
         return Ok(());
+    }
+    if !*may_start {
+        return Err(Error::ShuttingDown);
     }
     make_room()?;
     let awaited = program::awaiting_client().filter(|_| process.arguments.is_empty());

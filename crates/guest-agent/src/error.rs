@@ -44,6 +44,8 @@ pub enum Error {
     TooManyCalls,
     #[error("the VM already has {COMMANDS_MAX} commands: end one first")]
     TooManyCommands,
+    #[error("the VM is shutting down: if it restarts, use `muster vm wait` and try again")]
+    ShuttingDown,
     #[error("the command has no terminal")]
     NoTerminal,
 

@@ -36,6 +36,7 @@ pub fn shut_down(why: &'static str, grace: Duration) {
         }
         volumes::thaw_all();
         program::stop(grace);
+        commands::refuse_new();
         if is_init() {
             children::end_all(libc::SIGTERM, STEP_WITHIN);
             children::end_all(libc::SIGKILL, STEP_WITHIN);

@@ -61,6 +61,9 @@ pub(crate) fn script(args: &ArgMatches) -> anyhow::Result<()> {
         // A file in `fpath` is first read when Tab is pressed, and has to complete at once.
         script.extend(b"[[ $funcstack[1] != _muster ]] || _clap_dynamic_completer_muster\n");
     }
+    if shell == Shell::Bash {
+        script.extend(include_bytes!("completion.bash"));
+    }
     terminal::write(&script)
 }
 
@@ -83,6 +86,7 @@ fn with_names(noun: &str, command: Command) -> Command {
         let nouns = match (noun, id) {
             _ if !arg.get_action().takes_values() => return arg,
             ("logs", "name") => vec!["vm", "app", "job"],
+            ("events", "name") => vec!["vm", "app", "job", "node", "topic"],
             ("exec", "name") => vec!["vm", "app"],
             ("rm", "name") | ("template", "from") => vec!["vm"],
             ("beam", "node") => Vec::new(),
@@ -125,10 +129,10 @@ fn candidates(kinds: Vec<&'static Kind>) -> Vec<CompletionCandidate> {
         .collect()
 }
 
-/// The value of `--api` in the line. Bash splits words at `=` and `:`.
+/// The value of `--api` in the line.
 fn typed_api() -> Option<String> {
     let words: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-    let line = words.join(" ").replace(" : ", ":").replace(" = ", "=").replace("--api=", "--api ");
+    let line = words.join(" ").replace("--api=", "--api ");
     Some(line.split_once(" --api ")?.1.split(' ').next()?.to_owned())
 }
 
@@ -137,7 +141,7 @@ impl Kind {
         let spec = spec(self.operation);
         let input: Value = spec
             .fields()
-            .filter(|(field, _)| ["stale", "keys_only"].contains(field))
+            .filter(|(field, _)| ["stale", "keys_only", "without_sizes"].contains(field))
             .map(|(field, _)| (field, json!(true)))
             .collect();
         let answer = client.value(spec, &input).unwrap_or_default();

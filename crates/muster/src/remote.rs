@@ -37,6 +37,7 @@ pub(crate) fn run(matches: &ArgMatches) -> anyhow::Result<()> {
 
 /// Goes on after a failure, as `rm` does. Waiting begins when all calls are made. Programs get the outputs as one list.
 fn for_each_name(client: &Client, all: Vec<Wanted<'_>>, format: Format) -> anyhow::Result<()> {
+    check_names(&all)?;
     let total = all.len();
     let is_one_list = matches!(format, Format::Json | Format::Yaml) && !all[0].spec.streams;
     let mut outputs = Vec::new();
@@ -73,6 +74,24 @@ fn for_each_name(client: &Client, all: Vec<Wanted<'_>>, format: Format) -> anyho
         Some(code) => Err(OpError::new(*code, format!("it failed for {} of {total} names", failures.len())).into()),
         None => Ok(()),
     }
+}
+
+/// Refuses words that are probably no names, as in `muster rm topic orders` and `muster job delete report 7`.
+fn check_names(all: &[Wanted<'_>]) -> Result<(), OpError> {
+    let names: Vec<_> = all.iter().filter_map(|it| it.input["name"].as_str()).collect();
+    let hint = match (all[0].spec.name, names.as_slice()) {
+        ("vm.delete", [noun, name, ..]) if REGISTRY.get(&format!("{}.list", noun.trim_end_matches('s'))).is_some() => {
+            format!(
+                "did you mean `muster {} rm {name}`? Delete a VM named {noun} by itself",
+                noun.trim_end_matches('s')
+            )
+        }
+        ("job.delete", [job, run, ..]) if run.parse::<u64>().is_ok() => {
+            format!("this deletes whole jobs; did you mean `muster job cancel {job} {run}`?")
+        }
+        _ => return Ok(()),
+    };
+    Err(OpError::invalid_argument("nothing was deleted, because these may not all be names").hint(hint))
 }
 
 fn carry_out(
@@ -118,6 +137,11 @@ fn follow_up(client: &Client, first: &Spec, wait: &Spec, input: &Value, format: 
 /// A client of the node that the command line names, with its `--deadline`.
 pub(crate) fn client(matches: &ArgMatches) -> Client {
     client_of(&api(matches), matches)
+}
+
+/// For commands that examine this host if its node does not answer.
+pub(crate) fn diagnosing_client(matches: &ArgMatches) -> Client {
+    if named_api(matches).is_some() { client(matches) } else { client(matches).with_failover(false) }
 }
 
 /// Only `--api` insists on one node. Any other address stands for its cluster.
@@ -210,11 +234,15 @@ fn follow(
     let mut items = client.stream(spec, input)?;
     terminal::end_with_reader();
     let mut input = input.clone();
-    let mut printed = None;
+    let began = std::time::Instant::now();
+    let mut printed: Option<i64> = None;
     let mut attempts = 0;
     while let Some(item) = items.next() {
         match item {
             Ok(item) if item["offset"].as_i64() > printed => {
+                if attempts > 0 && spec.name == "vm.logs" && printed.map(|last| last + 1) != item["offset"].as_i64() {
+                    terminal::complain("note: lines from the time of the outage may be missing here");
+                }
                 print(&item)?;
                 printed = item["offset"].as_i64();
                 input["tail"] = RESUMED_TAIL.into();
@@ -223,6 +251,10 @@ fn follow(
             Ok(_) => {}
             Err(error) if error.code.is_outage() && client.has_other_nodes() && attempts < RESUMES_MAX => {
                 attempts += 1;
+                if spec.name == "event.list" && input["tail"] == 0 {
+                    input["since"] = format!("{}ms", began.elapsed().as_millis()).into();
+                    input["tail"] = RESUMED_TAIL.into();
+                }
                 items = client.stream(spec, &input)?;
             }
             Err(error) => return Err(error),

@@ -181,6 +181,7 @@ fn there_is_no_way_around_a_prefix() {
         admin:shop- group.lag {"topic":"bank-a"}
         admin:vm topic.consume {"name":"vm.bank-a.console"}
         admin:muster topic.consume {"name":"muster.events"}
+        admin:muster topic.consume {"name":"muster.history"}
         admin:muster topic.consume {"name":"muster.audit"}
         operator topic.consume {"name":"muster.audit"}
         operator topic.configure {"name":"muster.audit","config":{"retention.ms":"1"}}

@@ -60,14 +60,11 @@ fn the_status_fits_one_screen_and_says_what_can_be_lost() {
     }
     let shown = world.shown("cluster.status", json!({}));
     assert!(shown.lines().count() <= 40, "{shown}");
-    assert!(
-        shown.starts_with("cluster abababab: 3 nodes, no fault tolerance: muster.events/0 has 1 voter\n"),
-        "{shown}"
-    );
-    assert!(shown.contains("__meta: leader node1, term 2"), "{shown}");
+    assert!(shown.contains(": 3 nodes, no fault tolerance: muster.events/0 has 1 voter\n"), "{shown}");
+    assert!(!shown.contains("term 2"), "{shown}");
     assert!(shown.contains("... and 22 more: `muster vm list`"), "{shown}");
     let one = World::new(1).shown("cluster.status", json!({}));
-    assert!(one.starts_with("cluster abababab: 1 node, no fault tolerance: 1 node\n"), "{one}");
+    assert!(one.starts_with("healthy: 1 node, no fault tolerance\n"), "{one}");
 }
 
 /// The cells of a row of a table.
@@ -361,6 +358,7 @@ fn topics_are_configured_and_show_what_is_in_force() {
         ("orders", json!({ "retention.sm": "1" }), "did you mean 'retention.ms'?"),
         ("orders", json!({ "retention.sm": "default" }), "did you mean 'retention.ms'?"),
         ("orders", json!({ "retention.ms": "a day" }), "whole numbers from -1"),
+        ("orders", json!({ "retention.ms": "1M" }), "the units s, m, h, d and w"),
         ("muster.events", json!({ "segment.ms": "1" }), "only retention.ms and retention.bytes can be changed"),
     ] {
         let error = configure(name, config).unwrap_err();

@@ -73,6 +73,8 @@ pub fn parse_size(text: &str) -> Option<u64> {
 #[must_use]
 pub fn plain_setting(key: &str, value: &str) -> String {
     let amount = match key.rsplit('.').next() {
+        // `1M` may be meant as a month, and a minute of retention would delete the records.
+        Some("ms") if value.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") => None,
         Some("ms") => parse_time(value),
         Some("bytes" | "rate") => parse_size(value),
         _ => None,
@@ -127,6 +129,15 @@ mod tests {
         for wrong in ["", " ", "10", "s", "10x", "-5s", "1,5h", "1.2.3s", "10m5", "1h-3m", "99999999999999999w"] {
             assert_eq!(parse_time(wrong), None, "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_setting_that_may_mean_months_is_not_taken_for_minutes() {
+        assert_eq!(
+            ["1m", "1M", "2 M", "1MIN"].map(|value| plain_setting("retention.ms", value)),
+            ["60000", "1M", "2 M", "60000"]
+        );
+        assert_eq!(plain_setting("retention.bytes", "1M"), "1048576");
     }
 
     #[test]

@@ -41,7 +41,10 @@ pub enum TopicError {
     ReplicationFactor { factor: i64, nodes: usize },
     #[error("unknown topic setting '{key}'{}", suggestion.map(|s| format!(": did you mean '{s}'?")).unwrap_or_default())]
     ConfigUnknown { key: String, suggestion: Option<&'static str> },
-    #[error("the topic setting {key} cannot be '{value}': muster accepts {accepted}")]
+    #[error(
+        "the topic setting {key} cannot be '{value}': muster accepts {accepted}{}",
+        settings::units_hint(key, value)
+    )]
     ConfigValue { key: String, value: String, accepted: String },
     #[error(
         "{topic} is written by muster: besides throttles, only {RETENTION_MS} and {RETENTION_BYTES} can be changed"

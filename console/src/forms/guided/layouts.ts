@@ -11,7 +11,8 @@ const nodes = async () => named((await call("node.list", {})).nodes);
 const images = async () => named((await call("image.list", STALE)).images.filter((it) => it.kind !== "template"));
 const templates = async () => named((await call("template.list", STALE)).templates);
 const secrets = async () => named((await call("secret.list", {})).secrets);
-const topics = async () => named((await call("topic.list", { ...STALE, hide_system: true })).topics);
+const topics = async () =>
+  named((await call("topic.list", { ...STALE, hide_system: true, without_sizes: true })).topics);
 const vms = async () => named((await call("vm.list", STALE)).vms);
 const volumes = async () => named((await call("volume.list", STALE)).volumes);
 const mounts = async (): Promise<Options> => (await volumes()).map(([name]) => [`${name}:/${name}`, name]);
@@ -36,9 +37,11 @@ const GUEST: Record<string, Look> = {
   volume: { label: "Volumes", control: entries("NAME:/PATH", mounts) },
   secret: { label: "Secrets", control: entries("NAME", secrets) },
   egress: { label: "May connect to", control: entries("all") },
-  replicas: { help: "", control: whole(0) },
+  replicas: { help: "", control: whole(0, "1") },
   host: { label: "Host names", control: entries("shop.example.com") },
 };
+// Defaults are shown but not sent: the name may be that of an existing app, and a template has its own.
+const NEW_GUEST = { ...GUEST, image: { ...GUEST.image, control: choice(images, "minimal (built in)") } };
 const vm = {
   main: ["name", "image", "cpus", "memory_mib", "command", "env", "publish"],
   folded: {
@@ -97,7 +100,7 @@ const LAYOUTS: Record<string, Layout> = {
     title: "Create a virtual machine",
     intro: "It starts at once, on a node that has room.",
     submit: "Create",
-    preset: { image: "minimal", cpus: "1" },
+    looks: NEW_GUEST,
   },
   "vm.update": {
     ...vm,
@@ -110,7 +113,7 @@ const LAYOUTS: Record<string, Layout> = {
     title: "Deploy an app",
     intro: "Its replicas are spread over the nodes, and replaced when they fail.",
     submit: "Deploy",
-    preset: { image: "minimal", replicas: "1", cpus: "1" },
+    looks: NEW_GUEST,
   },
   "topic.create": {
     title: "Create a topic",

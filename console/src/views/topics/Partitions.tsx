@@ -4,7 +4,7 @@ import { bytes, count } from "../../format";
 import { href } from "../../router";
 import { actionColumn, Meter, Missing, numberColumn, textColumn } from "../shared";
 
-export function Partitions({ topic: { name }, partitions, unreachable }: Output<"topic.describe">) {
+export function Partitions({ topic: { name, compacted }, partitions, unreachable }: Output<"topic.describe">) {
   type Partition = (typeof partitions)[number];
   const longest = Math.max(...partitions.map((it) => it.high_watermark ?? 0));
   const replicas = (it: Partition) =>
@@ -27,7 +27,11 @@ export function Partitions({ topic: { name }, partitions, unreachable }: Output<
     textColumn("Leader", (it) => it.leader, { cell: (it) => it.leader ?? <Badge tone="bad">No leader</Badge> }),
     { title: "Replicas", cell: replicas, width: 240, grow: 2 },
     textColumn("Placement", (it) => it.assigned?.join(", ") ?? "automatic"),
-    numberColumn("Records", (it) => it.records_kept),
+    numberColumn(
+      "Records",
+      (it) => it.records_kept,
+      (it) => `${compacted && it ? "≤ " : ""}${count(it)}`,
+    ),
     numberColumn("Size", (it) => it.size_bytes, bytes),
     {
       ...numberColumn("End offset", (it: Partition) => it.high_watermark, count, 170),

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { type Output, useLive } from "../../api";
 import { Badge, type Column, Filter, Link, Loaded, OperationButton, Page, Table, useFilter } from "../../components";
-import { bytes, duration, plural } from "../../format";
+import { bytes, count, duration, plural } from "../../format";
 import { href, navigate } from "../../router";
 import { NoRows, numberColumn, textColumn } from "../shared";
 
@@ -28,7 +28,10 @@ const COLUMNS: Column<Topic>[] = [
   }),
   numberColumn("Partitions", (it) => it.partitions),
   { ...numberColumn("Replicas", (it: Topic) => it.voters_min), cell: replicas },
-  numberColumn("Records", (it) => it.records_kept, undefined, 130),
+  {
+    ...numberColumn("Records", (it: Topic) => it.records_kept, count, 130),
+    cell: (it) => `${it.compacted && it.records_kept ? "≤ " : ""}${count(it.records_kept)}`,
+  },
   numberColumn("Size", (it) => it.size_bytes, bytes),
   textColumn("Cleanup", (it) => it.config["cleanup.policy"] ?? "delete"),
   { title: "Retention", cell: (it) => readable("retention.ms", it.config["retention.ms"]) || "default" },

@@ -2,7 +2,7 @@
 Binary = base64:decode(Code),
 {Module, Md5} = case catch beam_lib:md5(Binary) of
     {ok, Found} -> Found;
-    _ -> throw({invalid, [<<"the file is not a compiled module: give a .beam file">>]})
+    _ -> throw({invalid, [<<"the file is not a compiled module: give a complete .beam file">>]})
 end,
 Refuse = fun(Why) -> throw({refused, [Module | Why]}) end,
 code:is_sticky(Module) andalso Refuse([<<" is part of the runtime system">>]),

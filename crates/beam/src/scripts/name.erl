@@ -10,12 +10,14 @@ Recorded = fun(P, Key) ->
             lists:keyfind(Key, 1, element(2, process_info(P, dictionary)))
     end
 end,
+LabelText = fun(Text) when is_binary(Text) -> binary:part(Text, 0, min(200, byte_size(Text)));
+    (Term) -> unicode:characters_to_binary(io_lib:format("~0tp", [Term], [{chars_limit, 200}]))
+end,
 % The label that a process has given itself, with proc_lib:set_label/1 or as RabbitMQ does.
 ProcessLabel = fun(P) ->
     case [L || Key <- ['$process_label', process_name], {Tag, L} <- [Recorded(P, Key)], Tag =/= 'EXIT', L =/= undefined] of
         [] -> undefined;
-        [Text | _] when is_binary(Text) -> binary:part(Text, 0, min(200, byte_size(Text)));
-        [Term | _] -> unicode:characters_to_binary(io_lib:format("~0tp", [Term], [{chars_limit, 200}]))
+        [Term | _] -> LabelText(Term)
     end
 end,
 % The function that a process was started with.

@@ -1,6 +1,14 @@
 % The Limit highest ports by Item.
 All = erlang:ports(),
-Values = lists:zipwith(fun erlang:port_info/2, All, lists:duplicate(length(All), Item)),
+% The runtime does not count all traffic of a socket, but its driver does.
+Figure = fun(Port, Of) ->
+    IsSocket = lists:member(erlang:port_info(Port, name), [{name, "tcp_inet"}, {name, "udp_inet"}, {name, "sctp_inet"}]),
+    case [catch prim_inet:getstat(Port, [Stat]) || IsSocket, {I, Stat} <- [{input, recv_oct}, {output, send_oct}], I =:= Of] of
+        [{ok, [{_, Bytes}]}] -> {Of, Bytes};
+        _ -> erlang:port_info(Port, Of)
+    end
+end,
+Values = [Figure(Port, Item) || Port <- All],
 Address = fun(Driver, Port, End) ->
     case catch lists:suffix("_inet", Driver) andalso prim_inet:End(Port) of
         {ok, {Ip, Number}} when is_tuple(Ip) -> {join, [list_to_binary(inet:ntoa(Ip)), <<":">>, Number]};
@@ -14,5 +22,5 @@ Program = fun(Driver) -> unicode:characters_to_binary(lists:sublist(hd(string:to
               input_bytes => In, output_bytes => Out, queue_bytes => Queued}
             || {_, Port} <- Highest(lists:zip(Values, All), Limit),
                [{_, Driver}, {_, P}, {_, In}, {_, Out}, {_, Queued}]
-                   <- [[erlang:port_info(Port, I) || I <- [name, connected, input, output, queue_size]]]],
+                   <- [[Figure(Port, I) || I <- [name, connected, input, output, queue_size]]]],
   total => length(All), silent => []}.

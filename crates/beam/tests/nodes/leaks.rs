@@ -28,6 +28,10 @@ async fn binaries_tables_and_ports_lead_to_their_owners() {
     assert_eq!((&*ports[0].driver, &*ports[0].owner_name, ports[0].output_bytes), ("cat", "cart", 10_000_000));
     assert!(ports.iter().any(|port| port.remote.as_ref().is_some_and(|it| it.starts_with("127.0.0.1:"))));
 
+    a.eval("{ok, L} = gen_tcp:listen(0, [binary, {active, false}, {ip, loopback}]), {ok, {Ip, P}} = inet:sockname(L), \
+        {ok, C} = gen_tcp:connect(Ip, P, []), {ok, S} = gen_tcp:accept(L), gen_tcp:send(C, <<0:8000000>>), gen_tcp:recv(S, 1000000), ok");
+    assert_eq!(cluster.ports(None, PortRank::Input, 1, PATIENT).await.unwrap().ports[0].input_bytes, 1_000_000);
+
     let all = || top_by(SortBy::Memory, 99);
     assert_eq!(top(TopOptions { name: Some("BASKET".into()), ..all() }).await[0].pid, hoarder.pid);
     assert_eq!(top(TopOptions { initial_call: Some("shop:init".into()), ..all() }).await.len(), 3);

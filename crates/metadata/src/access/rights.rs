@@ -75,6 +75,7 @@ pub fn topic_right(role: Role, topic: &str) -> (Role, &str) {
         Some(OwnTopic::Console { vm }) => (role, vm),
         Some(OwnTopic::Samples { cluster }) => (role, cluster),
         Some(_) => (role, ""),
+        None if topic == crate::HISTORY_TOPIC => (role, ""),
         None => (role, topic),
     }
 }

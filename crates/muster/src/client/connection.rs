@@ -20,7 +20,7 @@ use hyper::http::request;
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustix::io::Errno;
-use rustix::net::RecvFlags;
+use rustix::net::{RecvFlags, sockopt};
 use tls::limits::TLS_HANDSHAKE_TIMEOUT;
 use tls::{ClientStream, ConnectError, Fingerprint, Trust};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -32,6 +32,8 @@ use tokio_util::io::InspectWriter;
 use super::route::{Channel, Route};
 use crate::login::store;
 
+/// Linux gives up after nine unanswered probes.
+const KEEPALIVE: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// An older connection is not used again, because the server may be about to close it.
 const IDLE_MAX: Duration = Duration::from_secs(15);
@@ -328,6 +330,10 @@ fn dial(targets: &[SocketAddr]) -> io::Result<TcpStream> {
     let stream = outcome?;
     stream.set_nonblocking(true)?;
     let _ = stream.set_nodelay(true);
+    // A quiet stream has to notice a host that has lost its power.
+    let _ = sockopt::set_socket_keepalive(&stream, true)
+        .and_then(|()| sockopt::set_tcp_keepidle(&stream, KEEPALIVE))
+        .and_then(|()| sockopt::set_tcp_keepintvl(&stream, KEEPALIVE));
     Ok(stream)
 }
 

@@ -1,8 +1,7 @@
 //! Remembers all nodes of a cluster, and turns to another one when the usual node is down.
 //!
 //! Before its first call, a client asks its node for the addresses of all. That call also shows whether the node is alive,
-//! before anything is sent that must not be done twice. Another node is used only if it has the same cluster id, and is
-//! reached with the same trust and login.
+//! before anything is sent that must not be done twice. Another node is used only if it has the same cluster id.
 
 use std::sync::Arc;
 
@@ -62,13 +61,13 @@ impl Client {
             return call(self, key.as_deref());
         };
         let known = choice.lock().clone();
-        let first = if matches!(known, Choice::Undecided) { self.choose() } else { known };
+        let first = if matches!(known, Choice::Undecided) { self.choose()? } else { known };
         *choice.lock() = first.clone();
         let outcome = call(self.node(&first), key.as_deref());
         if !outcome.as_ref().is_err_and(is_down) || !self.has_other_nodes() {
             return outcome;
         }
-        let next = self.choose();
+        let Ok(next) = self.choose() else { return outcome };
         *choice.lock() = next.clone();
         if spec.idempotency != Idempotency::Read || self.node(&next).route.address == self.node(&first).route.address {
             return outcome;
@@ -82,7 +81,7 @@ impl Client {
 
     /// Asks this client's node for all nodes, and stores them if that is possible.
     pub(crate) fn remember_nodes(&self) -> Result<(), OpError> {
-        let probe = self.probe(&self.route.address);
+        let probe = probe(self.route.clone());
         let nodes = probe.request(&NodeAddresses {})?;
         self.idle.lock().append(&mut probe.idle.lock());
         self.remember(nodes);
@@ -93,31 +92,48 @@ impl Client {
         if let Choice::Other(other) = choice { other } else { self }
     }
 
-    fn choose(&self) -> Choice {
-        let known = if self.remember_nodes().is_err_and(|error| is_down(&error)) { self.remembered() } else { None };
-        let Some(known) = known else { return Choice::Usual };
-        let usual = &self.route.address;
-        // A loopback address that a remote node has named would lead to this machine.
-        let others = known.apis.iter().filter(|other| *other != usual && (is_loopback(usual) || !is_loopback(other)));
-        for address in others.take(TRIED_MAX) {
-            let other = self.probe(address);
-            if let Ok(nodes) = other.request(&NodeAddresses {})
-                && nodes.cluster == known.cluster
-            {
-                self.remember(nodes);
-                crate::terminal::complain(&format!("note: {usual} does not answer; asking {address}"));
-                return Choice::Other(Arc::new(Client {
-                    deadline: self.deadline,
-                    stream_limit: self.stream_limit,
-                    ..other
-                }));
-            }
-        }
-        Choice::Usual
+    pub(crate) fn finds_other_node(&self) -> bool {
+        self.other_node().is_some()
     }
 
-    fn probe(&self, address: &str) -> Client {
-        Client::along(Route { address: address.to_owned(), ..self.route.clone() }).with_deadline(Some(Millis(1_000)))
+    fn choose(&self) -> Result<Choice, OpError> {
+        let Some(error) = self.remember_nodes().err().filter(is_down) else { return Ok(Choice::Usual) };
+        match self.other_node() {
+            Some(other) => {
+                crate::terminal::complain(&format!(
+                    "note: {} does not answer; asking {}",
+                    self.route.address, other.route.address
+                ));
+                Ok(Choice::Other(Arc::new(other)))
+            }
+            // A node that is only slow gets all the time of the call.
+            None if error.code == ErrorCode::DeadlineExceeded => Ok(Choice::Usual),
+            None => Err(error),
+        }
+    }
+
+    fn other_node(&self) -> Option<Client> {
+        let known = self.remembered()?;
+        known.apis.iter().filter_map(|address| self.route_to(address)).take(TRIED_MAX).find_map(|route| {
+            let other = probe(route);
+            self.remember(other.request(&NodeAddresses {}).ok().filter(|nodes| nodes.cluster == known.cluster)?);
+            Some(Client { deadline: self.deadline, stream_limit: self.stream_limit, ..other })
+        })
+    }
+
+    /// A token goes to a remembered address only over TLS, or over the Unix socket of a node.
+    fn route_to(&self, address: &str) -> Option<Route> {
+        // A loopback address that a remote node has named would lead to this machine.
+        if address == self.route.address || is_loopback(address) && !is_loopback(&self.route.address) {
+            return None;
+        }
+        if matches!(self.route.channel, Channel::Tls(_)) {
+            return Some(Route { address: address.to_owned(), ..self.route.clone() });
+        }
+        let has_socket = || resolve(address).into_iter().any(|target| frontends::socket::connect(target).is_some());
+        Route::find(address)
+            .ok()
+            .filter(|route| route.authorization.is_none() || matches!(route.channel, Channel::Tls(_)) || has_socket())
     }
 
     fn remembered(&self) -> Option<Addresses> {
@@ -139,6 +155,10 @@ impl Client {
             store::write(&directory.join(FILE), &all)
         });
     }
+}
+
+fn probe(route: Route) -> Client {
+    Client::along(route).with_deadline(Some(Millis(1_000)))
 }
 
 /// A damaged file counts as empty, and is written anew.

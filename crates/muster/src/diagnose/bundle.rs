@@ -76,7 +76,7 @@ struct Bundle {
 impl Bundle {
     /// Returns the number of files, and what is missing.
     fn fill(mut self, args: &ArgMatches, logs: &[String]) -> anyhow::Result<(usize, Vec<String>)> {
-        let client = remote::client(args).with_stream_limit(EVENTS_WITHIN);
+        let client = remote::diagnosing_client(args).with_stream_limit(EVENTS_WITHIN);
         let answered = !args.get_flag("local") && activity::during("collecting", || self.cluster(&client))?;
         if !answered || names_a_host(args) {
             self.host(args)?;

@@ -24,7 +24,7 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<ExitCode> {
         );
         Diagnosis::new(examine(&host_config(args, token.as_deref())?)?)
     } else {
-        match activity::during("checking every node", || remote::client(args).request(&ClusterDoctor {})) {
+        match activity::during("checking every node", || remote::diagnosing_client(args).request(&ClusterDoctor {})) {
             Ok(diagnosis) => diagnosis,
             Err(error) if is_silence(&error) && remote::named_api(args).is_none() => without_node(args, &error)?,
             Err(error) => return Err(error.into()),

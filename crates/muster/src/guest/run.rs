@@ -41,7 +41,9 @@ struct RunFlags {
 }
 
 pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
-    let no_node = remote::named_api(args).is_none() && TcpStream::connect(API_DEFAULT).is_err();
+    let no_node = remote::named_api(args).is_none()
+        && TcpStream::connect(API_DEFAULT).is_err()
+        && !remote::client(args).finds_other_node();
     let private = no_node.then(PrivateNode::start).transpose()?;
     let api = Api::new(&private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
     let flags = frontends::cli::fields(spec("vm.create"), args)?;

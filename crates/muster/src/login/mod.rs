@@ -122,7 +122,7 @@ fn obtain(route: Route, args: &ArgMatches) -> anyhow::Result<IssuedLogin> {
 }
 
 fn end(login: &Login, args: &ArgMatches) -> Result<(), OpError> {
-    client(Route::of_login(login), args).request(&AccessLogout {}).map(drop)
+    client(Route::of_login(login), args).with_failover(true).request(&AccessLogout {}).map(drop)
 }
 
 fn client(route: Route, args: &ArgMatches) -> Client {

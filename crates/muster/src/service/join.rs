@@ -130,7 +130,7 @@ fn is_member(service: &Service, config: &Config, cluster: base::ClusterId, set_a
     for (operation, what) in CONTENTS.into_iter().filter(|_| !set_aside) {
         let list = service.client()?.value(spec(operation), &json!({}))?;
         let mut rows = list.as_object().into_iter().flatten().filter_map(|(_, rows)| rows.as_array()).flatten();
-        found.extend(rows.any(|row| row["name"] != metadata::EVENTS_TOPIC).then_some(what));
+        found.extend(rows.any(|row| !is_made_by_itself(row)).then_some(what));
     }
     ensure!(
         found.is_empty(),
@@ -138,6 +138,11 @@ fn is_member(service: &Service, config: &Config, cluster: base::ClusterId, set_a
         found.join(", ")
     );
     Ok(false)
+}
+
+/// Whether a row of a list is a topic that even an unused node has.
+fn is_made_by_itself(row: &serde_json::Value) -> bool {
+    row["name"] == metadata::EVENTS_TOPIC || row["name"] == metadata::HISTORY_TOPIC && row["system"] == true
 }
 
 /// A mistyped address should fail before the token is spent.
@@ -175,6 +180,14 @@ fn announce(service: &Service, status: &ClusterStatus, config: &Config) -> anyho
 
 #[cfg(test)]
 mod tests {
+    use super::{is_made_by_itself, json};
+
+    #[test]
+    fn the_history_does_not_keep_a_node_from_joining() {
+        let topic = |name, system| is_made_by_itself(&json!({ "name": name, "system": system }));
+        assert!(topic("muster.history", true) && !topic("muster.history", false) && !topic("vm.a.console", true));
+    }
+
     #[test]
     fn the_lists_need_no_input_and_return_rows() {
         let registry = operations::registry().unwrap();

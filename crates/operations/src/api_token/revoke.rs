@@ -23,6 +23,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster api-token revoke ci", says: "after it has leaked" }])
         .changes_state(Permission::Admin, Idempotency::Keyed)
         .positional_names(&["name"])
+        .aliases(&["rm"])
         .text(|output: Named| format!("API token {} is revoked", human::one_line(&output.name)))
 }
 

@@ -72,7 +72,11 @@ pub(super) fn tables() -> Operation<Ports> {
         .escaped_text(|it: Tables| {
             text::paragraphs([
                 human::table_of(TABLES, &it.tables),
-                format!("{} of {} tables", it.tables.len(), it.total),
+                format!(
+                    "{} of {} tables; their memory is without binaries of more than 64 bytes",
+                    it.tables.len(),
+                    it.total
+                ),
                 text::silent(&it.silent),
             ])
         })

@@ -35,6 +35,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .changes_state(Permission::Operate, Idempotency::Keyed)
         .guard(Guard::Handler)
         .limits(LIMITS)
+        .aliases(&["rm"])
         .positional(&["lease"])
         .text(text)
 }

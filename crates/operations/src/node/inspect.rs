@@ -60,8 +60,8 @@ const VMS: &[Column] = &[
     Column::plain("CPUS", "/cpus"),
     Column { title: "CPU", pointer: "/cpu_percent", cell: Cell::Percent },
     Column { title: "MEMORY", pointer: "/memory_mib", cell: Cell::Mebibytes },
-    Column::bytes("MEMORY USED", "/memory_used_bytes"),
-    Column::bytes("DISK USED", "/disk_used_bytes"),
+    Column::bytes("USED WITH QEMU", "/memory_used_bytes"),
+    Column::bytes("DISK WITHOUT VOLUMES", "/disk_used_bytes"),
 ];
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::BatchHeader;
 
-use super::decoding::{DECODED_AT_ONCE, decode};
+use super::decoding::{decode, decoded_at_once};
 use super::format::Format;
 use super::position::{Position, ends, read_partition};
 use super::records::{RecordView, visible_records};
@@ -253,7 +253,12 @@ impl Reading {
     }
 
     async fn decode_some(&mut self) {
-        let count = self.left.load(Ordering::Relaxed).clamp(1, DECODED_AT_ONCE as u64) as usize;
+        let partitions = self
+            .decodes
+            .as_ref()
+            .and_then(|topic| Some(self.call.context.core.metadata().topics.get(topic)?.partitions.len()));
+        let count =
+            self.left.load(Ordering::Relaxed).clamp(1, decoded_at_once(partitions.unwrap_or(1)) as u64) as usize;
         let records: Vec<_> = self.undecoded.drain(..count.min(self.undecoded.len())).collect();
         self.ready = records.iter().map(|(offset, record)| RecordView::new(self.partition, *offset, record)).collect();
         if let Some(topic) = &self.decodes {

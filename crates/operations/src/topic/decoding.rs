@@ -1,7 +1,7 @@
 //! Finds the registered schema of a record's key and value, and has them decoded.
 //!
 //! Confluent's serializers put a zero byte and the schema's id before the data, or name the schema in a header. Plain
-//! numbers can begin the same way, so an unknown id counts as a fault only if the topic has a subject.
+//! numbers can begin the same way, so data of their size, and unknown ids, count only if the topic has a subject.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,10 @@ use stream::record::Record;
 
 use crate::{Ports, plain_text};
 
-/// Callers pass no more records at once.
-pub(crate) const DECODED_AT_ONCE: usize = 500;
+/// How many records of each partition are decoded at once. All partitions of a call hold their results at the same time.
+pub(crate) fn decoded_at_once(partitions: usize) -> usize {
+    (2_000 / partitions.max(1)).clamp(1, 500)
+}
 
 /// Runs the parsers of schemas where they cannot harm the node.
 pub trait Decoder: Send + Sync {
@@ -110,9 +112,13 @@ impl Finder<'_> {
             }
             _ => (None, 0),
         };
+        let has_subject = || self.store.subjects.contains_key(&format!("{}-{part}", self.topic));
+        if header.is_none() && bytes.len() == size_of::<i64>() && !has_subject() {
+            return None;
+        }
         let refused = |problem| Some(Decoded { schema_id, problem: Some(problem), ..Decoded::default() });
         let Some((id, schema)) = schema_id.and_then(|id| Some((id, self.store.schemas.get(&id)?))) else {
-            if plain_text(bytes).is_some() || !self.store.subjects.contains_key(&format!("{}-{part}", self.topic)) {
+            if plain_text(bytes).is_some() || !has_subject() {
                 return None;
             }
             return refused(

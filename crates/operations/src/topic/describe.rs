@@ -8,7 +8,7 @@ use stream::topic::Setting;
 
 use super::TopicView;
 use crate::Ports;
-use crate::common::{age_ms, ask_every_node, node_name, read};
+use crate::common::{age_ms, ask_heard_nodes, node_name, read};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
@@ -73,7 +73,7 @@ const LINES: &[Column] = &[
     Column::plain("partitions", "/topic/partitions"),
     Column::plain("replication factor", "/topic/replication_factor"),
     Column::plain("voters min", "/topic/voters_min"),
-    Column::plain("records", "/records_kept"),
+    Column::plain("offsets kept", "/records_kept"),
     Column::bytes("size", "/size_bytes"),
     Column::duration("age", "/topic/age_ms"),
 ];
@@ -101,7 +101,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::topic(&call, Role::Viewer, &input.name)?;
     let metadata = read(&call, input.stale).await?;
     let topic = super::find(&metadata, &input.name)?;
-    let asked = ask_every_node(&call, &metadata).await;
+    let asked = ask_heard_nodes(&call, &metadata).await;
     let leaders = super::leaders(&asked);
     let sizes = super::Replicas::new(&asked);
     let partitions = topic.partitions.iter().enumerate().map(|(partition, group)| {
@@ -162,7 +162,7 @@ fn text(output: Output) -> String {
             human::optional(it.high_watermark, "unknown"),
             human::list(&replicas),
             human::list(&it.voters),
-            human::optional(it.kept.records_kept, "unknown"),
+            it.kept.records_text(&output.topic),
             human::optional(it.kept.size_bytes.map(human::size), "unknown"),
         ]
     };

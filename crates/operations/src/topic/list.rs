@@ -17,22 +17,25 @@ struct Input {
     /// How many topics to return at most.
     #[schemars(range(min = 1))]
     limit: Option<u32>,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
+    /// List the topics of this node's own copy, which may be behind, without asking the leader.
     #[serde(default)]
     stale: bool,
     /// Leave out the topics that muster itself writes.
     #[serde(default)]
     hide_system: bool,
+    /// Do not ask the nodes for sizes, or whether they are down. This is faster.
+    #[serde(default)]
+    without_sizes: bool,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     topics: Vec<ListedTopic>,
     /// Pass this as `after` to get the next topics; null at the end of the list.
     next: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct ListedTopic {
     #[serde(flatten)]
     topic: TopicView,
@@ -64,12 +67,12 @@ pub(crate) fn operation() -> Operation<Ports> {
         .reads_state()
         .pages("topics", "name")
         .aliases(&["ls"])
-        .table("/topics", COLUMNS, "no topics")
+        .table("/topics", COLUMNS, "no topics").text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
-    let asked = crate::common::ask_heard_nodes(&call, &metadata).await;
+    let asked = if input.without_sizes { Vec::new() } else { crate::common::ask_heard_nodes(&call, &metadata).await };
     let topics = metadata.topics.range(keys_after(input.after)).filter(|(name, _)| rights::sees_topic(&call, name));
     let topics = topics.filter(|(name, _)| !input.hide_system || metadata.own_topic(name).is_none());
     let topics = topics.map(|(_, topic)| super::view(&metadata, topic, age_ms(&call, topic.created)));
@@ -86,4 +89,14 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         ListedTopic { kept: replicas.kept(groups), replicas_down, topic }
     };
     Ok(Output { topics: topics.into_iter().map(listed).collect(), next })
+}
+
+fn text(output: Output) -> String {
+    let row = |it: &ListedTopic| {
+        let mut row = serde_json::json!(it);
+        row["records_kept"] = it.kept.records_text(&it.topic).into();
+        row
+    };
+    let rows: Vec<_> = output.topics.iter().map(row).collect();
+    if rows.is_empty() { "no topics".to_owned() } else { rpc::human::json_table(COLUMNS, &rows) }
 }

@@ -68,6 +68,8 @@ pub(crate) struct TopicView {
     pub age_ms: u64,
     /// Whether muster itself writes it.
     pub system: bool,
+    /// Whether it is compacted. It may then have fewer records than `records_kept`.
+    pub compacted: bool,
 }
 
 /// The amount that a topic or partition keeps. A figure is null if no replica of some partition tells it.
@@ -79,6 +81,15 @@ pub(crate) struct Kept {
     pub records_kept: Option<i64>,
 }
 
+impl Kept {
+    fn records_text(self, topic: &TopicView) -> String {
+        match self.records_kept {
+            Some(kept @ 1..) if topic.compacted => format!("<={kept}"),
+            kept => rpc::human::optional(kept, ""),
+        }
+    }
+}
+
 /// The replica of each group that has applied the most.
 pub(crate) struct Replicas<'a>(BTreeMap<GroupId, &'a GroupView>);
 
@@ -88,7 +99,8 @@ impl<'a> Replicas<'a> {
         let all = crate::common::statuses(asked).flat_map(|status| &status.groups);
         for replica in all.filter(|replica| !matches!(replica.role.as_str(), "recovering" | "learner")) {
             let known = best.entry(replica.group).or_insert(replica);
-            if replica.applied > known.applied {
+            // Nodes of release 0.2.0 do not tell the size.
+            if (replica.bytes.is_some(), replica.applied) > (known.bytes.is_some(), known.applied) {
                 *known = replica;
             }
         }
@@ -113,6 +125,7 @@ pub(crate) fn view(metadata: &Metadata, topic: &TopicRecord, age_ms: u64) -> Top
         voters_min: topic.partitions.iter().map(|group| metadata.voters(*group)).min().unwrap_or(0),
         config: topic.config.iter().cloned().collect(),
         notes: caveats(&topic.config),
+        compacted: stream::topic::Compaction::of(&metadata.topic_config(topic)).is_some(),
         system: metadata.own_topic(&topic.name).is_some(),
         age_ms,
     }

@@ -77,7 +77,10 @@ pub(crate) fn operations() -> [Operation<Ports>; 2] {
         (Method::Get, "/v1/history"),
         of_nodes,
     )
-    .docs("Each node writes its figures to the topic `muster.history` once a minute, where they stay for 7 days.")
+    .docs(
+        "Each node writes its figures to the topic `muster.history` once a minute, where they stay for 7 days. \
+         Traffic is that with Kafka clients and other nodes.",
+    )
     .examples(&[Example { command: "muster node history node1 --period day", says: "CPU, memory, disk and traffic" }])
     .guard(Guard::Handler)
     .positional(&["node"])
@@ -157,7 +160,11 @@ async fn chart<P>(
             last.insert(node, reading);
         }
     }
-    points.extend(loads.iter().filter_map(|(node, load)| point(now.0, *node, &load.now, load.before.as_ref())));
+    for (node, load) in &loads {
+        // In a long period, the last point has to cover the step that has begun.
+        let before = last.get(node).filter(|_| !matches!(period, Period::Hour)).or(load.before.as_ref());
+        points.extend(point(now.0, *node, &load.now, before));
+    }
     Chart { times_ms: times_ms[1..].to_vec(), points, notes }
 }
 

@@ -187,7 +187,9 @@ pub(crate) fn missing(metadata: &Metadata, name: &str) -> OpError {
         return error.hint(format!("it is a job; `muster job inspect {name}` lists its VMs"));
     }
     if metadata.apps.contains_key(name) {
-        return error.hint(format!("it is an app; `muster app inspect {name}` lists its VMs"));
+        return error.hint(format!(
+            "it is an app; `muster app inspect {name}` lists its VMs, and `muster app` has commands for all of them"
+        ));
     }
     error.hint("`muster vm list` shows all VMs").suggest(name, metadata.vm_names.keys().map(String::as_str))
 }

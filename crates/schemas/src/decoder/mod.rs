@@ -50,17 +50,22 @@ pub struct Decoder {
 impl Decoder {
     /// Returns one outcome for each item, which is the id of a schema and data.
     pub async fn decode(&self, store: Store, items: Vec<(u32, Bytes)>) -> Vec<Outcome> {
-        let mut process = self.process.clone().lock_owned().await;
-        if process.is_none() {
-            let shared = self.process.clone();
-            tokio::spawn(async move {
-                tokio::time::sleep(LIFETIME).await;
-                *shared.lock().await = None;
-            });
-        }
         let count = items.len();
-        let work = tokio::task::spawn_blocking(move || Job::new(&store, items).run(&mut process));
-        work.await.unwrap_or_else(|error| vec![Err(error.to_string()); count])
+        let shared = self.process.clone();
+        // A task waits for the turn. The caller's stream may be paused by its reader, and would hold up all others.
+        let mut task = tokio::task::JoinSet::new();
+        task.spawn(async move {
+            let mut process = shared.clone().lock_owned().await;
+            if process.is_none() {
+                tokio::spawn(async move {
+                    tokio::time::sleep(LIFETIME).await;
+                    *shared.lock().await = None;
+                });
+            }
+            tokio::task::spawn_blocking(move || Job::new(&store, items).run(&mut process)).await
+        });
+        let outcomes = task.join_next().await.expect("it was just spawned").flatten();
+        outcomes.unwrap_or_else(|error| vec![Err(error.to_string()); count])
     }
 }
 

@@ -245,6 +245,15 @@ pub fn effective_settings() -> impl Iterator<Item = (&'static Setting, &'static 
     EFFECTS.iter().filter_map(|effect| Some((find(effect.key).ok()?, effect)))
 }
 
+/// The end of the error about a value that seems to have a unit. Kafka's protocol takes none.
+pub(super) fn units_hint(key: &str, value: &str) -> &'static str {
+    match key.rsplit('.').next().filter(|_| value.ends_with(char::is_alphabetic)) {
+        Some("ms") => ", and in its own commands the units s, m, h, d and w",
+        Some("bytes") => ", and in its own commands the units K, M, G and T",
+        _ => "",
+    }
+}
+
 /// The topic setting for which a broker setting is the default.
 #[must_use]
 pub fn key_of_default(broker_key: &str) -> Option<&'static str> {

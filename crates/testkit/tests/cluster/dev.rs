@@ -60,7 +60,7 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
                 "during the update: 0 of",
                 "after kill -9",
                 "confirmed orders are in",
-                "__meta: leader",
+                ": 3 nodes, ",
                 "muster vm",
                 "kcat",
             ]

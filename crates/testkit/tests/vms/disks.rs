@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -58,6 +59,24 @@ pub fn ensure_clean(node: &Node, volume: &str) -> Result<()> {
     Ok(())
 }
 
+/// Stops `db` while commands keep arriving. None may run without the volume.
+fn stop_among_commands(node: &Node) -> Result<()> {
+    let is_stopped = AtomicBool::new(false);
+    let ask = || {
+        while !is_stopped.load(Ordering::Relaxed) {
+            let printed = shell(node, "vm exec db", "[ -e /data/file ] || echo unmounted").unwrap_or_default();
+            ensure!(printed.is_empty(), "a command found the volume {printed}");
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let clients = [(); 4].map(|()| scope.spawn(ask));
+        let stopped = stop(node, "db");
+        is_stopped.store(true, Ordering::Relaxed);
+        clients.into_iter().try_for_each(|client| client.join().expect("a client does not panic")).and(stopped)
+    })
+}
+
 const IDLE: &str = "trap exit TERM; tail -f /dev/null & wait";
 
 #[test]
@@ -89,7 +108,7 @@ fn a_volume_is_copied_and_grown_under_its_writer() {
         ensure!(used.is_some_and(|mib| mib < 512), "the clone is not sparse: {used:?} MiB");
         refused(muster(node, "volume restore data first"), "stop VM db first")?;
 
-        stop(node, "db")?;
+        stop_among_commands(node)?;
         ensure_clean(node, "data")?;
         std::fs::remove_file(file_of(node, "data")?)?;
         refused(start(node, "db"), "is missing")?;

@@ -8,6 +8,8 @@ use std::collections::VecDeque;
 const SPACING_MS: u64 = 4_000;
 /// Longest first. The short one notices a flood that has just begun.
 const WINDOWS_MS: [u64; 2] = [3_600_000, 300_000];
+/// A node that catches up after its start is not yet a trend.
+const SPAN_MS_MIN: u64 = 120_000;
 const READINGS_MIN: usize = 6;
 /// A later time is not worth telling.
 const FORECAST_MS_MAX: u64 = 365 * 86_400_000;
@@ -48,7 +50,7 @@ fn lowest(readings: &[Space]) -> u64 {
 }
 
 fn forecast(readings: &[Space], free_bytes: u64) -> Option<u64> {
-    if readings.len() < READINGS_MIN {
+    if readings.len() < READINGS_MIN || readings.last()?.at_ms - readings[0].at_ms < SPAN_MS_MIN {
         return None;
     }
     let thirds: Vec<_> = readings.rchunks_exact(readings.len() / 3).take(3).collect();

@@ -80,7 +80,9 @@ fn text(status: Output, is_verbose: bool) -> String {
     let Output {
         cluster, incarnation, fault_tolerance, alerts, warnings, version, meta, mut nodes, vms, topics, ..
     } = status;
-    let mut text = format!("{health}: {}, {}\n", count(nodes.len(), "node"), human::one_line(&fault_tolerance));
+    let size = count(nodes.len(), "node");
+    let tolerance = fault_tolerance.strip_suffix(&format!(": {size}")).unwrap_or(&fault_tolerance);
+    let mut text = format!("{health}: {size}, {}\n", human::one_line(tolerance));
     text.extend(troubles.iter().map(|trouble| format!("problem: {}\n", human::one_line(trouble))));
     text.extend(alerts.iter().take(ROWS_SHOWN_MAX).map(crate::alert::text));
     text += &rows_left_out(alerts.len(), "muster status --output yaml");

@@ -127,9 +127,11 @@ impl Source for Leaders<'_> {
 }
 
 pub(crate) async fn scan(source: &dyn Source, query: &Query, ranges: Ranges) -> Page {
-    let share = SEARCH_PAGE_BYTES_MAX / ranges.len().max(1);
-    let mut scans: Vec<_> =
-        ranges.into_iter().map(|(partition, unread)| PartitionScan::new(query, partition, unread, share)).collect();
+    let partitions = ranges.len();
+    let mut scans: Vec<_> = ranges
+        .into_iter()
+        .map(|(partition, unread)| PartitionScan::new(query, partition, unread, partitions))
+        .collect();
     let (mut page, mut bytes) = (Page::default(), 0);
     for some in scans.chunks_mut(READS_AT_ONCE) {
         let reads: Vec<_> = some.iter_mut().map(|scan| advance(source, scan)).collect();

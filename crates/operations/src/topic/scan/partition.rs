@@ -11,7 +11,7 @@ use engine::PartitionBatches;
 use stream::{BatchError, BatchHeader};
 
 use super::{Match, Order, Query, READ_BYTES};
-use crate::topic::decoding::DECODED_AT_ONCE;
+use crate::topic::decoding::decoded_at_once;
 use crate::topic::records::visible_records;
 
 pub(super) struct PartitionScan<'a> {
@@ -25,12 +25,16 @@ pub(super) struct PartitionScan<'a> {
     found_bytes_max: usize,
     /// The time of the last record that was looked at.
     reached_ms: Option<i64>,
+    /// How many records are decoded and judged together.
+    at_once: usize,
 }
 
 impl<'a> PartitionScan<'a> {
-    pub fn new(query: &'a Query, partition: usize, unread: Range<i64>, found_bytes_max: usize) -> Self {
+    pub fn new(query: &'a Query, partition: usize, unread: Range<i64>, partitions: usize) -> Self {
+        let found_bytes_max = crate::limits::SEARCH_PAGE_BYTES_MAX / partitions;
+        let at_once = decoded_at_once(partitions).min(if query.filter.is_empty() { query.limit } else { usize::MAX });
         let (window, found) = (query.limit as i64, VecDeque::new());
-        PartitionScan { query, partition, unread, window, found, found_bytes_max, reached_ms: None }
+        PartitionScan { query, partition, unread, window, found, found_bytes_max, reached_ms: None, at_once }
     }
 
     /// The offsets that a later call has to search.
@@ -75,8 +79,7 @@ impl<'a> PartitionScan<'a> {
                 self.window = (to - from).saturating_mul(2);
             }
         }
-        let at_once =
-            if self.query.filter.is_empty() { self.query.limit.min(DECODED_AT_ONCE) } else { DECODED_AT_ONCE };
+
         let mut unpacked_bytes = 0;
         let mut waiting = Vec::new();
         for (header, batch) in batches {
@@ -87,7 +90,7 @@ impl<'a> PartitionScan<'a> {
             for (offset, record) in records.into_iter().filter(|(offset, _)| (from..to).contains(offset)) {
                 unpacked_bytes += record.size();
                 waiting.push((offset, record));
-                if waiting.len() == at_once && self.judge(source, std::mem::take(&mut waiting)).await {
+                if waiting.len() == self.at_once && self.judge(source, std::mem::take(&mut waiting)).await {
                     return Ok(true);
                 }
             }
@@ -123,7 +126,7 @@ impl<'a> PartitionScan<'a> {
             }
         }
         // Decoding a whole read can take seconds.
-        records.len() == DECODED_AT_ONCE && !source.has_time()
+        records.len() == self.at_once && !source.has_time()
     }
 
     fn pass(&mut self, offsets: Range<i64>) {

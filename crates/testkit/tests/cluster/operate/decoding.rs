@@ -39,11 +39,12 @@ fn bad_records_are_shown_as_bytes_with_the_reason() {
         shell.says("muster topic consume links --limit 1 --json", r#""value":"AAAAAAEApBM=""#)?;
         // Without a subject, bytes that only look like an id are no fault.
         ensure!(shell.run("muster topic consume plain --from 3 --limit 1")? == "AAAAAAkA\n");
+        ensure!(shell.run("muster topic consume plain --limit 1")? == "AAAAAAEApBM=\n");
 
         shell.run("muster access enable")?;
         let token = node.cli_json(&["api-token", "create", "t", "--role", "viewer:plain"])?;
         let viewer = shell.with(&format!("export MUSTER_TOKEN={}", token["token"]));
-        viewer.says("muster topic consume plain --limit 1", "no subject that you may read")?;
+        viewer.says("muster topic consume plain --from 2 --limit 1", "no subject that you may read")?;
         viewer.says("muster topic search plain cents", "found 0 records")
     });
 }

@@ -24,20 +24,29 @@ fn short_verbs_units_and_several_names_work() {
         shell.says("muster vm create big --memory 1G --node-label on=nothing --json", r#""memory_mib": 1024"#)?;
         shell.says("muster vm stop big; muster vm restart big; muster logs big; muster ls", "Pending")?;
 
-        shell.run(r#"mkdir bin; ln -s "$MUSTER_BIN" bin/muster; muster completion bash >script"#)?;
+        shell.run(
+            r#"muster kv set app:x 1; mkdir bin; ln -s "$MUSTER_BIN" bin/muster; muster completion bash >script"#,
+        )?;
         for (line, expect) in [
             ("vm cre", "create"),
             ("api-token create --ro", "--role"),
             ("status --output j", "json"),
             ("topic rm t1 t", "t1 t2"),
             ("logs b", "big"),
+            ("events b", "big"),
+            ("kv get app:", "x"),
+            ("vm create x --node=n", "node1"),
             ("vm create x --node n", "node1"),
         ] {
             let words = format!("COMP_WORDS=(muster {line}); COMP_CWORD={}", line.split(' ').count());
-            let complete = "_clap_complete_muster muster ${COMP_WORDS[-1]}; echo =${COMPREPLY[*]}=";
+            let complete = format!(
+                r#"COMP_LINE="muster {line}"; COMP_POINT=99; _muster muster "${{COMP_LINE##*[ =:]}}"; echo =${{COMPREPLY[*]}}="#
+            );
             shell.says(&format!("PATH=bin:$PATH bash -c '. ./script; {words}; {complete}'"), &format!("={expect}="))?;
         }
 
+        shell.fails("muster exec big hostname", "before the command")?;
+        shell.fails("muster rm topic big", "did you mean `muster topic rm big`")?;
         shell.fails("muster topic rm t1 --dry-run", "--dry-run")?;
         shell.says("muster topic describe t1 t2 --json | head -1", "[")?;
         shell.fails("muster topic rm t1 missing t2", "failed for 1 of 3 names")?;

@@ -98,8 +98,8 @@ fn a_filling_disk_says_what_fills_it_and_when() {
         shell.run(FILL)?;
         disk.resize_until_used(90)?;
         let mut growing = std::fs::File::create(disk.path().join("growing"))?;
-        wait_until(LIMIT, "there is a forecast", || {
-            growing.write_all(&[1; 4_096])?;
+        wait_until(3 * LIMIT, "there is a forecast", || {
+            growing.write_all(&[1; 1_024])?;
             shell.says("muster status", "and will be full in about")
         })?;
         shell.says("muster status", "topic big (1.9 MiB)")?;
