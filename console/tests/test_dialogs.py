@@ -138,6 +138,15 @@ def test_views_full_and_broken(own_cluster, visit, tmp_path):
     console.check("topics-dead")
 
 
+# Playwright's own waiting looks only every half second.
+UNTIL_SHOWN = """async () => {
+  const end = Date.now() + 10000;
+  while (!document.querySelector("main:has(h1):not(:has(.loading))") && Date.now() < end)
+    await new Promise((go) => setTimeout(go, 20));
+  await new Promise(requestAnimationFrame);
+}"""
+
+
 @pytest.mark.skipif("not os.environ.get('TIMED')", reason="needs a release build and a quiet machine")
 def test_views_open_within_a_second_with_many_partitions(own_cluster, visit):
     for number in range(1000):
@@ -148,11 +157,11 @@ def test_views_open_within_a_second_with_many_partitions(own_cluster, visit):
     expect(links.first).to_be_visible()
     paths = [it.get_attribute("href")[2:] for it in links.all()] + ["nodes/node2", "topics/t7", "topics/t7?tab=partitions"]
     seconds = {}
-    for path in paths * 3:
+    for path in paths * 5:
         console.page.goto("about:blank")
         began = time.monotonic()
-        console.open(path).wait_for_selector("main:has(h1):not(:has(.loading))")
+        console.open(path).evaluate(UNTIL_SHOWN)
         seconds.setdefault(path, []).append(round(time.monotonic() - began, 2))
-    medians = {path: sorted(times)[1] for path, times in seconds.items()}
+    medians = {path: sorted(times)[2] for path, times in seconds.items()}
     print(medians)
     assert max(medians.values()) <= 1

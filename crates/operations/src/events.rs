@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::stream::iter;
 use futures::{StreamExt, TryStreamExt};
 use metadata::EVENTS_TOPIC;
-use rpc::{Call, Example, Guard, Local, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed, human};
+use rpc::{Call, Example, Guard, Local, Method, OpError, Operation, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -16,7 +16,7 @@ use crate::common::{moment, time_text};
 use crate::topic::consume::{ERRORS, read_range};
 use crate::topic::position::ends;
 use crate::topic::records::RecordView;
-use crate::{Ports, rights, topic};
+use crate::{Ports, topic};
 
 const TAIL_DEFAULT: u32 = 50;
 /// Records that are searched at once, going backwards.
@@ -63,7 +63,7 @@ pub(crate) fn operation() -> Operation<Ports> {
             Example { command: "muster events -f", says: "the last 50 events, then new ones as they come" },
             Example { command: "muster events web --since 2h", says: "what happened to web" },
         ])
-        .guard(Guard::Handler)
+        .guard(Guard::Everything)
         .scope(Scope::Owner)
         .errors(READ_ERRORS)
         .errors(ERRORS)
@@ -75,7 +75,6 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<EventView>, OpError> {
-    rights::topic(&call, Role::Viewer, EVENTS_TOPIC)?;
     if let Some(kind) = &input.kind
         && !metadata::EVENTS.iter().any(|(known, _)| known.starts_with(kind))
     {

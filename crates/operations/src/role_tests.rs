@@ -16,12 +16,12 @@ use crate::{Core, Ports};
 static REGISTRY: LazyLock<Arc<Registry<Ports>>> = LazyLock::new(|| Arc::new(crate::registry().unwrap()));
 
 /// The operations that need no role.
-const WITHOUT_ROLE: &str = "access.login access.logout access.redeem access.whoami \
+const WITHOUT_ROLE: &str = "access.login access.logout access.redeem access.whoami node.addresses \
                             sso.offer sso.start sso.finish tls.export user.client-config user.password";
 /// Nouns whose changes are for administrators.
 const ADMINISTRATION: &str = "access acl api-token backup cluster node sso tls token user webhook";
-/// Changes that name no object of a team.
-const NAMELESS: &str = "image.upload lease.grant";
+/// Operations that name no object of a team.
+const NAMELESS: &str = "image.upload lease.grant node.inspect";
 
 fn among(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
@@ -92,8 +92,11 @@ fn two_teams() -> Arc<World> {
 
 /// An input that names the objects of `team`.
 fn input(spec: &Spec, team: &str) -> Value {
-    let wanted =
-        |field: &str| spec.requires(field) || field == "cluster" || (spec.name, field) == ("kv.cas", "revision");
+    let wanted = |field: &str| {
+        spec.requires(field)
+            || field == "cluster"
+            || matches!((spec.name, field), ("kv.cas", "revision") | ("beam.trace", "function"))
+    };
     let fields = spec.fields().filter(|(field, _)| wanted(field));
     Value::Object(fields.map(|(field, schema)| (field.to_owned(), example(field, schema, team))).collect())
 }

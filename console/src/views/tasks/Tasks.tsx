@@ -1,7 +1,7 @@
 // What runs inside the nodes: `muster top` and `muster tree`.
 
-import { useState } from "preact/hooks";
-import { type Input, type Output, useLive } from "../../api";
+import { useRef, useState } from "preact/hooks";
+import { call, type Input, type Output, useLive, useLoad } from "../../api";
 import { type Column, Dialog, Facts, Loaded, Page, Table, Tabs } from "../../components";
 import { bytes, count, duration, plural } from "../../format";
 import { route } from "../../router";
@@ -64,6 +64,17 @@ function useFilters(...names: string[]) {
   return Object.fromEntries([...useStore(route).query].filter(([name]) => names.includes(name)));
 }
 
+/** The first measurement is short, so that the view opens at once. */
+function useTop(input: Input<"process.top">) {
+  const windowMs = useRef(100);
+  const load = async (signal: AbortSignal) => {
+    const top = await call("process.top", { ...input, window_ms: windowMs.current }, { signal, deadlineMs: 8000 });
+    windowMs.current = 1000;
+    return top;
+  };
+  return useLoad(load, [input]);
+}
+
 function Busiest({ onOpen }: Props) {
   const input: Input<"process.top"> = { by: "load", limit: TASKS_MAX, ...useFilters("name", "node", "kind", "by") };
   return (
@@ -72,7 +83,7 @@ function Busiest({ onOpen }: Props) {
         <Select label="Kind" name="kind" options={KINDS} />
         <Select label="Ranking" name="by" options={RANKS} />
       </QueryForm>
-      <Loaded live={useLive("process.top", input)}>
+      <Loaded live={useTop(input)}>
         {({ nodes, processes, total, silent }) => (
           <>
             <Missing reasons={silent} />

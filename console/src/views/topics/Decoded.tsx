@@ -13,9 +13,10 @@ interface Part {
 
 export function DecodedPreview({ decoded, ...stored }: Part & { mark?: string }) {
   if (decoded?.json != null) return <Preview value={decoded.json} encoding="text" mark={stored.mark} />;
+  if (!decoded) return <Preview {...stored} />;
   return (
     <>
-      {decoded && <Badge tone="warn">Not decoded</Badge>} <Preview {...stored} />
+      <Badge tone="warn">Not decoded</Badge> <Preview {...stored} />
     </>
   );
 }

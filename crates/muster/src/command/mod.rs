@@ -332,6 +332,7 @@ mod tests {
         }
         for line in lines {
             let words: Vec<std::ffi::OsString> = line.split(' ').map(Into::into).collect();
+            let words = shortcuts::expand(&words);
             let help = command(&registry, Detail::ForLine(&words)).try_get_matches_from(&words).unwrap_err();
             assert_eq!(help.to_string(), whole.try_get_matches_from_mut(&words).unwrap_err().to_string(), "{line}");
         }
@@ -366,7 +367,7 @@ mod tests {
             ("muster statsu", "'status'"),
             ("muster vm crate web", "'create'"),
             ("muster vm create web --cpu 2", "'--cpus'"),
-            ("muster vm create web --memory 2", "'--memory-mib'"),
+            ("muster vm create web --memroy 2", "'--memory'"),
             ("muster up --data-dri x", "'--data-dir'"),
             ("muster dev --node 3", "'--nodes'"),
             ("muster vm list --outptu json", "'--output'"),

@@ -24,7 +24,7 @@ pub(super) struct VersionView {
     /// The highest version that all nodes support.
     possible: u16,
     /// The version at which `cluster hold` keeps it; null if it is not held.
-    held_at: Option<u16>,
+    pub(super) held_at: Option<u16>,
     /// Nodes that support less than others, and so keep it from rising.
     waits_for: Vec<String>,
 }

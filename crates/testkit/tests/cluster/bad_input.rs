@@ -145,7 +145,7 @@ fn mistyped_words_are_refused_with_the_nearest_right_ones() {
         let mistakes: [(&[&str], &str); 5] = [
             (&["statsu"], "status"),
             (&["vm", "creat", "web1"], "create"),
-            (&["topic", "lst"], "list"),
+            (&["topic", "lisst"], "list"),
             (&["status", "--outptu", "json"], "--output"),
             (&["vm", "create", "web1", "--image", "ubuntu"], "minimal"),
         ];

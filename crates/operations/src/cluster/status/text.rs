@@ -100,6 +100,7 @@ fn text(status: Output, is_verbose: bool) -> String {
         );
     }
     if is_verbose
+        || version.held_at.is_some()
         || nodes.iter().any(|node| node.cluster_version.is_some_and(|active| active < node.cluster_version_max))
     {
         text += &format!("{}\n", version::text(version));
