@@ -1,7 +1,8 @@
 //! Root disks and volumes under real guests.
 
+use std::io::Read;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -61,6 +62,15 @@ pub fn ensure_clean(node: &Node, volume: &str) -> Result<()> {
 
 /// Stops `db` while commands keep arriving. None may run without the volume.
 fn stop_among_commands(node: &Node) -> Result<()> {
+    // After unmounting, the guest waits a moment for the client of this command.
+    let mut lost = Command::new(muster_binary()?)
+        .args(["--api", &node.api.to_string(), "exec", "db", "--", "sh", "-c", "echo; tail -f /dev/null"])
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()?;
+    lost.stdout.as_mut().expect("it is piped").read_exact(&mut [0])?;
+    lost.kill()?;
+    lost.wait()?;
     let is_stopped = AtomicBool::new(false);
     let ask = || {
         while !is_stopped.load(Ordering::Relaxed) {
