@@ -161,7 +161,7 @@ fn probe(route: Route) -> Client {
     Client::along(route).with_deadline(Some(Millis(1_000)))
 }
 
-/// A damaged file counts as empty, and is written anew.
+/// A damaged file counts as empty, and is overwritten.
 fn load() -> Vec<Remembered> {
     let bytes = store::directory().and_then(|directory| frontends::files::read_small(directory.join(FILE)).ok());
     bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()

@@ -130,7 +130,7 @@ pub(crate) fn source(
     // Depth first. A reference is visited twice: to queue its own references, and after them to add it.
     let mut pending: Vec<_> = references.iter().rev().map(|to| (to, false)).collect();
     while let Some((to, ready)) = pending.pop() {
-        // What is referred to cannot be deleted permanently.
+        // A referenced schema cannot be deleted permanently.
         let schema = &store.schemas[&store.subjects[&to.subject].versions[&to.version].id];
         if schema.format != format {
             return Err(invalid(&format!("it refers to '{}', which is {}", to.subject, schema.format.name())));
