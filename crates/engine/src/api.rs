@@ -325,6 +325,9 @@ pub struct PartitionBatches {
     /// With `read_committed`: the transactions whose batches the reader has to skip.
     #[n(4)]
     pub aborted: Option<Vec<stream::AbortedTransaction>>,
+    /// With `read_committed`, as of the end of the read. Nodes of release 0.2.0 do not tell.
+    #[n(5)]
+    pub stability: Option<stream::Stability>,
 }
 
 /// When the producer wants its answer.

@@ -141,6 +141,7 @@ fn replies() {
             log_start_offset: 1,
             begin: None,
             aborted: None,
+            stability: None,
         }),
         Reply::LeaseKept { ttl_ms: 5_000 },
         Reply::ConsensusStats(Box::new(ConsensusStats { node: NodeId(1), counted_ms: 7, ..ConsensusStats::default() })),

@@ -99,7 +99,19 @@ impl Command {
     /// The first cluster version at which the command may be proposed.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        self.properties().since
+        if self.has_query_setting() { V4 } else { self.properties().since }
+    }
+
+    fn has_query_setting(&self) -> bool {
+        match self {
+            Command::CreateTopic { config, .. } | Command::CreateAssignedTopic { config, .. } => {
+                config.iter().any(|(key, _)| stream::topic::is_for_queries(key))
+            }
+            Command::ConfigureTopic { changes, .. } => {
+                changes.iter().any(|(key, _)| stream::topic::is_for_queries(key))
+            }
+            _ => false,
+        }
     }
 
     /// The most bytes that the command can add to the encoded state, given its own size in the log.

@@ -102,6 +102,10 @@ pub(crate) fn refuse_own(name: &str, own: Option<OwnTopic<'_>>) -> Result<(), Re
     Err(invalid(format!("the topic name {name} is kept for {what}: only muster makes and writes it")))
 }
 
+fn suits_own_topics(key: &str) -> bool {
+    [RETENTION_MS, RETENTION_BYTES].contains(&key) || topic::is_throttle(key) || topic::is_for_queries(key)
+}
+
 /// Whether a topic may get these settings; `None` is the default. Asked before a change is proposed, never while one is
 /// applied: what is accepted differs between releases.
 ///
@@ -113,8 +117,8 @@ pub fn check_topic_changes(topic: &str, changes: &[(String, Option<String>)]) ->
             Some(value) => topic::check_config(key, value)?,
             None => drop(topic::find(key)?),
         }
-        let of_any_topic = [RETENTION_MS, RETENTION_BYTES].contains(&key.as_str()) || topic::is_throttle(key);
-        if OwnTopic::of(topic).is_some() && !of_any_topic {
+
+        if OwnTopic::of(topic).is_some() && !suits_own_topics(key) {
             return Err(TopicError::ConfigFixed { topic: topic.to_owned() });
         }
     }
@@ -259,8 +263,8 @@ impl Metadata {
         if own == Some(OwnTopic::Offsets) && !changes.iter().all(|(key, _)| topic::is_throttle(key)) {
             return refuse(ErrorCode::InvalidArgument, format!("muster writes {name}: only throttles can be changed"));
         }
-        let is_adjustable = |key: &str| [RETENTION_MS, RETENTION_BYTES].contains(&key) || topic::is_throttle(key);
-        if own == Some(OwnTopic::History) && !changes.iter().all(|(key, _)| is_adjustable(key)) {
+
+        if own == Some(OwnTopic::History) && !changes.iter().all(|(key, _)| suits_own_topics(key)) {
             return refuse(
                 ErrorCode::InvalidArgument,
                 format!("muster writes {name}: only retention and throttles can be changed"),

@@ -34,6 +34,7 @@ pub(crate) async fn read(handle: &NodeHandle, read: ReadPartition) -> Result<Par
         let out = PartitionBatches {
             batches: Vec::new(),
             aborted: None,
+            stability: None,
             high_watermark: reader.high_watermark(),
             log_start_offset: reader.log_start_offset(),
             begin: begin.map(|found| found.unwrap_or(reader.high_watermark())),
@@ -54,7 +55,9 @@ pub(crate) async fn read(handle: &NodeHandle, read: ReadPartition) -> Result<Par
         _ => return Err(failed(ErrorCode::NotLeader, format!("this node no longer leads group {}", read.group))),
     }
     if isolation == Isolation::ReadCommitted {
-        let (batches, aborted) = reader.read().decided(offset, out.batches);
+        let reader = reader.read();
+        out.stability = Some(reader.stability());
+        let (batches, aborted) = reader.decided(offset, out.batches);
         (out.batches, out.aborted) = (batches, Some(aborted));
     }
     Ok(out)

@@ -307,13 +307,15 @@ impl World {
             Outcome::Ok(_) | Outcome::Lost => return,
         };
         let mut aborted = None;
+        let mut stability = None;
         if read.read_committed == Some(true) {
             let Some(reader) = self.consumers.readers.get(&(node, read.group)) else { return };
             let decided = reader.decided(read.offset, batches);
             batches = decided.0;
             aborted = Some(decided.1);
+            stability = Some(reader.stability());
         }
-        let read = PartitionBatches { batches, high_watermark, log_start_offset, begin: None, aborted };
+        let read = PartitionBatches { batches, high_watermark, log_start_offset, begin: None, aborted, stability };
         self.tell(node, Event::Answered { ticket, outcome: Ok(Reply::PartitionBatches(read)) });
     }
 }

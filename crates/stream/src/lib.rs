@@ -48,7 +48,7 @@ pub use compression::compress;
 pub use leader::{StageError, Staged};
 pub use partition::Partition;
 pub use producer::ActiveProducer;
-pub use reader::{FetchPlan, Isolation, ListOffset, ListQuery, Reader, Seek, UpdateError};
+pub use reader::{FetchPlan, Isolation, ListOffset, ListQuery, Reader, Seek, Stability, UpdateError};
 pub use record::{EncodeError, ProducerStamp, Record, encode_batch};
 pub use scan::{check_keyed_records, check_records};
 pub use state::{ApplyError, PartitionSnapshot};

@@ -60,6 +60,18 @@ pub enum Isolation {
     ReadCommitted,
 }
 
+/// Tells a reader of committed records where to end, and whether a copy of earlier ones is still true.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, minicbor::Encode, minicbor::Decode)]
+pub struct Stability {
+    #[n(0)]
+    pub last_stable_offset: i64,
+    #[n(1)]
+    pub compacted_below: i64,
+    /// The size of the compacted files, which changes when a pass removes only tombstones.
+    #[n(2)]
+    pub compacted_bytes: u64,
+}
+
 /// How to answer a fetch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FetchPlan {
@@ -251,6 +263,15 @@ impl Reader {
     #[must_use]
     pub fn last_stable_offset(&self) -> i64 {
         self.transactions.last_stable_offset(self.log_start_offset, self.high_watermark)
+    }
+
+    #[must_use]
+    pub fn stability(&self) -> Stability {
+        Stability {
+            last_stable_offset: self.last_stable_offset(),
+            compacted_below: self.compacted_below,
+            compacted_bytes: self.archived.iter().filter(|range| range.compacted).map(|range| range.bytes).sum(),
+        }
     }
 
     /// The offset below which a consumer may read.

@@ -3,6 +3,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use std::borrow::Cow;
+
 use base::limits::{LARGE_BATCH_BYTES_MAX, RECORD_BATCH_BYTES_MAX};
 
 use crate::batch::{self, BatchError, BatchHeader, Compression, HEADER_BYTES};
@@ -161,18 +163,22 @@ fn put_varint(out: &mut BytesMut, value: i64) {
 /// Records that do not match the header, or more than [`BATCH_READ_BYTES_MAX`] uncompressed bytes of them.
 pub fn decode_batch(batch: &Bytes) -> Result<Vec<(i64, Record)>, BatchError> {
     let header = BatchHeader::parse(batch)?;
-    let mut rest = uncompressed(&header, batch)?;
+    let records = uncompressed(&header, batch)?;
+
+    let mut rest = &records[..];
     let mut out = Vec::new(); // Grows with what is found; the count is not trusted.
     while !rest.is_empty() {
-        let length = get_varint(&mut rest)?;
-        let body = take(&mut rest, length)?;
-        out.push(get_record(&header, body)?);
+        let record = RecordRef::take(&header, &mut rest)?;
+        out.push((record.offset, record.to_record(&records)?));
     }
     if i32::try_from(out.len()) == Ok(header.record_count) { Ok(out) } else { Err(BatchError::Records) }
 }
 
-/// The records of a batch, unless they are damaged or too large.
-pub(crate) fn uncompressed(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
+/// The records of a batch, for [`RecordRef::take`].
+///
+/// # Errors
+/// They are damaged or too large.
+pub fn uncompressed(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
     let records = match header.compression()? {
         Compression::None => return Ok(batch.slice(HEADER_BYTES..)),
         codec => compression::decompress(codec, &batch[HEADER_BYTES..], BATCH_READ_BYTES_MAX),
@@ -180,23 +186,72 @@ pub(crate) fn uncompressed(header: &BatchHeader, batch: &Bytes) -> Result<Bytes,
     records.map(Bytes::from).ok_or(BatchError::Compressed)
 }
 
-fn get_record(header: &BatchHeader, mut body: Bytes) -> Result<(i64, Record), BatchError> {
-    body.try_get_u8().map_err(|_| BatchError::Records)?; // Attributes: none are defined.
-    let timestamp = header.base_timestamp.wrapping_add(get_varint(&mut body)?);
-    let offset = header.base_offset.wrapping_add(get_varint(&mut body)?);
-    let key = get_nullable(&mut body)?;
-    let value = get_nullable(&mut body)?;
-    let mut headers = Vec::new();
-    for _ in 0..get_varint(&mut body)? {
-        let name = get_nullable(&mut body)?.ok_or(BatchError::Records)?;
-        // As Java reads it: producers may write any bytes.
-        let name = String::from_utf8_lossy(&name).into_owned();
-        headers.push((name, get_nullable(&mut body)?));
+/// A record that borrows from its batch, for readers of millions.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordRef<'a> {
+    pub offset: i64,
+    pub timestamp: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    encoded_headers: &'a [u8],
+}
+
+/// The name and value of a header.
+pub type HeaderRef<'a> = (Cow<'a, str>, Option<&'a [u8]>);
+
+impl<'a> RecordRef<'a> {
+    /// Takes the first one off `records`.
+    ///
+    /// # Errors
+    /// It is damaged.
+    #[inline]
+    pub fn take(header: &BatchHeader, records: &mut &'a [u8]) -> Result<Self, BatchError> {
+        let mut body = borrow_nullable(records)?.ok_or(BatchError::Records)?;
+        body.try_get_u8().map_err(|_| BatchError::Records)?; // Attributes: none are defined.
+        let created = header.base_timestamp.wrapping_add(get_varint(&mut body)?);
+        Ok(RecordRef {
+            timestamp: if header.has_append_time() { header.max_timestamp } else { created },
+            offset: header.base_offset.wrapping_add(get_varint(&mut body)?),
+            key: borrow_nullable(&mut body)?,
+            value: borrow_nullable(&mut body)?,
+            encoded_headers: body,
+        })
     }
-    if !body.is_empty() {
-        return Err(BatchError::Records);
+
+    /// The result shares the memory of `records`, from which this one was taken.
+    ///
+    /// # Errors
+    /// Its headers are damaged.
+    pub fn to_record(&self, records: &Bytes) -> Result<Record, BatchError> {
+        let share = |part: Option<&[u8]>| part.map(|part| records.slice_ref(part));
+        let headers = self.headers()?.into_iter().map(|(name, value)| (name.into_owned(), share(value))).collect();
+        Ok(Record { key: share(self.key), value: share(self.value), headers, timestamp: self.timestamp })
     }
-    Ok((offset, Record { key, value, headers, timestamp }))
+
+    /// # Errors
+    /// They are damaged.
+    pub fn headers(&self) -> Result<Vec<HeaderRef<'a>>, BatchError> {
+        let mut rest = self.encoded_headers;
+        let mut headers = Vec::new();
+        for _ in 0..get_varint(&mut rest)? {
+            let name = borrow_nullable(&mut rest)?.ok_or(BatchError::Records)?;
+            // As Java reads it: producers may write any bytes.
+            headers.push((String::from_utf8_lossy(name), borrow_nullable(&mut rest)?));
+        }
+        if rest.is_empty() { Ok(headers) } else { Err(BatchError::Records) }
+    }
+}
+
+#[inline]
+fn borrow_nullable<'a>(from: &mut &'a [u8]) -> Result<Option<&'a [u8]>, BatchError> {
+    match get_varint(from)? {
+        -1 => Ok(None),
+        length => usize::try_from(length)
+            .ok()
+            .and_then(|length| from.split_off(..length))
+            .map(Some)
+            .ok_or(BatchError::Records),
+    }
 }
 
 pub(crate) fn get_nullable(from: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
@@ -213,7 +268,8 @@ pub(crate) fn take(from: &mut Bytes, length: i64) -> Result<Bytes, BatchError> {
     }
 }
 
-pub(crate) fn get_varint(from: &mut Bytes) -> Result<i64, BatchError> {
+#[inline]
+pub(crate) fn get_varint(from: &mut impl Buf) -> Result<i64, BatchError> {
     let mut value = 0u64;
     for shift in (0..64).step_by(7) {
         let byte = from.try_get_u8().map_err(|_| BatchError::Records)?;

@@ -47,7 +47,7 @@ pub enum TopicError {
     )]
     ConfigValue { key: String, value: String, accepted: String },
     #[error(
-        "{topic} is written by muster: besides throttles, only {RETENTION_MS} and {RETENTION_BYTES} can be changed"
+        "{topic} is written by muster: besides throttles and query.*, only {RETENTION_MS} and {RETENTION_BYTES} can be changed"
     )]
     ConfigFixed { topic: String },
 }
@@ -121,6 +121,16 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 pub const RETENTION_BYTES: &str = "retention.bytes";
 /// Age after which records are deleted; -1 for never.
 pub const RETENTION_MS: &str = "retention.ms";
+/// Whether a node keeps the topic's records as Parquet files, for queries.
+pub const QUERY_COLUMNS: &str = "query.columns";
+/// Whether a node keeps a text index of the topic.
+pub const QUERY_INDEX: &str = "query.index";
+
+/// Whether the setting asks for files that speed up queries. Apache Kafka has no such settings.
+#[must_use]
+pub fn is_for_queries(key: &str) -> bool {
+    [QUERY_COLUMNS, QUERY_INDEX].contains(&key)
+}
 const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";
 const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";

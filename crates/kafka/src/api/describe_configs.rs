@@ -121,6 +121,9 @@ fn documentation(setting: &Setting, effect: Option<&Effect>) -> String {
     let says = match effect {
         Some(effect) => effect.says,
         None if topic::is_throttle(setting.key) => "The replicas to which the brokers' throttled rate applies.",
+        None if topic::is_for_queries(setting.key) => {
+            "Keeps files that make `muster sql` or `muster topic search` faster."
+        }
         None => "Stored with the topic, without any effect.",
     };
     format!("{says} muster accepts {}.", setting.accepted())

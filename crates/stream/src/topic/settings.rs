@@ -5,8 +5,9 @@ use base::limits::{LARGE_BATCH_BYTES_MAX, TOPIC_SETTING_BYTES_MAX};
 use super::compaction::{CLEANUP_POLICY, COMPACT, DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LAG_MAX_MS, LAG_MIN_MS};
 use super::throttle::{self, ThrottleSide};
 use super::{
-    APPEND_TIME, COMPRESSION_TYPE, MAX_MESSAGE_BYTES, MIN_INSYNC_REPLICAS, RETENTION_BYTES, RETENTION_MS,
-    SEGMENT_BYTES, SEGMENT_MS, TIMESTAMP_AFTER, TIMESTAMP_BEFORE, TIMESTAMP_TYPE, TopicError, UNCLEAN_ELECTION,
+    APPEND_TIME, COMPRESSION_TYPE, MAX_MESSAGE_BYTES, MIN_INSYNC_REPLICAS, QUERY_COLUMNS, QUERY_INDEX, RETENTION_BYTES,
+    RETENTION_MS, SEGMENT_BYTES, SEGMENT_MS, TIMESTAMP_AFTER, TIMESTAMP_BEFORE, TIMESTAMP_TYPE, TopicError,
+    UNCLEAN_ELECTION,
 };
 use crate::limits::THROTTLED_REPLICAS_BYTES_MAX;
 
@@ -57,7 +58,7 @@ const fn setting(key: &'static str, accepts: Accepts, value_type: ValueType, def
     Setting { key, accepts, value_type, default }
 }
 
-/// Kafka's topic settings (`TopicConfig`, 4.0), with the values that muster accepts. Values that ask for something muster
+/// Kafka's topic settings (`TopicConfig`, 4.0) and muster's own, with the accepted values. Values that ask for something muster
 /// does not do (tiered storage) are refused rather than ignored. Those that only tune
 /// Kafka's internals are accepted and have no effect.
 const SETTINGS: &[Setting] = &[
@@ -93,6 +94,8 @@ const SETTINGS: &[Setting] = &[
     setting(LAG_MIN_MS, Number(0, i64::MAX), Long, "0"),
     setting(MIN_INSYNC_REPLICAS, Number(1, i32::MAX as i64), Int, "1"),
     setting("preallocate", Boolean, ValueType::Boolean, "false"),
+    setting(QUERY_COLUMNS, Boolean, ValueType::Boolean, "false"),
+    setting(QUERY_INDEX, Boolean, ValueType::Boolean, "false"),
     setting("remote.log.copy.disable", Boolean, ValueType::Boolean, "false"),
     setting("remote.log.delete.on.disable", Boolean, ValueType::Boolean, "false"),
     setting("remote.storage.enable", Choice(&["false"]), ValueType::Boolean, "false"),
@@ -268,7 +271,9 @@ pub fn caveat(key: &str, value: &str) -> Option<&'static str> {
         MAX_MESSAGE_BYTES if number > LARGE_BATCH_BYTES_MAX => "counts as 16 MiB, which is the maximum",
         SEGMENT_BYTES if number > 64 << 20 => "counts as 64 MiB, which is the maximum",
         SEGMENT_BYTES if number < 4 << 20 => "counts as 4 MiB for deletion, which is the minimum",
-        _ if throttle::is_throttle(key) || find(key).ok()?.effect().is_some() => return None,
+        _ if throttle::is_throttle(key) || super::is_for_queries(key) || find(key).ok()?.effect().is_some() => {
+            return None;
+        }
         UNCLEAN_ELECTION => "has no effect: only a replica with every acknowledged record can lead",
         _ if key.starts_with("flush.") => "has no effect: every write is synced before it is acknowledged",
         _ if key.starts_with("compression.") => "has no effect: set the level in the producer",
