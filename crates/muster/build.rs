@@ -1,4 +1,5 @@
 //! Lists the built files of the console for `include!`. Their names change with their contents.
+//! Also names the query engine to embed, which is the file in `MUSTER_QUERY_ENGINE`, or none.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,5 +21,9 @@ fn main() -> io::Result<()> {
     }
     entries.sort();
     let out = PathBuf::from(std::env::var_os("OUT_DIR").expect("Cargo sets it"));
+    println!("cargo::rerun-if-env-changed=MUSTER_QUERY_ENGINE");
+    let engine =
+        std::env::var("MUSTER_QUERY_ENGINE").map_or("&[]".to_owned(), |path| format!("include_bytes!({path:?})"));
+    std::fs::write(out.join("query_engine.rs"), engine)?;
     std::fs::write(out.join("console.rs"), format!("&[{}]", entries.join(",\n")))
 }

@@ -108,6 +108,12 @@ impl Store {
         Store { backend, name: name.to_owned() }
     }
 
+    /// Plain access, for files that are no backups.
+    #[must_use]
+    pub fn backend(&self) -> &dyn Backend {
+        &*self.backend
+    }
+
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
         self.backend.get(path).await
     }

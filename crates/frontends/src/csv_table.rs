@@ -78,13 +78,15 @@ fn cells(columns: &[String], row: &Value) -> Vec<String> {
 }
 
 /// Puts `'` before what a spreadsheet would run as a formula. Also before a `'`, so that removing one restores any text.
-fn as_text(text: &str) -> String {
+#[must_use]
+pub fn as_text(text: &str) -> String {
     let visible = text.trim_start_matches(|c: char| c.is_whitespace() || c.is_control());
     let is_formula = visible.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     if is_formula || text.starts_with(['\'', '\t', '\r']) { format!("'{text}") } else { text.to_owned() }
 }
 
-fn write(records: impl IntoIterator<Item = Vec<String>>) -> String {
+/// Lines of CSV, without a newline after the last.
+pub fn write(records: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut writer = csv::Writer::from_writer(Vec::new());
     for record in records {
         writer.write_record(record).expect("each record has one cell for each column");

@@ -12,7 +12,7 @@
 //! Invariant: nothing here knows any one operation.
 
 pub mod cli;
-mod csv_table;
+pub mod csv_table;
 pub mod files;
 mod habits;
 pub mod http;

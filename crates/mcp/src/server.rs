@@ -101,7 +101,7 @@ impl ServerHandler for Server {
 fn call(backend: &dyn Backend, tool: &Tool, mut input: Value, is_cancelled: impl Fn() -> bool) -> Result<Value, Value> {
     rpc::validate(&tool.input_schema(), &mut input).map_err(failure)?;
     if tool.spec.streams {
-        let bounds = Bounds::take_from(&mut input, tool.is_read_only());
+        let bounds = Bounds::take_from(&mut input, tool.is_read_only(), crate::stream::default_wait_ms(&tool.spec));
         let began = Instant::now();
         let items = backend.stream(&tool.spec, &input, bounds.wait + TIMEOUT_MARGIN).map_err(failure)?;
         return bounds.collect(items, || began.elapsed() >= bounds.wait || is_cancelled());

@@ -19,14 +19,19 @@ const WAIT_FIELD: &str = "stream_wait_ms";
 pub(crate) const DOCS: &str = "\n\nReturns the `items` of a stream. Unless `ended` is `complete`, the stream was cut \
     (`item_limit`, `size_limit`, `time_limit`, `error`), and a change that it reports on may be unfinished.";
 
-pub(crate) fn add_fields(properties: &mut Value, read_only: bool) {
+pub(crate) fn add_fields(properties: &mut Value, spec: &rpc::Spec) {
     let field = |description: &str, default: u64, maximum: u64| json!({ "type": "integer", "description": description, "default": default, "minimum": 1, "maximum": maximum });
     properties[ITEMS_FIELD] = field("Return at most this many items.", STREAM_ITEMS_DEFAULT, STREAM_ITEMS_MAX);
-    properties[WAIT_FIELD] = field("Close the stream after this time.", default_wait_ms(read_only), STREAM_WAIT_MS_MAX);
+    properties[WAIT_FIELD] = field("Close the stream after this time.", default_wait_ms(spec), STREAM_WAIT_MS_MAX);
 }
 
-fn default_wait_ms(read_only: bool) -> u64 {
-    if read_only { READ_WAIT_MS_DEFAULT } else { CHANGE_WAIT_MS_DEFAULT }
+/// A read that is posted is a query, which ends by itself.
+pub(crate) fn default_wait_ms(spec: &rpc::Spec) -> u64 {
+    if spec.idempotency == rpc::Idempotency::Read && !spec.route.method.has_body() {
+        READ_WAIT_MS_DEFAULT
+    } else {
+        CHANGE_WAIT_MS_DEFAULT
+    }
 }
 
 pub(crate) struct Bounds {
@@ -37,9 +42,9 @@ pub(crate) struct Bounds {
 
 impl Bounds {
     /// Removes its fields from a valid input.
-    pub fn take_from(input: &mut Value, read_only: bool) -> Bounds {
+    pub fn take_from(input: &mut Value, read_only: bool, default_wait_ms: u64) -> Bounds {
         let mut take = |field| input.as_object_mut()?.remove(field)?.as_u64();
-        let wait = Duration::from_millis(take(WAIT_FIELD).unwrap_or(default_wait_ms(read_only)));
+        let wait = Duration::from_millis(take(WAIT_FIELD).unwrap_or(default_wait_ms));
         Bounds { wait, items: take(ITEMS_FIELD).unwrap_or(STREAM_ITEMS_DEFAULT) as usize, read_only }
     }
 
@@ -90,7 +95,7 @@ mod tests {
     use super::*;
 
     fn bounds(read_only: bool) -> Bounds {
-        Bounds::take_from(&mut json!({ ITEMS_FIELD: 2 }), read_only)
+        Bounds::take_from(&mut json!({ ITEMS_FIELD: 2 }), read_only, READ_WAIT_MS_DEFAULT)
     }
 
     #[test]

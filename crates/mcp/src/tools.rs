@@ -175,7 +175,7 @@ impl Tool {
             fields.retain(|name, _| name != field);
         }
         if self.spec.streams {
-            stream::add_fields(&mut schema["properties"], self.is_read_only());
+            stream::add_fields(&mut schema["properties"], &self.spec);
         }
         schema
     }

@@ -18,6 +18,7 @@ use crate::{remote, terminal};
 const EVERYDAY: &[&str] = &[
     "vm",
     "topic",
+    "sql",
     "group",
     "kv",
     "beam",
@@ -33,8 +34,9 @@ const EVERYDAY: &[&str] = &[
 
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let given = |flag| args.get_many::<String>(flag).into_iter().flatten().map(String::as_str).collect::<Vec<_>>();
-    let tools =
-        Tools::new(REGISTRY.specs(), &Selection { allow: &given("allow"), only: &given("only"), everyday: EVERYDAY })?;
+    // A model has no use for Parquet files in base64.
+    let specs = REGISTRY.specs().filter(|spec| spec.name != "topic.export");
+    let tools = Tools::new(specs, &Selection { allow: &given("allow"), only: &given("only"), everyday: EVERYDAY })?;
     if args.get_flag("list") {
         return list(&tools, remote::format(args));
     }

@@ -31,6 +31,7 @@ mod remote;
 mod requests;
 mod service;
 mod signals;
+mod sql;
 mod start;
 mod stdin;
 #[cfg(target_env = "gnu")]
@@ -85,6 +86,8 @@ fn main() -> ExitCode {
         Some(("dev", args)) => dev::run(args),
         Some(("demo", args)) => demo::run(args),
         Some(("apply", args)) => apply::run(args),
+        Some(("sql", args)) => sql::run(args),
+        Some(("topic", args)) if args.subcommand_name() == Some("export") => sql::export(args),
         Some(("mcp", args)) => agents::run(args),
         Some(("recover", args)) => recover::run(args),
         Some(("log", args)) => log::run(args),

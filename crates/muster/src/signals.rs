@@ -14,9 +14,18 @@ pub(crate) struct Signals {
 impl Signals {
     /// From now on Ctrl-C and SIGTERM do not end the process but are told here.
     pub(crate) fn catch() -> anyhow::Result<Signals> {
+        Signals::of(&[SignalKind::interrupt(), SignalKind::terminate()])
+    }
+
+    /// The same for Ctrl-C alone.
+    pub(crate) fn catch_interrupt() -> anyhow::Result<Signals> {
+        Signals::of(&[SignalKind::interrupt()])
+    }
+
+    fn of(kinds: &[SignalKind]) -> anyhow::Result<Signals> {
         let (sender, received) = sync_channel(4);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("signal handling")?;
-        for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+        for &kind in kinds {
             let _context = runtime.enter();
             let mut caught = signal(kind).context("cannot catch signals")?;
             let sender = sender.clone();

@@ -92,7 +92,7 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
         end_with(*parent)?;
     }
     let set_log_level = log_to_stderr()?;
-    let config = Config { console: crate::console::FILES, ..config()? };
+    let config = Config { console: crate::console::FILES, query_engine: crate::sql::ENGINE, ..config()? };
     open_many_files();
     let (format, began) = (output_format(args), Instant::now());
     let data_dir = config.data_dir.clone();

@@ -45,6 +45,7 @@ mod offload;
 mod partition_reads;
 mod peer_paths;
 mod ports;
+mod queries;
 mod random;
 pub mod recover;
 mod report;
@@ -65,6 +66,7 @@ pub use error::NodeError;
 pub use handle::NodeHandle;
 #[doc(hidden)]
 pub use metrics::every_metric;
+pub use queries::EmbeddedEngine;
 pub use report::{RecentLog, describe_host};
 pub use start::{Node, enroll, run};
 pub use tls::{TlsFileError, read_pem};

@@ -1,4 +1,4 @@
-//! The ports that clients use: Kafka, the API and the schema registry.
+//! The ports that clients use: Kafka, the API, the schema registry and PostgreSQL's protocol.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::metrics::Scraper;
 use crate::observe::{Clock, Watcher};
 use crate::tls::Renewer;
 use crate::vault::Vault;
-use crate::{schema_registry, tasks};
+use crate::{queries, schema_registry, tasks};
 
 /// How long a probe may take to ask the core.
 const PROBE_WITHIN: Millis = Millis(1_000);
@@ -34,6 +34,8 @@ pub(crate) struct Listeners {
     kafka: Listener,
     api: TcpListener,
     schemas: Option<TcpListener>,
+    postgres: Option<TcpListener>,
+    query_launcher: Arc<queries::Launcher>,
     sockets: Vec<UnixListener>,
     certificates: Renewer,
     console: rest::ConsoleFiles,
@@ -79,22 +81,36 @@ impl Listeners {
         let api = bind_tcp(api).map_err(&api_failed)?;
         let kafka_address = kafka.local_addr().map_err(kafka_failed)?;
         let api_address = api.local_addr().map_err(api_failed)?;
-        let mut schemas = None;
-        if let Some(address) = config.schema_registry_listen {
-            let failed = refused("the schema registry", address, config.named("schema_registry_listen"));
+        let bind_optional = |what, key, address: Option<SocketAddr>| {
+            let Some(address) = address else { return Ok(None) };
+            let failed = refused(what, address, config.named(key));
             let listener = bind_tcp(address).map_err(&failed)?;
             let address = listener.local_addr().map_err(failed)?;
-            tracing::info!(%address, "the schema registry listens");
-            schemas = Some(listener);
-        }
+            tracing::info!(%address, "{what} listens");
+            Ok::<_, NodeError>(Some(listener))
+        };
+        let schemas = bind_optional("the schema registry", "schema_registry_listen", config.schema_registry_listen)?;
+        let postgres = bind_optional("the PostgreSQL port", "postgres_listen", config.postgres_listen)?;
+        let query_launcher = Arc::new(queries::Launcher::new(config));
         let sockets = bind_sockets(config, api_address)?;
         let console = config.console;
-        Ok(Listeners { kafka, api, schemas, sockets, certificates, console, kafka_address, api_address })
+        Ok(Listeners {
+            kafka,
+            api,
+            schemas,
+            postgres,
+            query_launcher,
+            sockets,
+            certificates,
+            console,
+            kafka_address,
+            api_address,
+        })
     }
 
     pub fn ports(&self) -> BTreeSet<u16> {
-        let schemas = self.schemas.as_ref().and_then(|listener| listener.local_addr().ok());
-        [self.kafka_address, self.api_address].iter().chain(&schemas).map(SocketAddr::port).collect()
+        let optional = self.schemas.iter().chain(&self.postgres).filter_map(|listener| listener.local_addr().ok());
+        optional.chain([self.kafka_address, self.api_address]).map(|address| address.port()).collect()
     }
 
     pub fn kafka_connections(&self) -> kafka::ConnectionTable {
@@ -113,26 +129,37 @@ impl Listeners {
     ) -> Result<CancellationToken, NodeError> {
         let handle = scraper.handle.clone();
         let services = scraper.services.clone();
-        let operations = operations::registry().map_err(NodeError::start("the API"))?;
+        let operations = Arc::new(operations::registry().map_err(NodeError::start("the API"))?);
         tasks::start(tree, "listeners/certificates", self.certificates.run(vault.clone(), services.clone()))?;
         tasks::start(tree, "listeners/removal", stop_once_removed(handle.clone(), stop.clone()))?;
         let guests = crate::access::guests::serve(&handle, &services);
         let shared = Arc::new(handle.clone());
         let io_threads = scraper.transport.io_threads();
-        let ports = Ports {
+        let ports = Arc::new(Ports {
             core: shared.clone(),
             console: shared.clone(),
             decoder: Arc::new(crate::schema_registry::RecordDecoder::default()),
-            hosts: Arc::new(services),
+            hosts: Arc::new(services.clone()),
             images,
             issuers: shared.clone(),
             random: shared.clone(),
             tasks: shared,
             vault: Arc::new(vault),
+        });
+        let tables = operations::sql::SystemTables {
+            registry: operations.clone(),
+            ports: ports.clone(),
+            clock: Arc::new(Clock),
         };
+        let upkeep =
+            workers::queries::serve(&services, Arc::new(queries::Engine { launcher: self.query_launcher, tables }));
+        tasks::start(tree, "queries", async {
+            upkeep.await;
+            Err(TaskFailure::new("it returned"))
+        })?;
         let pipeline = Pipeline::new(
-            Arc::new(operations),
-            Arc::new(ports),
+            operations,
+            ports,
             Arc::new(Clock),
             Arc::new(handle.clone()),
             Arc::new(Watcher { audit: handle.audit(), registry: scraper.registry.clone() }),
@@ -155,6 +182,18 @@ impl Listeners {
             kafka.await;
             unless_stopped(&stopped).await
         })?;
+        if let Some(listener) = self.postgres {
+            let backend = Arc::new(crate::access::postgres_clients::Backend {
+                pipeline: frontend.pipeline.clone(),
+                handle: handle.clone(),
+            });
+            let serving = postgres::serve(listener, handle.shared.acceptor.clone(), backend);
+            let stopped = stop.clone();
+            tasks::start(tree, "listeners/postgres", async move {
+                stopped.run_until_cancelled(serving).await;
+                unless_stopped(&stopped).await
+            })?;
+        }
         let with_tls = |listener| rest::Listener::Tcp(listener, handle.shared.acceptor.clone());
         if let Some(listener) = self.schemas.map(with_tls) {
             let stopped = stop.clone();

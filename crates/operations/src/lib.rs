@@ -44,6 +44,7 @@ mod rights;
 mod role_tests;
 mod schema;
 mod secret;
+pub mod sql;
 mod sso;
 mod survey;
 mod task;
@@ -118,6 +119,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
         group::replicas::operation(),
         schema::list::operation(),
         schema::show::operation(),
+        sql::query::operation(),
         task::list::operation(),
     ];
     all.extend([access::operations(), api_token::operations(), user::operations()].into_iter().flatten());

@@ -20,8 +20,10 @@ const WITHOUT_ROLE: &str = "access.login access.logout access.redeem access.whoa
                             sso.offer sso.start sso.finish tls.export user.client-config user.password";
 /// Nouns whose changes are for administrators.
 const ADMINISTRATION: &str = "access acl api-token backup cluster node sso tls token user webhook";
+/// A query may be too long for a URL, which proxies also log.
+const READ_BY_POST: &str = "sql.query";
 /// Operations that name no object of a team.
-const NAMELESS: &str = "image.upload lease.grant node.inspect";
+const NAMELESS: &str = "image.upload lease.grant node.inspect sql.query";
 
 fn among(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
@@ -120,7 +122,8 @@ fn example(field: &str, schema: &Value, team: &str) -> Value {
 fn changes_need_more_than_a_viewer() {
     for spec in REGISTRY.specs().filter(|spec| !among(WITHOUT_ROLE, spec.name)) {
         assert!(!matches!(spec.guard, Guard::Login | Guard::Public), "{} needs no role", spec.name);
-        if spec.idempotency != Idempotency::Read || spec.route.method != rpc::Method::Get {
+        if spec.idempotency != Idempotency::Read || (spec.route.method != rpc::Method::Get && spec.name != READ_BY_POST)
+        {
             let administers = among(ADMINISTRATION, spec.name.split('.').next().unwrap());
             let least = if administers { Role::Admin } else { Role::Operator };
             assert!(spec.permission.role() >= least, "{} must require {least}", spec.name);

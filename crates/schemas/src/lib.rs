@@ -3,8 +3,8 @@
 //! [`plan`] decides from a request and the replicated tables what to answer and what to change. [`Registry`] reads the
 //! tables, proposes the change, and plans again if another change came first.
 //!
-//! Invariants: schemas are parsed only in a [`worker`] or [`decoder`] process, never in the node, and no `GET` needs one. Nothing that a
-//! schema names is read from disk or fetched from the network.
+//! Invariants: schemas are parsed only in a [`worker`], [`decoder`] or query process, never in the node, and no `GET` needs one.
+//! Nothing that a schema names is read from disk or fetched from the network.
 
 mod api;
 pub mod decoder;
@@ -17,6 +17,6 @@ pub mod worker;
 
 pub use api::{Checker, Plan, plan};
 pub use error::{Code, Error};
-pub use formats::{Check, Checked, DataError, Reader, Source};
+pub use formats::{Check, Checked, DataError, FieldType, Reader, Source, TYPE_DEPTH_MAX};
 pub use registry::{Cluster, Registry};
 pub use request::{MEDIA_TYPES, Request};

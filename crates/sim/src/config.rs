@@ -235,6 +235,8 @@ pub struct SimConfig {
     pub batch: bool,
     /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
     pub history: bool,
+    /// With `background`: nodes keep columns of all topics, and their only user compares them with the log.
+    pub queries: bool,
     /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
     pub background: bool,
     pub plant: Option<Mistake>,
@@ -266,6 +268,7 @@ impl SimConfig {
             apps: false,
             batch: false,
             history: false,
+            queries: false,
             background: false,
             plant: None,
             trace: false,

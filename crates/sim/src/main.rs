@@ -151,6 +151,9 @@ struct WorldArgs {
     /// With --background: nodes write their history, and the only client deletes it and restarts a VM
     #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch"])]
     history: bool,
+    /// With --background: nodes keep columns of all topics, and the only client compares them with the log
+    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history"])]
+    queries: bool,
     /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
     #[arg(long)]
     background: bool,
@@ -177,6 +180,7 @@ impl WorldArgs {
             apps,
             batch,
             history,
+            queries,
             background,
             plant,
         } = self;
@@ -197,6 +201,7 @@ impl WorldArgs {
             apps,
             batch,
             history,
+            queries,
             background,
             plant,
             trace,

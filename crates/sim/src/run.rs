@@ -131,6 +131,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         apps,
         batch,
         history,
+        queries,
         background,
         plant,
         trace: _,
@@ -153,6 +154,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *transactions {
         command += " --transactions";
+    }
+    if *queries {
+        command += " --queries";
     }
     if *history {
         command += " --history";

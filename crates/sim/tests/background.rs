@@ -76,6 +76,18 @@ fn the_history_goes_on_after_faults() {
     assert!(stats.background.contains_key("histories awaited"), "{stats}");
 }
 
+fn with_queries(seed: u64) -> SimConfig {
+    SimConfig { queries: true, compaction: true, transactions: true, seconds: 5, ..config(seed) }
+}
+
+#[test]
+fn columns_follow_the_log() {
+    let stats = check(&with_queries(60_000), 2);
+    for what in ["columns compared", "compacted columns compared"] {
+        assert!(stats.background.contains_key(what), "{stats}");
+    }
+}
+
 #[test]
 fn a_schedule_ignores_one_wrong_clock() {
     let faults = sim::FaultSet([sim::Fault::WrongClock, sim::Fault::Transfer].into());
@@ -96,6 +108,7 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
     stats.add(&check(&with_apps(55_000), 60));
     stats.add(&check(&with_jobs(57_000), 60));
     stats.add(&check(&with_history(59_000), 30));
+    stats.add(&check(&with_queries(61_000), 30));
     for nodes in [1, 5] {
         stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
     }

@@ -33,6 +33,7 @@ pub mod limits;
 mod offsets_topic;
 pub mod ports;
 mod producer;
+pub mod queries;
 mod retry;
 mod runners;
 mod services;

@@ -14,7 +14,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
         "Use the cluster",
         &[
             "status", "events", "run", "ls", "logs", "exec", "rm", "app", "job", "vm", "image", "template", "volume",
-            "secret", "topic", "group", "schema", "kv", "lock", "lease", "beam",
+            "secret", "topic", "sql", "group", "schema", "kv", "lock", "lease", "beam",
         ],
     ),
     ("Keep settings in files", &["apply", "diff", "export"]),

@@ -9,6 +9,7 @@ mod lab;
 mod login;
 mod service;
 pub(crate) mod shortcuts;
+mod sql;
 
 #[cfg(test)]
 pub(crate) use help::details;
@@ -58,7 +59,7 @@ fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
         .subcommand(asks_no_node(log()))
         .subcommand(asks_no_node(Command::new("version").about("Print the version")))
         .subcommands(remote);
-    help::describe(shortcuts::add(guest::add(lab::add(diagnose::add(all)), registry, detail)))
+    help::describe(shortcuts::add(guest::add(lab::add(diagnose::add(sql::add(all))), registry, detail)))
 }
 
 /// Flags of every command.

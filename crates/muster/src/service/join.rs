@@ -147,7 +147,11 @@ fn is_made_by_itself(row: &serde_json::Value) -> bool {
 
 /// A mistyped address should fail before the token is spent.
 fn check_listeners(config: &Config) -> anyhow::Result<()> {
-    for address in [config.kafka_listen, config.api_listen].into_iter().chain(config.schema_registry_listen) {
+    for address in [config.kafka_listen, config.api_listen]
+        .into_iter()
+        .chain(config.schema_registry_listen)
+        .chain(config.postgres_listen)
+    {
         TcpListener::bind((address.ip(), 0))
             .with_context(|| format!("{} is not an address of this host", address.ip()))?;
     }

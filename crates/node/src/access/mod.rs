@@ -4,6 +4,7 @@ mod authenticator;
 pub(crate) mod guests;
 mod kafka_clients;
 mod passwords;
+pub(crate) mod postgres_clients;
 pub(crate) mod report;
 
 use auth::{Identity, Principal};

@@ -41,6 +41,11 @@ pub struct Config {
     pub api_listen: SocketAddr,
     /// TCP, for clients of the schema registry. The API serves it in any case, to its own host.
     pub schema_registry_listen: Option<SocketAddr>,
+    /// `None`: no port for PostgreSQL's clients.
+    pub postgres_listen: Option<SocketAddr>,
+    /// For each query.
+    pub query_memory_mib: u32,
+    pub query_engine: crate::EmbeddedEngine,
     /// TCP, for the HTTP entrance of apps: see [`Config::entrance`].
     pub http_listen: Option<SocketAddr>,
     pub https_listen: Option<SocketAddr>,
@@ -149,6 +154,9 @@ impl Config {
             kafka_listen: loopback(KAFKA_PORT),
             api_listen: loopback(API_PORT),
             schema_registry_listen: None,
+            postgres_listen: None,
+            query_memory_mib: (query_protocol::limits::QUERY_MEMORY_BYTES_DEFAULT >> 20) as u32,
+            query_engine: Default::default(),
             http_listen: None,
             https_listen: None,
             acme_directory: instant_acme::LetsEncrypt::Production.url().to_owned(),

@@ -294,6 +294,18 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| Some(Value::Integer(config.kafka_default_partitions.into())),
     },
     Setting {
+        key: "query_memory_mib",
+        flag: Some("query-memory-mib"),
+        value_name: "MIB",
+        group: Group::Node,
+        help: "The memory that one SQL query may use",
+        range: || "at least 256".to_owned(),
+        example: "4096",
+        default: "",
+        kind: Kind::Number(|config, input| keep(&mut config.query_memory_mib, input.query_memory())),
+        get: |config| Some(Value::Integer(config.query_memory_mib.into())),
+    },
+    Setting {
         key: "kafka_reauthenticate_after",
         flag: Some("kafka-reauthenticate-after"),
         value_name: "TIME",
@@ -358,6 +370,21 @@ pub static SETTINGS: &[Setting] = &[
             keep(&mut config.schema_registry_listen, parse_listen(input.told, input.text))
         }),
         get: |config| config.schema_registry_listen.and_then(text),
+    },
+    Setting {
+        key: "postgres_listen",
+        flag: Some("postgres-listen"),
+        value_name: "HOST:PORT",
+        group: Group::Addresses,
+        help: "Where PostgreSQL's clients can send SQL queries (TCP)",
+        range: || "an address or name of this host, and a port".to_owned(),
+        example: "\"10.0.0.1:5432\"",
+        default: "",
+        kind: Kind::Text(|config, input| {
+            config.listen_names.extend(input.host_name());
+            keep(&mut config.postgres_listen, parse_listen(input.told, input.text))
+        }),
+        get: |config| config.postgres_listen.and_then(text),
     },
     Setting {
         key: "http_listen",

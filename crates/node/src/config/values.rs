@@ -84,6 +84,14 @@ impl<'a> Input<'a> {
         count.ok_or_else(|| self.must_be(format!("a number from 1 to {}", limits::TOPIC_PARTITIONS_MAX)))
     }
 
+    pub fn query_memory(self) -> Result<u32, SettingError> {
+        self.text
+            .parse()
+            .ok()
+            .filter(|mib| *mib >= 256)
+            .ok_or_else(|| self.must_be("a number of MiB, at least 256".to_owned()))
+    }
+
     /// How many engines a node has.
     pub fn engines(self) -> Result<engine::Engines, SettingError> {
         let engines = self.text.parse().ok().and_then(engine::Engines::new);

@@ -18,6 +18,7 @@ pub(super) fn check(config: &Config, node: Option<u32>) -> Vec<Finding> {
         ("kafka_listen", "tcp", Some(config.kafka_listen)),
         ("api_listen", "tcp", Some(config.api_listen)),
         ("schema_registry_listen", "tcp", config.schema_registry_listen),
+        ("postgres_listen", "tcp", config.postgres_listen),
     ];
     let one = |(key, protocol, address): (&str, &str, Option<SocketAddr>)| {
         let (address, setting) = (address?, config.named(key));

@@ -24,7 +24,10 @@ pub(super) fn all(config: &Config) -> Vec<String> {
     let mut names = advertised(config);
     names.extend(["localhost", "127.0.0.1", "::1", &host, &config.name].map(str::to_owned));
     names.extend(config.tls_names.iter().chain(&config.listen_names).chain(&config.api_host).cloned());
-    let listeners = [config.kafka_listen, config.api_listen].into_iter().chain(config.schema_registry_listen);
+    let listeners = [config.kafka_listen, config.api_listen]
+        .into_iter()
+        .chain(config.schema_registry_listen)
+        .chain(config.postgres_listen);
     for address in listeners.map(|listener| listener.ip()).collect::<BTreeSet<_>>() {
         names.extend(addresses_of(address).iter().take(HOST_ADDRESSES_MAX).map(IpAddr::to_string));
     }

@@ -20,11 +20,14 @@ pub(crate) mod declared;
 pub(crate) mod decoding;
 pub(crate) mod delete;
 pub(crate) mod describe;
+pub(crate) mod export;
+mod files;
 mod format;
 mod grow;
 pub(crate) mod list;
 pub(crate) mod position;
 pub(crate) mod produce;
+mod ranked;
 pub(crate) mod reassign;
 pub(crate) mod records;
 pub(crate) mod scan;
@@ -39,6 +42,8 @@ pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
         create::operation(),
         delete::operation(),
         describe::operation(),
+        export::operation(),
+        files::operation(),
         grow::operation(),
         wait::operation(),
         list::operation(),

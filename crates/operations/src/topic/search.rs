@@ -4,36 +4,39 @@ use std::ops::Range;
 
 use base::Millis;
 use futures::future::join_all;
-use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Role, Scope, human};
+use query_protocol::parts::Kind;
+use rpc::{Call, Example, Limits, Method, OpError, Operation, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::position::Position;
+use super::ranked;
 use super::scan::{Filter, Leaders, Match, Order, Query, Ranges, scan};
 use crate::common::{count, time_text};
 use crate::limits::{SEARCH_MS_MAX, SEARCH_PREVIEW_BYTES_MAX, SEARCH_RECORDS_MAX, SEARCHES_MAX};
+use crate::sql::{dispatch, wanted_kinds};
 use crate::{Ports, rights};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Input {
+pub(super) struct Input {
     /// The topic's name.
     #[schemars(length(min = 1, max = 249))]
-    name: String,
-    /// Only records that contain this in their key, value or headers, in upper or lower case.
+    pub name: String,
+    /// Only records that contain this in their key, value or headers, in upper or lower case. With the order `best`:
+    /// words, "phrases", field:word, -word and OR.
     #[schemars(length(max = 256))]
-    text: Option<String>,
+    pub text: Option<String>,
     /// Only records with exactly this key.
-    key: Option<String>,
+    pub key: Option<String>,
     /// Search only this partition.
-    partition: Option<u32>,
-    /// Which records come first.
-    #[serde(default)]
-    order: Order,
+    pub partition: Option<u32>,
+    /// Which records come first. By default the newest; with a text and the topic setting query.index, the best.
+    order: Option<Ranking>,
     /// Begin at this offset, or at a time such as 2026-01-31T10:00:00Z.
-    from: Option<String>,
+    pub from: Option<String>,
     /// Continue a search: the `next` of the answer before.
-    cursor: Option<String>,
+    pub cursor: Option<String>,
     /// How many records to return at most; 50 by default.
     #[schemars(range(min = 1, max = SEARCH_RECORDS_MAX))]
     limit: Option<usize>,
@@ -45,52 +48,98 @@ struct Input {
     preview_bytes: Option<usize>,
     /// Do not decode keys and values by their registered schemas. This is faster, and still finds their strings.
     #[serde(default)]
-    raw: bool,
+    pub raw: bool,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
-    records: Vec<Match>,
+#[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Ranking {
+    /// Backwards, newest record first.
+    Newest,
+    /// Forwards, oldest record first.
+    Oldest,
+    /// By how well a record fits the words.
+    Best,
+}
+
+impl Input {
+    pub fn limit(&self) -> usize {
+        self.limit.unwrap_or(50)
+    }
+
+    pub fn preview_bytes(&self) -> usize {
+        self.preview_bytes.unwrap_or(4_096)
+    }
+
+    fn is_ranked(&self, has_index: bool) -> bool {
+        match (self.order, &self.cursor) {
+            (Some(order), _) => order == Ranking::Best,
+            (None, Some(cursor)) => cursor.starts_with(ranked::CURSOR_PREFIX),
+            (None, None) => {
+                has_index
+                    && self.text.as_ref().is_some_and(|text| !text.is_empty())
+                    && self.key.is_none()
+                    && self.from.is_none()
+            }
+        }
+    }
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Output {
+    pub records: Vec<Match>,
     /// How many offsets this call has searched.
-    searched: i64,
+    pub searched: i64,
     /// How many are left, in the partitions that answered.
     remaining: i64,
     /// Pass this as `cursor` to continue; null if everything was searched.
-    next: Option<String>,
+    pub next: Option<String>,
     /// Partitions that could not be searched, with the reason.
     unreachable: Vec<String>,
+    /// In a ranked search: the words to highlight, in lower case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub words: Option<Vec<String>>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Get, "/v1/topics/{name}/search");
-    Operation::new("topic.search", "Find records in a topic, newest first", route, run)
-        .docs(
-            "Searches in the cluster and merges the partitions by time. A call ends when it has enough records or its \
+    dispatch::runs_job(Operation::new(
+        "topic.search",
+        "Find records in a topic, the newest or the best first",
+        route,
+        run,
+    ))
+    .docs(
+        "Searches in the cluster and merges the partitions by time. A call ends when it has enough records or its \
              time is up, and tells how to continue. It reads what `topic consume` reads by default: no aborted \
              transactions, and nothing after one that is still open.",
-        )
-        .examples(&[
-            Example { command: "muster topic search orders", says: "the newest 50 records" },
-            Example { command: "muster topic search orders coffee", says: "the newest that contain coffee" },
-            Example { command: "muster topic search orders --key table-4 --limit 1", says: "the last record of a key" },
-        ])
-        .guard(Guard::Handler)
-        .scope(Scope::Owner)
-        .errors(READ_ERRORS)
-        .errors(super::consume::ERRORS)
-        .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
-        .positional(&["name", "text"])
-        .text(text)
+    )
+    .examples(&[
+        Example { command: "muster topic search orders", says: "the newest 50 records" },
+        Example { command: "muster topic search orders coffee", says: "the newest that contain coffee" },
+        Example { command: "muster topic search orders --key table-4 --limit 1", says: "the last record of a key" },
+        Example {
+            command: "muster topic search orders 'coffee country:de' --order best",
+            says: "whole words, ranked; fast with the topic setting query.index",
+        },
+    ])
+    .errors(super::consume::ERRORS)
+    .limits(Limits { concurrent: SEARCHES_MAX, ..Limits::default() })
+    .positional(&["name", "text"])
+    .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::topic(&call, Role::Viewer, &input.name)?;
     let from = input.from.as_deref().map(|from| Position::parse("from", from)).transpose()?;
-    let (filter, order) = (Filter::new(input.text.as_deref(), input.key)?, input.order);
-    let query =
-        Query { filter, order, limit: input.limit.unwrap_or(50), preview_bytes: input.preview_bytes.unwrap_or(4_096) };
+    let filter = Filter::new(input.text.as_deref(), input.key.clone())?;
+    let order = if input.order == Some(Ranking::Oldest) { Order::Oldest } else { Order::Newest };
+    let query = Query { filter, order, limit: input.limit(), preview_bytes: input.preview_bytes() };
     let metadata = super::metadata_with(&call, &input.name).await?;
     let topic = super::find(&metadata, &input.name)?;
+    if input.is_ranked(wanted_kinds(topic).any(|kind| kind == Kind::Index)) {
+        return ranked::search(&call, &input).await;
+    }
     let partitions: Vec<_> = super::chosen(topic, input.partition)?.into_iter().map(|(number, _)| number).collect();
     let mut cursor = Cursor::parse(input.cursor.as_deref(), partitions.len())?;
     let leaders = Leaders::new(&call, &topic.partitions, Millis(input.search_ms.unwrap_or(10_000)));
@@ -123,6 +172,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let remaining = total(&page.remaining);
     Ok(Output {
         records: page.matches,
+        words: None,
         searched,
         remaining,
         next: (remaining > 0 || !failed.is_empty()).then(|| cursor.text()),
@@ -185,10 +235,12 @@ fn text(output: Output) -> String {
     if !rows.is_empty() {
         lines.push(human::table(&["TIME", "PARTITION", "OFFSET", "KEY", "VALUE"], &rows) + "\n");
     }
-    lines.push(format!("found {} among {}", count(rows.len(), "record"), output.searched));
+    let ranking = if output.words.is_some() { ", best first" } else { "" };
+    lines.push(format!("found {} among {}{ranking}", count(rows.len(), "record"), output.searched));
     lines.extend(output.unreachable.iter().map(|reason| format!("not searched: {}", human::one_line(reason))));
     if let Some(next) = &output.next {
-        lines.push(format!("{} left: continue with --cursor {}", output.remaining, human::one_line(next)));
+        let left = if output.words.is_some() { "more".to_owned() } else { output.remaining.to_string() };
+        lines.push(format!("{left} left: continue with --cursor {}", human::one_line(next)));
     }
     lines.join("\n")
 }

@@ -76,9 +76,7 @@ impl Job {
         for (id, _) in &items {
             if !schemas.contains_key(id)
                 && bytes < SCHEMA_CHECK_BYTES_MAX
-                && let Some(schema) = store.schemas.get(id)
-                && let Ok(source) =
-                    crate::api::candidate::source(store, schema.format, &schema.text, &schema.references)
+                && let Some(source) = Source::of(store, *id)
             {
                 bytes += source.bytes();
                 schemas.insert(*id, source);

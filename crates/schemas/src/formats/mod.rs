@@ -5,6 +5,7 @@
 mod assumed;
 mod avro;
 mod error;
+mod field_type;
 mod json;
 mod protobuf;
 
@@ -14,6 +15,7 @@ use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};
 
 use self::error::{Incompatibility, InvalidSchema};
+pub use self::field_type::{FieldType, TYPE_DEPTH_MAX};
 use crate::limits::{SCHEMA_MESSAGE_CHARS_MAX, SCHEMA_MESSAGES_MAX};
 
 /// A schema with everything that it refers to.
@@ -29,6 +31,13 @@ pub struct Source {
 }
 
 impl Source {
+    /// The registered schema with this id.
+    #[must_use]
+    pub fn of(store: &metadata::schemas::Store, id: u32) -> Option<Source> {
+        let schema = store.schemas.get(&id)?;
+        crate::api::candidate::source(store, schema.format, &schema.text, &schema.references).ok()
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.text.len() + self.imports.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
     }
@@ -120,7 +129,7 @@ pub struct Reader(ReaderOf);
 
 enum ReaderOf {
     Avro(Box<avro::Avro>),
-    Json,
+    Json(String),
     Protobuf(protobuf::Protobuf),
 }
 
@@ -153,10 +162,35 @@ impl Reader {
     pub fn new(source: &Source) -> Result<Reader, DataError> {
         let reader = match source.format {
             Format::Avro => avro::Avro::for_data(source).map(|avro| ReaderOf::Avro(Box::new(avro))),
-            Format::Json => Ok(ReaderOf::Json),
+            Format::Json => Ok(ReaderOf::Json(source.text.clone())),
             Format::Protobuf => protobuf::Protobuf::parse(source).map(ReaderOf::Protobuf),
         };
         reader.map(Reader).map_err(|error| DataError::Schema(error.to_string()))
+    }
+
+    /// Whether the data is JSON itself, and so may have more fields than the schema.
+    #[must_use]
+    pub fn is_json(&self) -> bool {
+        matches!(self.0, ReaderOf::Json(_))
+    }
+
+    /// The beginning of `data` that chooses among the schema's types. Only Protobuf has one.
+    #[must_use]
+    pub fn selector<'a>(&self, data: &'a [u8]) -> &'a [u8] {
+        match &self.0 {
+            ReaderOf::Protobuf(protobuf) => protobuf.message_indexes(data),
+            _ => &[],
+        }
+    }
+
+    /// The type of data with this [`selector`](Self::selector).
+    #[must_use]
+    pub fn field_type(&self, selector: &[u8]) -> Option<FieldType> {
+        match &self.0 {
+            ReaderOf::Avro(avro) => Some(avro.field_type()),
+            ReaderOf::Json(text) => Some(FieldType::of_json_schema(&parse_json(text).ok()?)),
+            ReaderOf::Protobuf(protobuf) => protobuf.field_type(selector),
+        }
     }
 
     /// `data` is what follows the schema's id in a record.
@@ -166,7 +200,7 @@ impl Reader {
     pub fn json(&self, data: &[u8]) -> Result<String, DataError> {
         let json = match &self.0 {
             ReaderOf::Avro(avro) => avro.json(data)?,
-            ReaderOf::Json => {
+            ReaderOf::Json(_) => {
                 serde_json::from_slice::<serde_json::Value>(data).map(|_| minified(&String::from_utf8_lossy(data)))?
             }
             ReaderOf::Protobuf(protobuf) => protobuf.json(data)?,

@@ -25,6 +25,8 @@ pub struct Outside {
     pub calm: bool,
     /// The nodes can read their figures, and write them to `muster.history`.
     pub keeps_history: bool,
+    /// The columns on the disks of all nodes; `None` if nodes run no queries.
+    pub columns: Option<super::twins::queries::Columns>,
     /// The clients are to make their last checks, and finish.
     pub closing: bool,
     /// The cluster's state after the last committed command.
@@ -76,6 +78,7 @@ impl Shared {
             has_faults,
             calm: false,
             keeps_history: false,
+            columns: None,
             closing: false,
             state: Arc::default(),
             processes: BTreeMap::new(),

@@ -73,6 +73,10 @@ impl WorkerProcess {
             ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, ..HealthReport::default() }))
         });
         let mut tasks = Tasks::default();
+        if outside.with(|outside| outside.columns.is_some()) {
+            let engine = twins::queries::Engine { process: port.clone(), outside: outside.clone() };
+            tasks.spawn(workers::queries::serve(&services, Arc::new(engine)).boxed());
+        }
         for (name, task) in workers.tasks {
             tasks.spawn(task.map(move |()| panic!("the worker {name} has returned")).boxed());
         }

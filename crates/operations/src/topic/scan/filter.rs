@@ -66,6 +66,9 @@ pub(crate) struct Match {
     pub value_bytes: usize,
     /// Whether only the beginning of its key, value or headers is shown. `topic consume` reads all of it.
     pub truncated: bool,
+    /// In a ranked search: how well it fits, by BM25.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub score: Option<f32>,
     /// About how many bytes it takes in an answer.
     #[serde(skip)]
     pub weight: usize,
@@ -98,6 +101,7 @@ impl Match {
         Match {
             record: RecordView::new(partition, offset, &shown),
             value_bytes: length(&whole.value),
+            score: None,
             truncated: length(&whole.key).max(length(&whole.value)).max(header_bytes) > preview_bytes,
             weight: RECORD_OVERHEAD_BYTES + length(&shown.key) + length(&shown.value) + header_bytes.min(preview_bytes),
         }

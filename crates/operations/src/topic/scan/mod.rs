@@ -14,8 +14,6 @@ use base::{ErrorCode, GroupId, Millis, Mono};
 use engine::{PartitionBatches, ReadPartition};
 use futures::future::{BoxFuture, join_all};
 use rpc::{Call, OpError};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use stream::record::Record;
 
 pub(crate) use filter::{Filter, Match};
@@ -31,13 +29,9 @@ const READS_AT_ONCE: usize = 16;
 /// A partition that takes longer is left out, so that the others can be shown.
 const READ_WITHIN: Millis = Millis(5_000);
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Order {
-    /// Backwards, newest record first.
-    #[default]
     Newest,
-    /// Forwards, oldest record first.
     Oldest,
 }
 

@@ -3,6 +3,7 @@
 
 mod canonical;
 mod data;
+mod field_type;
 
 use std::collections::BTreeMap;
 

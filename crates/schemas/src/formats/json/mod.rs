@@ -2,6 +2,7 @@
 
 mod bounds;
 mod containers;
+mod field_type;
 mod inclusion;
 mod node;
 mod unevaluated;

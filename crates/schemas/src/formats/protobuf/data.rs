@@ -17,6 +17,15 @@ impl Protobuf {
         Ok(String::from_utf8(json).expect("JSON is text"))
     }
 
+    pub(in crate::formats) fn field_type(&self, mut data: &[u8]) -> Option<crate::FieldType> {
+        Some(super::field_type::of_message(&self.message(&mut data)?, 0))
+    }
+
+    pub(in crate::formats) fn message_indexes<'a>(&self, data: &'a [u8]) -> &'a [u8] {
+        let mut rest = data;
+        self.message(&mut rest).map_or(&[], |_| &data[..data.len() - rest.len()])
+    }
+
     /// Confluent's serializers name the message by its indexes in the file, after their count. No index means the first one.
     fn message(&self, data: &mut &[u8]) -> Option<MessageDescriptor> {
         let mut next = || usize::try_from(decode_varint(data).ok().filter(|zigzag| zigzag % 2 == 0)? / 2).ok();

@@ -2,6 +2,7 @@
 //! base64, and each wants its own form back. Both are reduced to one printed text, so that they get the same id.
 
 mod data;
+mod field_type;
 mod imports;
 mod options;
 mod print;

@@ -11,6 +11,7 @@ mod history;
 mod images;
 mod jobs;
 mod own_topics;
+mod queries;
 mod queue;
 mod topics;
 mod webhooks;
@@ -35,6 +36,11 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     if cfg.apps {
         tasks.spawn(apps::deploy(client()).boxed());
         tasks.spawn(apps::connect(client()).boxed());
+        return;
+    }
+    if cfg.queries {
+        outside.lock().columns = Some(Default::default());
+        tasks.spawn(queries::run(client()).boxed());
         return;
     }
     if cfg.history {

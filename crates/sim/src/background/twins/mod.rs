@@ -6,6 +6,7 @@ mod files;
 pub mod gauges;
 mod guests;
 pub mod programs;
+pub mod queries;
 mod receivers;
 mod secrets;
 mod store;

@@ -1,0 +1,24 @@
+//! Lets PostgreSQL's clients call operations.
+
+use std::sync::Arc;
+
+use auth::AccessMode;
+use futures::future::BoxFuture;
+use rpc::{Invocation, OpError, Output, Pipeline};
+
+use crate::handle::NodeHandle;
+
+pub(crate) struct Backend {
+    pub pipeline: Arc<Pipeline<operations::Ports>>,
+    pub handle: NodeHandle,
+}
+
+impl postgres::Backend for Backend {
+    fn has_logins(&self) -> bool {
+        self.handle.metadata().access.mode != AccessMode::Off
+    }
+
+    fn invoke(&self, invocation: Invocation) -> BoxFuture<'_, Result<Output, OpError>> {
+        Box::pin(self.pipeline.invoke(invocation))
+    }
+}

@@ -1,0 +1,159 @@
+//! A statement with its parameters, and the rows that it has yet to send.
+
+use std::collections::VecDeque;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures::StreamExt;
+use pgwire::messages::data::{DataRow, FieldDescription, RowDescription};
+use pgwire::messages::extendedquery::Bind;
+use query_protocol::SqlType;
+use rpc::ItemStream;
+use serde_json::{Value, json};
+
+use crate::error::{Error, INVALID_VALUE, Result};
+use crate::settings::Command;
+use crate::values;
+
+pub(crate) type Columns = Vec<(String, SqlType)>;
+
+#[derive(Clone)]
+pub(crate) struct Statement {
+    pub text: String,
+    pub command: Command,
+    /// 0 stands for a type that is not known yet.
+    pub parameter_oids: Vec<u32>,
+    /// As a client was told them. It may decode all later results by them.
+    pub columns: Option<Columns>,
+}
+
+impl Statement {
+    pub fn new(text: &str, parameter_oids: Vec<u32>) -> Result<Statement> {
+        Ok(Statement { text: text.to_owned(), command: Command::of(text)?, parameter_oids, columns: None })
+    }
+}
+
+pub(crate) struct Portal {
+    pub statement: Statement,
+    /// The name under which it was prepared.
+    pub name: Option<String>,
+    parameters: Vec<Option<String>>,
+    pub formats: Vec<i16>,
+    pub rows: Option<Rows>,
+}
+
+/// One code stands for all values.
+fn is_binary(formats: &[i16], at: usize) -> bool {
+    formats.get(if formats.len() == 1 { 0 } else { at }) == Some(&1)
+}
+
+impl Portal {
+    /// With null for each parameter.
+    pub fn unbound(statement: Statement) -> Portal {
+        Portal {
+            parameters: vec![None; statement.parameter_oids.len()],
+            statement,
+            name: None,
+            formats: Vec::new(),
+            rows: None,
+        }
+    }
+
+    pub fn bound(statement: Statement, bind: &Bind) -> Result<Portal> {
+        let text = |at: usize, bytes: &Bytes| {
+            let sql_type = match statement.parameter_oids.get(at) {
+                _ if !is_binary(&bind.parameter_format_codes, at) => Some(SqlType::Text),
+                oid => oid.copied().and_then(values::type_of),
+            };
+            let unreadable =
+                || Error::new(INVALID_VALUE, format!("parameter ${} cannot be read; send it as text in UTF-8", at + 1));
+            sql_type.and_then(|it| values::from_binary(bytes, it)).ok_or_else(unreadable)
+        };
+        let parameters = bind
+            .parameters
+            .iter()
+            .enumerate()
+            .map(|(at, bytes)| bytes.as_ref().map(|it| text(at, it)).transpose())
+            .collect::<Result<_>>()?;
+        Ok(Portal {
+            statement,
+            name: bind.statement_name.clone(),
+            parameters,
+            formats: bind.result_column_format_codes.clone(),
+            rows: None,
+        })
+    }
+
+    /// The input of `sql.query`.
+    pub fn input(&self, dry_run: bool, timeout_s: Option<u64>) -> Value {
+        let types: Vec<_> =
+            self.statement.parameter_oids.iter().map(|oid| values::type_of(*oid).map(SqlType::name)).collect();
+        json!({
+            "query": self.statement.text, "parameter": self.parameters, "parameter_type": types,
+            "as_text": true, "dry_run": dry_run, "timeout_s": timeout_s,
+        })
+    }
+}
+
+pub(crate) struct Rows {
+    pub columns: Columns,
+    pub parameter_types: Vec<SqlType>,
+    pub waiting: VecDeque<Value>,
+    /// `None` after the summary.
+    pub items: Option<ItemStream>,
+}
+
+pub(crate) fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+impl Rows {
+    pub async fn begin(mut items: ItemStream) -> Result<Rows> {
+        let first = items.next().await.transpose()?.unwrap_or_default();
+        let type_of = |name: &Value| name.as_str().and_then(SqlType::named).unwrap_or(SqlType::Text);
+        let column = |it: &Value| {
+            (values::to_text(it["name"].as_str().unwrap_or_default(), SqlType::Text), type_of(&it["type"]))
+        };
+        Ok(Rows {
+            columns: list(&first["columns"]).map(column).collect(),
+            parameter_types: list(&first["parameter_types"]).map(type_of).collect(),
+            waiting: VecDeque::new(),
+            items: Some(items),
+        })
+    }
+
+    pub fn single(name: &str, value: &str) -> Rows {
+        Rows {
+            columns: vec![(name.into(), SqlType::Text)],
+            parameter_types: Vec::new(),
+            waiting: [json!([value])].into(),
+            items: None,
+        }
+    }
+
+    pub fn description(&self, formats: &[i16]) -> RowDescription {
+        let field = |(at, (name, sql_type)): (usize, &(String, SqlType))| {
+            let known = sql_type.in_postgres();
+            FieldDescription::new(name.clone(), 0, 0, known.oid, known.bytes, -1, is_binary(formats, at).into())
+        };
+        RowDescription::new(self.columns.iter().enumerate().map(field).collect())
+    }
+
+    pub fn encode(&self, row: &Value, formats: &[i16]) -> Result<DataRow> {
+        let mut data = BytesMut::new();
+        for (at, (name, sql_type)) in self.columns.iter().enumerate() {
+            let Some(text) = row[at].as_str() else {
+                data.put_i32(-1);
+                continue;
+            };
+            let bytes = if is_binary(formats, at) {
+                values::to_binary(text, *sql_type)
+                    .ok_or_else(|| Error::new(INVALID_VALUE, format!("{text} in {name} is out of range")))?
+            } else {
+                values::to_text(text, *sql_type).into()
+            };
+            data.put_i32(bytes.len() as i32);
+            data.put_slice(&bytes);
+        }
+        Ok(DataRow::new(data, self.columns.len() as i16))
+    }
+}

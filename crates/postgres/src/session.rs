@@ -1,0 +1,326 @@
+//! The simple and the extended query protocol. A transaction only groups statements: each reads the log as it is then.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::{FutureExt, StreamExt};
+use pgwire::messages::PgWireFrontendMessage as Frontend;
+use pgwire::messages::data::{NoData, ParameterDescription};
+use pgwire::messages::extendedquery::{
+    BindComplete, CloseComplete, ParseComplete, PortalSuspended, TARGET_TYPE_BYTE_STATEMENT,
+};
+use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
+use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
+use query_protocol::limits::POSTGRES_STATEMENTS_MAX;
+use rpc::{Credentials, Output};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+
+use crate::connection::Connection;
+use crate::error::{self, Error, Result};
+use crate::portal::{Portal, Rows, Statement, list};
+use crate::settings::{Command, FIXED};
+use crate::{CancelKey, Server};
+
+/// The memory of one connection's statements, and likewise of its portals.
+const KEPT_BYTES_MAX: usize = 2 << 20;
+
+/// Statements or portals by name, each with its size.
+struct Named<T>(BTreeMap<Option<String>, (T, usize)>);
+
+impl<T> Named<T> {
+    fn insert(&mut self, name: Option<String>, (item, bytes): (T, usize)) -> Result<()> {
+        self.0.remove(&name);
+        if self.0.len() >= POSTGRES_STATEMENTS_MAX
+            || self.0.values().map(|(_, bytes)| bytes).sum::<usize>() > KEPT_BYTES_MAX
+        {
+            let message = format!(
+                "a connection may keep {POSTGRES_STATEMENTS_MAX} statements, of {} in all",
+                rpc::human::bytes(KEPT_BYTES_MAX)
+            );
+            return Err(Error::new(error::LIMIT_EXCEEDED, message));
+        }
+        self.0.insert(name, (item, bytes));
+        Ok(())
+    }
+
+    fn get(&mut self, name: &Option<String>) -> Result<&mut T> {
+        let unknown = || {
+            Error::new(
+                error::UNDEFINED_OBJECT,
+                format!("there is no statement or portal {:?}", name.as_deref().unwrap_or_default()),
+            )
+        };
+        self.0.get_mut(name).map(|(item, _)| item).ok_or_else(unknown)
+    }
+}
+
+pub(crate) struct Session {
+    server: Arc<Server>,
+    connection: Connection,
+    credentials: Credentials,
+    key: CancelKey,
+    cancel: Arc<Notify>,
+    status: TransactionStatus,
+    timeout_s: Option<u64>,
+    statements: Named<Statement>,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.server.cancels.lock().remove(&self.key);
+    }
+}
+
+impl Session {
+    pub fn new(
+        server: Arc<Server>,
+        connection: Connection,
+        credentials: Credentials,
+        place: OwnedSemaphorePermit,
+    ) -> Result<Session> {
+        let random = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()))?;
+        let key = ((random >> 33) as i32, random as i32);
+        let cancel = server.cancels.lock().entry(key).or_default().clone();
+        Ok(Session {
+            server,
+            connection,
+            credentials,
+            key,
+            cancel,
+            status: TransactionStatus::Idle,
+            timeout_s: None,
+            statements: Named(BTreeMap::new()),
+            _place: place,
+        })
+    }
+
+    pub async fn run(mut self) {
+        if let Err(error) = self.converse().await {
+            self.connection.close_with(&error).await;
+        }
+    }
+
+    async fn converse(&mut self) -> Result<()> {
+        for (name, value) in FIXED {
+            self.connection.send(ParameterStatus::new(name.into(), value.into())).await?;
+        }
+        self.connection.send(BackendKeyData::new(self.key.0, SecretKey::I32(self.key.1))).await?;
+        let mut portals = Named(BTreeMap::new());
+        loop {
+            self.connection.send(ReadyForQuery::new(self.status)).await?;
+            let mut message = self.connection.receive().await?;
+            // A request to cancel that came between two queries has no effect.
+            self.cancel.notified().now_or_never();
+            // After an error, everything up to the next Sync is skipped.
+            let mut has_failed = false;
+            while !matches!(message, Frontend::Sync(_)) {
+                if matches!(message, Frontend::Terminate(_)) {
+                    return Ok(());
+                }
+                let is_simple = !has_failed && matches!(message, Frontend::Query(_));
+                if !has_failed && let Err(error) = self.handle(message, &mut portals).await {
+                    has_failed = true;
+                    self.report(error).await?;
+                }
+                if is_simple {
+                    break;
+                }
+                message = self.connection.receive().await?;
+            }
+            if self.status != TransactionStatus::Transaction {
+                portals.0.clear();
+            }
+        }
+    }
+
+    async fn report(&mut self, error: Error) -> Result<()> {
+        if error.is_fatal() {
+            return Err(error);
+        }
+        if self.status == TransactionStatus::Transaction {
+            self.status = TransactionStatus::Error;
+        }
+        self.connection.send(error.response("ERROR")).await
+    }
+
+    async fn handle(&mut self, message: Frontend, portals: &mut Named<Portal>) -> Result<()> {
+        use pgwire::messages::Message;
+        match message {
+            Frontend::Query(query) => self.run_script(&query.query).await,
+            Frontend::Parse(parse) => {
+                let bytes = parse.message_length();
+                self.statements.insert(parse.name, (Statement::new(&parse.query, parse.type_oids)?, bytes))?;
+                self.connection.send(ParseComplete::new()).await
+            }
+            Frontend::Bind(bind) => {
+                let portal = Portal::bound(self.statements.get(&bind.statement_name)?.clone(), &bind)?;
+                let bytes =
+                    portal.statement.text.len() + 4 * (portal.statement.parameter_oids.len() + bind.message_length());
+                portals.insert(bind.portal_name, (portal, bytes))?;
+                self.connection.send(BindComplete::new()).await
+            }
+            Frontend::Describe(describe) if describe.target_type == TARGET_TYPE_BYTE_STATEMENT => {
+                self.describe_statement(describe.name).await
+            }
+            Frontend::Describe(describe) => {
+                let portal = portals.get(&describe.name)?;
+                self.open(portal, false).await?;
+                self.describe(portal).await
+            }
+            Frontend::Execute(execute) => {
+                let rows_max = usize::try_from(execute.max_rows).ok().filter(|rows| *rows > 0);
+                self.execute(portals.get(&execute.name)?, rows_max).await
+            }
+            Frontend::Close(close) => {
+                if close.target_type == TARGET_TYPE_BYTE_STATEMENT {
+                    self.statements.0.remove(&close.name);
+                } else {
+                    portals.0.remove(&close.name);
+                }
+                self.connection.send(CloseComplete::new()).await
+            }
+            Frontend::Flush(_) => self.connection.flush().await,
+            _ => Err(Error::new(error::PROTOCOL_VIOLATION, "muster only answers queries")),
+        }
+    }
+
+    async fn run_script(&mut self, script: &str) -> Result<()> {
+        let statements = query_protocol::text::statements(script).all;
+        if statements.is_empty() {
+            return self.connection.send(EmptyQueryResponse::new()).await;
+        }
+        for text in statements {
+            let mut portal = Portal::unbound(Statement::new(text, Vec::new())?);
+            if let Err(mut error) = self.open(&mut portal, false).await {
+                let before = &script[..text.as_ptr().addr() - script.as_ptr().addr()];
+                error.position = error.position.map(|position| position + before.chars().count());
+                return Err(error);
+            }
+            if portal.rows.is_some() {
+                self.describe(&mut portal).await?;
+            }
+            self.execute(&mut portal, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn describe_statement(&mut self, name: Option<String>) -> Result<()> {
+        let mut portal = Portal::unbound(self.statements.get(&name)?.clone());
+        self.open(&mut portal, true).await?;
+        let oids = &mut self.statements.get(&name)?.parameter_oids;
+        let found = portal.rows.as_ref().map_or(&[][..], |rows| &rows.parameter_types);
+        oids.resize(oids.len().max(found.len()), 0);
+        for (oid, sql_type) in oids.iter_mut().zip(found).filter(|(oid, _)| **oid == 0) {
+            *oid = sql_type.in_postgres().oid;
+        }
+        self.connection.send(ParameterDescription::new(oids.clone())).await?;
+        portal.name = name;
+        self.describe(&mut portal).await
+    }
+
+    async fn describe(&mut self, portal: &mut Portal) -> Result<()> {
+        let Some(rows) = &portal.rows else { return self.connection.send(NoData::new()).await };
+        portal.statement.columns = Some(rows.columns.clone());
+        if let Ok(statement) = self.statements.get(&portal.name)
+            && statement.text == portal.statement.text
+        {
+            statement.columns.clone_from(&portal.statement.columns);
+        }
+        let description = rows.description(&portal.formats);
+        self.connection.send(description).await
+    }
+
+    /// Starts the query, unless it runs already.
+    async fn open(&mut self, portal: &mut Portal, dry_run: bool) -> Result<()> {
+        match portal.statement.command {
+            Command::End(_) => {}
+            _ if self.status == TransactionStatus::Error => {
+                return Err(Error::new(error::FAILED_TRANSACTION, "the transaction has failed: end it with ROLLBACK"));
+            }
+            _ if portal.rows.is_some() => {}
+            Command::Show(name, value) => portal.rows = Some(Rows::single(name, value)),
+            Command::Query => {
+                let call = self.server.call(&self.credentials, "sql.query", portal.input(dry_run, self.timeout_s));
+                let output = unless_interrupted(&mut self.connection, &self.cancel, call).await?;
+                let Output::Stream(items) = output.map_err(|error| Error::of_query(error, &portal.statement.text))?
+                else {
+                    unreachable!("a query is a stream")
+                };
+                portal.rows = Some(Rows::begin(items).await?);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn execute(&mut self, portal: &mut Portal, rows_max: Option<usize>) -> Result<()> {
+        self.open(portal, false).await?;
+        let tag = match (&portal.statement.command, &mut portal.rows) {
+            (_, Some(rows)) => {
+                // The columns of a topic follow its records.
+                if portal.statement.columns.as_ref().is_some_and(|told| *told != rows.columns) {
+                    return Err(Error::new(error::NOT_SUPPORTED, "cached plan must not change result type"));
+                }
+                return self.send_rows(rows, &portal.formats, rows_max).await;
+            }
+            (Command::Begin, _) => {
+                self.status = TransactionStatus::Transaction;
+                "BEGIN"
+            }
+            (Command::End(tag), _) => {
+                self.status = TransactionStatus::Idle;
+                tag
+            }
+            (Command::Timeout(seconds), _) => {
+                self.timeout_s = *seconds;
+                "SET"
+            }
+            (Command::Deallocate(name), _) => {
+                self.statements.0.retain(|known, _| name.is_some() && known != name);
+                "DEALLOCATE"
+            }
+            (Command::Ignored(tag), _) => tag,
+            _ => return self.connection.send(EmptyQueryResponse::new()).await,
+        };
+        self.connection.send(CommandComplete::new(tag.into())).await
+    }
+
+    async fn send_rows(&mut self, rows: &mut Rows, formats: &[i16], rows_max: Option<usize>) -> Result<()> {
+        let mut sent = 0;
+        while Some(sent) != rows_max {
+            if let Some(row) = rows.waiting.pop_front() {
+                let encoded = rows.encode(&row, formats)?;
+                self.connection.send(encoded).await?;
+                sent += 1;
+                continue;
+            }
+            let Some(items) = &mut rows.items else {
+                return self.connection.send(CommandComplete::new(format!("SELECT {sent}"))).await;
+            };
+            let Some(mut item) =
+                unless_interrupted(&mut self.connection, &self.cancel, items.next()).await?.transpose()?
+            else {
+                rows.items = None;
+                continue;
+            };
+            rows.waiting = item["rows"].as_array_mut().map(std::mem::take).unwrap_or_default().into();
+            for warning in list(&item["summary"]["warnings"]) {
+                self.connection.send(error::warning(warning.as_str().unwrap_or_default())).await?;
+            }
+        }
+        self.connection.send(PortalSuspended::new()).await
+    }
+}
+
+async fn unless_interrupted<T>(
+    connection: &mut Connection,
+    cancel: &Notify,
+    work: impl Future<Output = T>,
+) -> Result<T> {
+    tokio::select! {
+        outcome = work => Ok(outcome),
+        () = cancel.notified() => Err(Error::new(error::CANCELED, "canceling statement due to user request")),
+        error = connection.closed() => Err(error),
+    }
+}

@@ -1,0 +1,117 @@
+//! From a new connection to a session: TLS, and the login.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use base::ErrorCode;
+use data_encoding::BASE64;
+use pgwire::messages::response::{GssEncResponse, SslResponse};
+use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, SecretKey, Startup};
+use pgwire::messages::{PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage as Negotiation};
+use query_protocol::limits::POSTGRES_CONNECTIONS_MAX;
+use rpc::{Credentials, OpError};
+use tokio::net::TcpStream;
+
+use crate::Server;
+use crate::connection::Connection;
+use crate::error::{Error, PROTOCOL_VIOLATION, Result, TOO_MANY_CONNECTIONS};
+use crate::session::Session;
+
+const PROTOCOL_3_0: i32 = 3 << 16;
+
+/// `None` if the client was refused, or only came to cancel a query.
+pub(crate) async fn admit(server: Arc<Server>, stream: TcpStream, peer: IpAddr) -> Result<Option<Session>> {
+    stream.set_nodelay(true)?;
+    let mut connection = negotiate(&server, stream).await?;
+    connection.context.awaiting_frontend_ssl = false;
+    let startup = match connection.receive().await? {
+        Frontend::Startup(startup) => startup,
+        Frontend::CancelRequest(request) => {
+            if let SecretKey::I32(secret) = request.secret_key
+                && let Some(cancel) = server.cancels.lock().get(&(request.pid, secret))
+            {
+                cancel.notify_one();
+            }
+            return Ok(None);
+        }
+        _ => return Ok(None),
+    };
+    connection.context.awaiting_frontend_startup = false;
+    let admitted = log_in(&server, &mut connection, &startup, peer).await.and_then(|credentials| {
+        let full = |_| {
+            Error::new(
+                TOO_MANY_CONNECTIONS,
+                format!("the node has {POSTGRES_CONNECTIONS_MAX} connections, which is its limit"),
+            )
+        };
+        Ok((credentials, server.places.clone().try_acquire_owned().map_err(full)?))
+    });
+    match admitted {
+        Ok((credentials, place)) => Session::new(server, connection, credentials, place).map(Some),
+        Err(error) => {
+            connection.close_with(&error).await;
+            Ok(None)
+        }
+    }
+}
+
+async fn negotiate(server: &Server, stream: TcpStream) -> Result<Connection> {
+    let mut connection = Connection::new(tls::Stream::Plain(stream));
+    loop {
+        match connection.receive().await? {
+            Frontend::SslNegotiation(Negotiation::PostgresGss(_)) => connection.send(GssEncResponse::Refuse).await?,
+            Frontend::SslNegotiation(Negotiation::PostgresSsl(_)) => break,
+            _ => return Ok(connection),
+        }
+    }
+    connection.send(SslResponse::Accept).await?;
+    connection.flush().await?;
+    // Bytes that came before the handshake are dropped, so that nobody can slip them into the encrypted session.
+    let tls::Stream::Plain(stream) = connection.stream else { unreachable!("it was made plain above") };
+    Ok(Connection::new(server.acceptor.accept(stream).await.map_err(io::Error::other)?))
+}
+
+async fn log_in(server: &Server, connection: &mut Connection, startup: &Startup, peer: IpAddr) -> Result<Credentials> {
+    let extensions: Vec<_> = startup.parameters.keys().filter(|name| name.starts_with("_pq_.")).cloned().collect();
+    if startup.protocol_number_minor > 0 || !extensions.is_empty() {
+        connection.send(NegotiateProtocolVersion::new(PROTOCOL_3_0, extensions)).await?;
+    }
+    let mut credentials = Credentials {
+        peer: Some(peer),
+        tls: connection.stream.is_encrypted(),
+        certificate: connection.stream.client_certificate().map(|certificate| certificate.proof),
+        user_agent: startup.parameters.get("application_name").cloned(),
+        ..Credentials::default()
+    };
+    if server.backend.has_logins() && credentials.certificate.is_none() {
+        credentials.check_encrypted().map_err(|error| error.hint("connect with sslmode=verify-full"))?;
+        connection.send(Authentication::CleartextPassword).await?;
+        let Frontend::PasswordMessageFamily(answer) = connection.receive().await? else {
+            return Err(Error::new(PROTOCOL_VIOLATION, "a password was expected"));
+        };
+        let user = startup.parameters.get("user").map_or("", String::as_str);
+        credentials.token = Some(authorization(user, &answer.into_password()?.password));
+    }
+    let explain = |error: OpError| {
+        if credentials.token.is_some() {
+            error.hint_if(
+                ErrorCode::Unauthenticated,
+                "give a user of muster with the password, or the user `token` with an API token",
+            )
+        } else {
+            error
+        }
+    };
+    server.call(&credentials, "access.whoami", serde_json::json!({})).await.map_err(explain)?;
+    connection.send(Authentication::Ok).await?;
+    Ok(credentials)
+}
+
+fn authorization(user: &str, password: &str) -> String {
+    if user == "token" && password.starts_with(auth::TOKEN_PREFIX) {
+        format!("Bearer {password}")
+    } else {
+        format!("Basic {}", BASE64.encode(format!("{user}:{password}").as_bytes()))
+    }
+}

@@ -1,0 +1,30 @@
+//! The bounds of queries.
+
+use base::Millis;
+
+/// The text of a query.
+pub const QUERY_BYTES_MAX: usize = 64 << 10;
+/// Levels of parentheses and subqueries.
+pub const QUERY_NESTING_MAX: usize = 50;
+/// How long a query may take, unless it asks for more.
+pub const QUERY_TIME_DEFAULT: Millis = Millis(300_000);
+/// The most that it may ask for, and the time of an export.
+pub const QUERY_TIME_MAX: Millis = Millis(86_400_000);
+/// The memory of one query, unless the node's `query_memory_mib` says otherwise.
+pub const QUERY_MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
+/// Queries, ranked searches and exports that one node runs at once.
+pub const QUERIES_RUNNING_MAX: usize = 4;
+/// How long a further one waits for its turn.
+pub const QUERY_WAIT_MAX: Millis = Millis(20_000);
+/// One row of a result, as JSON.
+pub const QUERY_ROW_BYTES_MAX: usize = 3 << 20;
+/// Fields of a topic's JSON that become columns. As many again may be nested in them.
+pub const QUERY_FIELDS_MAX: usize = 1_000;
+/// Hits that `topic search` pages through, best first.
+pub const RANKED_HITS_MAX: usize = 10_000;
+/// Open connections to a node's PostgreSQL port.
+pub const POSTGRES_CONNECTIONS_MAX: usize = 256;
+/// Prepared statements of one such connection, and likewise its portals.
+pub const POSTGRES_STATEMENTS_MAX: usize = 512;
+/// Either half of a frame from the engine.
+pub const FRAME_BYTES_MAX: usize = QUERY_ROW_BYTES_MAX + (512 << 10);

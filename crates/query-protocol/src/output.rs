@@ -1,0 +1,145 @@
+//! The results of a job.
+
+use base::ErrorCode;
+use serde::{Deserialize, Serialize};
+
+/// The last one is `Done` or `Failed`.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Output {
+    /// Comes several times a second, and so also shows that the job lives.
+    Progress(Progress),
+    Columns {
+        columns: Vec<(String, SqlType)>,
+        parameters: Vec<SqlType>,
+    },
+    /// Values are text, so that no number is rounded on its way.
+    Rows(Vec<Vec<Option<String>>>),
+    Hits {
+        hits: Vec<Hit>,
+        words: Vec<String>,
+    },
+    /// The next bytes of an export's file, in base64.
+    File {
+        name: String,
+        data: String,
+        is_complete: bool,
+    },
+    Done(Summary),
+    Failed(Error),
+}
+
+/// The types of a result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SqlType {
+    Boolean,
+    Bigint,
+    Double,
+    Numeric,
+    Text,
+    Date,
+    /// In UTC, as RFC 3339 writes it.
+    Timestamp,
+    /// Lists and records.
+    Json,
+}
+
+impl SqlType {
+    pub const ALL: [SqlType; 8] = {
+        use SqlType::{Bigint, Boolean, Date, Double, Json, Numeric, Text, Timestamp};
+        [Boolean, Bigint, Double, Numeric, Text, Date, Timestamp, Json]
+    };
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.names().0
+    }
+
+    #[must_use]
+    pub fn named(name: &str) -> Option<SqlType> {
+        Self::ALL.into_iter().find(|it| it.name() == name)
+    }
+
+    #[must_use]
+    pub fn in_postgres(self) -> PostgresType {
+        let (_, oid, short_name, name, bytes) = self.names();
+        PostgresType { oid, short_name, name, bytes }
+    }
+
+    fn names(self) -> (&'static str, u32, &'static str, &'static str, i16) {
+        match self {
+            SqlType::Boolean => ("boolean", 16, "bool", "boolean", 1),
+            SqlType::Bigint => ("bigint", 20, "int8", "bigint", 8),
+            SqlType::Double => ("double", 701, "float8", "double precision", 8),
+            SqlType::Numeric => ("numeric", 1700, "numeric", "numeric", -1),
+            SqlType::Text => ("text", 25, "text", "text", -1),
+            SqlType::Date => ("date", 1082, "date", "date", 4),
+            SqlType::Timestamp => ("timestamp", 1184, "timestamptz", "timestamp with time zone", 8),
+            SqlType::Json => ("json", 114, "json", "json", -1),
+        }
+    }
+}
+
+/// A row of PostgreSQL's `pg_type`.
+pub struct PostgresType {
+    pub oid: u32,
+    pub short_name: &'static str,
+    pub name: &'static str,
+    /// -1 if it varies.
+    pub bytes: i16,
+}
+
+/// Counts offsets, of which compacted topics have more than records.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct Progress {
+    pub from_log: u64,
+    pub from_files: u64,
+    pub total: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Hit {
+    pub partition: u32,
+    pub offset: i64,
+    pub score: f32,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct Summary {
+    pub rows: u64,
+    /// There were more rows than the caller wanted.
+    pub is_truncated: bool,
+    pub read: Progress,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Error {
+    code: String,
+    pub message: String,
+    pub hint: Option<String>,
+}
+
+impl Error {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Error {
+        Error { code: code.as_str().to_owned(), message: message.into(), hint: None }
+    }
+
+    #[must_use]
+    pub fn hint(self, hint: impl Into<String>) -> Error {
+        Error { hint: Some(hint.into()), ..self }
+    }
+
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        ErrorCode::ALL.iter().copied().find(|code| code.as_str() == self.code).unwrap_or(ErrorCode::Internal)
+    }
+}
+
+impl std::fmt::Display for Error {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}

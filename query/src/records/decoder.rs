@@ -1,0 +1,158 @@
+//! Decodes keys and values by their registered schemas, with the rules of `topic consume`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use datafusion::error::Result;
+use query_protocol::{Answer, Question, Topic};
+use schemas::{FieldType, Reader};
+use serde::{Deserialize, Serialize};
+use stream::record::RecordRef;
+
+use crate::node;
+
+/// Binary data can seem to name any number of schemas.
+const UNKNOWN_IDS_MAX: usize = 64;
+
+struct Schema {
+    guid: [u8; 16],
+    reader: OnceLock<Option<Box<Reader>>>,
+}
+
+/// The schemas that the caller may read.
+static REGISTRY: OnceLock<BTreeMap<u32, Schema>> = OnceLock::new();
+
+pub async fn load_registry() -> Result<()> {
+    if REGISTRY.get().is_none() {
+        let (Answer::Schemas(all), _) = node::ask(Question::Schemas).await? else { return node::wrong_answer() };
+        REGISTRY
+            .get_or_init(|| all.into_iter().map(|(id, guid)| (id, Schema { guid, reader: OnceLock::new() })).collect());
+    }
+    Ok(())
+}
+
+fn registry() -> &'static BTreeMap<u32, Schema> {
+    REGISTRY.get_or_init(BTreeMap::new)
+}
+
+fn reader(id: u32) -> Option<&'static Reader> {
+    let fetch = || {
+        let (_, source) = futures::executor::block_on(node::ask(Question::Schema(id))).ok()?;
+        Reader::new(&wire::decode(&source).ok()?).ok().map(Box::new)
+    };
+    registry().get(&id)?.reader.get_or_init(fetch).as_deref()
+}
+
+pub(super) fn declared_type(id: u32, selector: &[u8]) -> Option<FieldType> {
+    reader(id)?.field_type(selector)
+}
+
+/// The ids that records have named, each with whether the registry had it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SchemaUse(BTreeMap<u32, bool>);
+
+impl SchemaUse {
+    /// Whether the same records would be decoded alike now, for this caller.
+    pub fn still_holds(&self) -> bool {
+        self.0.iter().all(|(id, was_known)| registry().contains_key(id) == *was_known)
+    }
+}
+
+pub enum Decoded<'a> {
+    Plain(&'a [u8]),
+    Registered {
+        id: u32,
+        selector: &'a [u8],
+        json: String,
+        is_json: bool,
+    },
+    /// With the schema's id, unless that is unknown.
+    Failed(&'a [u8], Option<u32>),
+}
+
+impl Decoded<'_> {
+    pub fn text(&self) -> Cow<'_, str> {
+        match self {
+            Decoded::Plain(bytes) | Decoded::Failed(bytes, _) => as_text(bytes),
+            Decoded::Registered { json, .. } => json.into(),
+        }
+    }
+
+    /// `None` if it is not even text.
+    pub fn json(&self) -> Option<&[u8]> {
+        match self {
+            Decoded::Plain(bytes) if bytes.is_ascii() => Some(bytes),
+            Decoded::Plain(bytes) => Some(std::str::from_utf8(bytes).ok()?.trim_start_matches('\u{feff}').as_bytes()),
+            Decoded::Registered { json, .. } => Some(json.as_bytes()),
+            Decoded::Failed(..) => None,
+        }
+    }
+}
+
+/// Binary data is written as `\x` and hexadecimal digits. So is text that looks like that, so that different keys stay different.
+pub fn as_text(bytes: &[u8]) -> Cow<'_, str> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !bytes.contains(&0) && !text.starts_with("\\x") => text.into(),
+        _ => format!("\\x{}", data_encoding::HEXLOWER.encode(bytes)).into(),
+    }
+}
+
+#[derive(Default)]
+pub struct Decoder {
+    has_key_subject: bool,
+    has_value_subject: bool,
+    pub used: SchemaUse,
+}
+
+impl Decoder {
+    pub fn new(topic: &Topic) -> Decoder {
+        Decoder {
+            has_key_subject: topic.has_key_subject,
+            has_value_subject: topic.value_schema.is_some(),
+            used: SchemaUse::default(),
+        }
+    }
+
+    /// A key whose schema is a string has no quotes.
+    pub fn key<'a>(&mut self, record: &RecordRef<'a>) -> Option<Cow<'a, str>> {
+        Some(match self.decode(record, record.key?, "__key_schema_id", self.has_key_subject) {
+            Decoded::Plain(bytes) | Decoded::Failed(bytes, _) => as_text(bytes),
+            Decoded::Registered { json, .. } => serde_json::from_str(&json).unwrap_or(json).into(),
+        })
+    }
+
+    pub fn value<'a>(&mut self, record: &RecordRef<'a>) -> Option<Decoded<'a>> {
+        Some(self.decode(record, record.value?, "__value_schema_id", self.has_value_subject))
+    }
+
+    fn decode<'a>(&mut self, record: &RecordRef<'a>, bytes: &'a [u8], header: &str, has_subject: bool) -> Decoded<'a> {
+        let headers = if registry().is_empty() { Vec::new() } else { record.headers().unwrap_or_default() };
+        let header = headers.into_iter().rfind(|(name, _)| name == header).and_then(|(_, value)| value);
+        let (id, rest) = match header.unwrap_or(bytes) {
+            _ if header.is_none() && bytes.len() == size_of::<i64>() && !has_subject => return Decoded::Plain(bytes),
+            [0, a, b, c, d, rest @ ..] => (u32::from_be_bytes([*a, *b, *c, *d]), rest),
+            [1, guid @ ..] if header.is_some() => {
+                match registry().iter().find_map(|(id, it)| Some((*id, guid.strip_prefix(&it.guid)?))) {
+                    Some(found) => found,
+                    None => return Decoded::Plain(bytes),
+                }
+            }
+            _ => return Decoded::Plain(bytes),
+        };
+        let is_known = registry().contains_key(&id);
+        if is_known || self.used.0.len() < UNKNOWN_IDS_MAX {
+            self.used.0.insert(id, is_known);
+        }
+        let decoded = reader(id).and_then(|reader| {
+            let json = if header.is_some() { reader.json(&[rest, bytes].concat()) } else { reader.json(rest) };
+            Some(Decoded::Registered {
+                id,
+                selector: reader.selector(rest),
+                json: json.ok()?,
+                is_json: reader.is_json(),
+            })
+        });
+        decoded.unwrap_or(Decoded::Failed(bytes, is_known.then_some(id)))
+    }
+}

@@ -1,0 +1,88 @@
+//! Finds the fields of a topic from some of its records: those of their schemas, and those of their plain JSON.
+
+use std::collections::BTreeSet;
+
+use jiter::{Jiter, Peek};
+use schemas::FieldType;
+use serde::{Deserialize, Serialize};
+
+use super::decoder::{Decoded, declared_type};
+use super::shape::Shape;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Survey {
+    plain: Shape,
+    nested_fields: usize,
+    /// The ids of schemas, each with the selector of a type.
+    declared: BTreeSet<(u32, Vec<u8>)>,
+}
+
+impl Survey {
+    pub fn observe(&mut self, value: &Decoded<'_>) {
+        if let Decoded::Registered { id, selector, is_json, .. } = value {
+            self.declared.insert((*id, selector.to_vec()));
+            if !is_json {
+                return;
+            }
+        }
+        if let Some(json) = value.json().filter(|json| is_object(json)) {
+            let _ = self.plain.observe(&mut Jiter::new(json), 0, &mut self.nested_fields);
+        }
+    }
+
+    pub fn add(&mut self, other: &Survey) {
+        self.plain.add(&other.plain, 0, &mut self.nested_fields);
+        self.declared.extend(other.declared.iter().cloned());
+    }
+
+    pub fn is_overfull(&self) -> bool {
+        self.plain.is_overfull
+    }
+
+    /// Whether the field is null in all records that were seen.
+    pub fn lacks(&self, field: &str) -> bool {
+        self.plain.lacks(field) && self.declared_fields(None).iter().all(|(name, _)| name != field)
+    }
+
+    /// The `latest` schema of the topic decides on order and types, then the others from the newest, then the plain JSON.
+    pub fn fields(&self, latest: Option<u32>) -> Vec<(String, FieldType)> {
+        let mut fields = self.declared_fields(latest);
+        complete(&mut fields, self.plain.field_types());
+        fields
+    }
+
+    fn declared_fields(&self, latest: Option<u32>) -> Vec<(String, FieldType)> {
+        // In Protobuf, this selects the first message.
+        let usual_selector = self.declared.last().map_or(&[0][..], |(_, selector)| selector);
+        let seen = self.declared.iter().rev().map(|(id, selector)| (*id, &selector[..]));
+        let mut fields = Vec::new();
+        for (id, selector) in latest.map(|id| (id, usual_selector)).into_iter().chain(seen) {
+            if let Some(FieldType::Record(more)) = declared_type(id, selector) {
+                complete(&mut fields, more);
+            }
+        }
+        fields
+    }
+}
+
+fn is_object(json: &[u8]) -> bool {
+    let mut json = Jiter::new(json);
+    json.peek().is_ok_and(|peek| peek == Peek::Object) && json.next_skip().is_ok() && json.finish().is_ok()
+}
+
+fn complete(fields: &mut Vec<(String, FieldType)>, more: Vec<(String, FieldType)>) {
+    for (name, new) in more {
+        match fields.iter_mut().find(|(known, _)| *known == name) {
+            Some((_, known)) => complete_type(known, new),
+            None => fields.push((name, new)),
+        }
+    }
+}
+
+fn complete_type(known: &mut FieldType, new: FieldType) {
+    match (known, new) {
+        (FieldType::Record(fields), FieldType::Record(more)) => complete(fields, more),
+        (FieldType::List(item), FieldType::List(new)) => complete_type(item, *new),
+        _ => {}
+    }
+}

@@ -1,0 +1,151 @@
+//! Ranks the records of a topic by BM25. Records that no part covers are indexed in memory first, so none is missed.
+
+mod indexer;
+mod syntax;
+
+use std::ops::Range;
+
+use datafusion::error::Result;
+use query_protocol::parts::Kind;
+use query_protocol::{Hit, Output, Summary, Topic};
+use tantivy::directory::RamDirectory;
+use tantivy::query::{Bm25StatisticsProvider, EnableScoring, Query};
+use tantivy::schema::Field;
+use tantivy::{Index, IndexReader, ReloadPolicy, Searcher, Term};
+
+pub use self::indexer::Indexer;
+use crate::error::{corrupt, external};
+use crate::records::{Decoder, LogReader};
+use crate::table::{OpenPiece, ask_for_topic, open_pieces};
+use crate::{node, report};
+
+pub async fn run(topic: String, text: &str, partition: Option<u32>, limit: usize) -> Result<Summary> {
+    let search = Search::new(text, Some(limit))?;
+    let hits = search.rank(&ask_for_topic(topic, partition).await?).await?;
+    node::emit(&Output::Hits { hits, words: search.words });
+    Ok(Summary::default())
+}
+
+#[derive(Debug)]
+pub struct Search {
+    query: Box<dyn Query>,
+    words: Vec<String>,
+    pub limit: usize,
+}
+
+impl Search {
+    pub fn new(text: &str, limit: Option<usize>) -> Result<Search> {
+        let mut words = Vec::new();
+        Ok(Search { query: syntax::parse(text, &mut words)?, words, limit: limit.unwrap_or(usize::MAX) })
+    }
+
+    /// Best first. Equal scores keep one order, so a smaller limit gives the beginning of the same list.
+    pub async fn rank(&self, topic: &Topic) -> Result<Vec<Hit>> {
+        self.collect(&Indexes::open(topic).await?).map_err(corrupt)
+    }
+
+    fn collect(&self, indexes: &Indexes) -> tantivy::Result<Vec<Hit>> {
+        let Some((first, _)) = indexes.0.first() else { return Ok(Vec::new()) };
+        let weight = self.query.weight(EnableScoring::enabled_from_statistics_provider(indexes, first))?;
+        let keep_best = |hits: &mut Vec<Hit>| {
+            hits.sort_by(|a, b| b.score.total_cmp(&a.score));
+            hits.truncate(self.limit);
+        };
+        let mut hits = Vec::new();
+        let mut threshold = f32::MIN;
+        for (searcher, wanted) in &indexes.0 {
+            for segment in searcher.segment_readers().iter().filter(|segment| segment.num_docs() > 0) {
+                let partitions = segment.fast_fields().i64(indexer::PARTITION)?.values;
+                let offsets = segment.fast_fields().i64(indexer::OFFSET)?.values;
+                weight.for_each_pruning(threshold, segment, &mut |document, score| {
+                    let hit = Hit {
+                        partition: partitions.get_val(document) as u32,
+                        offset: offsets.get_val(document),
+                        score,
+                    };
+                    if wanted.contains(&hit.offset) {
+                        hits.push(hit);
+                    }
+                    if hits.len() / 2 >= self.limit {
+                        keep_best(&mut hits);
+                        threshold = hits.last().map_or(f32::MAX, |worst| worst.score);
+                    }
+                    threshold
+                })?;
+            }
+        }
+        keep_best(&mut hits);
+        Ok(hits)
+    }
+}
+
+/// Each with the offsets that count.
+struct Indexes(Vec<(Searcher, Range<i64>)>);
+
+fn searcher(index: Index) -> tantivy::Result<Searcher> {
+    index.reader_builder().reload_policy(ReloadPolicy::Manual).try_into().map(|reader: IndexReader| reader.searcher())
+}
+
+impl Indexes {
+    async fn open(topic: &Topic) -> Result<Indexes> {
+        let mut indexes = Indexes(Vec::new());
+        let mut gaps = Vec::new();
+        for piece in topic.partitions.iter().flat_map(|partition| open_pieces(partition, Kind::Index)) {
+            report::advance(|progress| progress.total += piece.length());
+            match piece.part.as_ref().and_then(|part| {
+                Index::open_in_dir(part.directory()).and_then(searcher).inspect_err(|_| part.discard()).ok()
+            }) {
+                Some(searcher) => {
+                    report::advance(|progress| progress.from_files += piece.length());
+                    indexes.0.push((searcher, piece.offsets));
+                }
+                None => gaps.push(piece),
+            }
+        }
+        if !gaps.is_empty() {
+            indexes.add_from_log(topic, gaps).await?;
+        }
+        Ok(indexes)
+    }
+
+    async fn add_from_log(&mut self, topic: &Topic, gaps: Vec<OpenPiece<'_>>) -> Result<()> {
+        let mut indexer = Indexer::new(RamDirectory::create())?;
+        let mut decoder = Decoder::new(topic);
+        for OpenPiece { partition, offsets, .. } in gaps {
+            let mut log = LogReader::new(&topic.name, partition, offsets);
+            while !log.is_done() {
+                let before = log.position();
+                let step_end = before + crate::records::BATCH_ROWS as i64;
+                log.visit(
+                    |record| Ok(indexer.add(partition.number, record, &mut decoder)? && record.offset < step_end),
+                )
+                .await?;
+                report::advance(|progress| progress.from_log += log.position().abs_diff(before));
+                if !indexer.has_room() {
+                    self.add(std::mem::replace(&mut indexer, Indexer::new(RamDirectory::create())?))?;
+                }
+            }
+        }
+        self.add(indexer)
+    }
+
+    fn add(&mut self, indexer: Indexer) -> Result<()> {
+        self.0.push((searcher(indexer.finish()?).map_err(external)?, 0..i64::MAX));
+        Ok(())
+    }
+}
+
+/// Scores use the statistics of the whole topic, so that those of different parts can be compared.
+impl Bm25StatisticsProvider for Indexes {
+    fn total_num_tokens(&self, field: Field) -> tantivy::Result<u64> {
+        self.0.iter().map(|(searcher, _)| searcher.total_num_tokens(field)).sum()
+    }
+
+    fn total_num_docs(&self) -> tantivy::Result<u64> {
+        self.0.iter().map(|(searcher, _)| searcher.total_num_docs()).sum()
+    }
+
+    fn doc_freq(&self, term: &Term) -> tantivy::Result<u64> {
+        self.0.iter().map(|(searcher, _)| searcher.doc_freq(term)).sum()
+    }
+}

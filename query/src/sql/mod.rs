@@ -1,0 +1,163 @@
+//! One statement: parsed here, its tables opened, and then planned and run by DataFusion.
+
+mod catalog;
+mod exact;
+mod json;
+mod names;
+mod output;
+mod parameters;
+mod postgres;
+mod relations;
+mod syntax;
+mod tables;
+
+use std::sync::Arc;
+
+use base::ErrorCode;
+use datafusion::error::Result;
+use datafusion::execution::SessionStateBuilder;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
+use datafusion::sql::sqlparser::ast::{Query, Statement};
+use futures::TryStreamExt;
+use query_protocol::{Error, Sql, SqlType, Summary};
+
+use self::output::Results;
+pub use self::syntax::place_of_word;
+use self::tables::Tables;
+use crate::error::{external, is_unknown_field};
+use crate::table::Effort;
+
+const SHOW_TABLES: &str = "select case table_schema when 'public' then '' else table_schema || '.' end || table_name as name \
+                           from information_schema.tables order by table_schema, table_name";
+
+enum Action {
+    Run,
+    Describe,
+    Explain { runs: bool },
+}
+
+struct Planned {
+    session: SessionContext,
+    plan: LogicalPlan,
+    names: Vec<String>,
+    parameters: Vec<SqlType>,
+}
+
+pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
+    let (action, query) = classify(syntax::statement(&sql.text)?)?;
+    let effort = if matches!(action, Action::Describe) { Effort::THOROUGH } else { Effort::QUICK };
+    let Planned { session, plan, names, parameters } = match plan(query.clone(), sql, user, effort).await {
+        Err(failure) if is_unknown_field(&failure) => plan(query, sql, user, Effort::THOROUGH).await?,
+        planned => planned?,
+    };
+    let fields = plan.schema().fields();
+    let text = |name: &str| (name.to_owned(), SqlType::Text);
+    let columns = match action {
+        Action::Run => {
+            names.iter().cloned().zip(fields.iter().map(|field| output::sql_type(field.data_type()))).collect()
+        }
+        Action::Describe => vec![text("column"), text("type")],
+        Action::Explain { .. } => vec![text("plan")],
+    };
+    let mut results = Results::begin(columns, parameters, sql.rows_max);
+    match action {
+        _ if sql.is_dry_run => {}
+        Action::Describe => {
+            for (name, field) in names.into_iter().zip(fields) {
+                results.add_row(vec![Some(name), Some(output::type_name(field.data_type()))])?;
+            }
+        }
+        Action::Explain { runs } => {
+            for line in explain(&session, &plan, runs).await?.lines() {
+                results.add_row(vec![Some(line.to_owned())])?;
+            }
+        }
+        Action::Run => {
+            let rows = session.execute_logical_plan(plan).await?;
+            let rows = match sql.rows_max {
+                Some(most) => rows.limit(0, Some(most.min(1 << 60) as usize + 1))?,
+                None => rows,
+            };
+            let mut batches = rows.execute_stream().await?;
+            while let Some(batch) = batches.try_next().await? {
+                results.add_batch(&batch)?;
+            }
+        }
+    }
+    Ok(results.finish())
+}
+
+fn classify(statement: Statement) -> Result<(Action, Query)> {
+    let refused = || {
+        external(
+            Error::new(ErrorCode::InvalidArgument, "SQL in muster only reads")
+                .hint("the statements are select, with, values, describe, explain and show tables"),
+        )
+    };
+    match statement {
+        Statement::Query(query) => Ok((Action::Run, *query)),
+        Statement::ExplainTable { table_name, .. } => {
+            Ok((Action::Describe, syntax::query(&format!("select * from {table_name}"))?))
+        }
+        Statement::Explain { describe_alias, analyze, statement, .. } => match *statement {
+            Statement::Query(query) if describe_alias.to_string() == "EXPLAIN" => {
+                Ok((Action::Explain { runs: analyze }, *query))
+            }
+            Statement::Query(query) => Ok((Action::Describe, *query)),
+            _ => Err(refused()),
+        },
+        Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {
+            Ok((Action::Run, syntax::query(SHOW_TABLES)?))
+        }
+        _ => Err(refused()),
+    }
+}
+
+async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result<Planned> {
+    let session = new_session()?;
+    let spelled = names::as_spelled(&query);
+    let mut tables = Tables::new(session.clone(), effort).await?;
+    postgres::translate(&mut query, user, &tables.names)?;
+    tables.register(relations::resolve(&mut query, &tables.names, &session.state(), sql)?).await?;
+    names::adjust(&mut query, &tables.column_names);
+    parameters::insert_typed(&mut query, &sql.parameters)?;
+    let statement = datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query))));
+    let state = session.state();
+    let plan = state.statement_to_plan(statement).await?;
+    SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false).verify_plan(&plan)?;
+    let (plan, parameters) = parameters::bind(plan, sql)?;
+    // Only now do the columns have their final types.
+    let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+    let names = names::of_result(spelled, plan.schema().fields());
+    Ok(Planned { session, plan, names, parameters })
+}
+
+/// The session has no object store and no place for temporary files.
+fn new_session() -> Result<SessionContext> {
+    let no_disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
+    let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(no_disk).build_arc()?;
+    runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
+    // Scans choose their own number of threads.
+    let mut config = SessionConfig::new().with_round_robin_repartition(false);
+    config.options_mut().sql_parser.collect_spans = true;
+    config.options_mut().execution.time_zone = Some("UTC".parse()?);
+    let state = SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
+    let session = SessionContext::new_with_state(state.with_analyzer_rule(Arc::new(exact::ExactIntegers)).build());
+    json::functions().into_iter().for_each(|function| session.register_udf(function));
+    Ok(session)
+}
+
+async fn explain(session: &SessionContext, plan: &LogicalPlan, runs: bool) -> Result<String> {
+    let plan = session.state().create_physical_plan(plan).await?;
+    if !runs {
+        return Ok(DisplayableExecutionPlan::new(&*plan).indent(false).to_string());
+    }
+    let mut batches = datafusion::physical_plan::execute_stream(plan.clone(), session.task_ctx())?;
+    while batches.try_next().await?.is_some() {}
+    Ok(DisplayableExecutionPlan::with_metrics(&*plan).indent(false).to_string())
+}

@@ -1,0 +1,115 @@
+//! The names of columns: fields in mixed case need no quotes, and a result's columns are called as the query spells them.
+
+use std::collections::BTreeSet;
+
+use datafusion::arrow::datatypes::Fields;
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, ObjectNamePart, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
+};
+use itertools::Itertools;
+
+use super::syntax::{Flow, normalized};
+
+/// Sets apart the columns that a query selects twice, which DataFusion refuses.
+const REPEAT_MARK: char = '\u{1f}';
+
+/// For each selected item, its text, unless it is a column or a `*`.
+pub fn as_spelled(query: &Query) -> Vec<Option<String>> {
+    let mut body = &*query.body;
+    while let SetExpr::SetOperation { left, .. } = body {
+        body = left;
+    }
+    let items = body.as_select().map_or(&[][..], |select| &select.projection);
+    let spelled = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(Expr::Identifier(_) | Expr::CompoundIdentifier(_)) => None,
+        SelectItem::UnnamedExpr(expr) => Some(crate::error::shortened(&expr.to_string())),
+        SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
+        _ => None,
+    };
+    items.iter().map(spelled).collect()
+}
+
+pub fn of_result(mut spelled: Vec<Option<String>>, fields: &Fields) -> Vec<String> {
+    if spelled.len() != fields.len() {
+        spelled = vec![None; fields.len()];
+    }
+    // DataFusion calls a nested field `table.column[field]`.
+    let own = |name: &str| {
+        name.strip_suffix(']')
+            .and_then(|it| it.rsplit_once('['))
+            .filter(|(path, _)| path.contains('.'))
+            .map_or(name, |(_, field)| field)
+            .trim_end_matches(REPEAT_MARK)
+            .to_owned()
+    };
+    spelled.into_iter().zip(fields).map(|(spelled, field)| spelled.unwrap_or_else(|| own(field.name()))).collect()
+}
+
+pub fn adjust(query: &mut Query, columns: &BTreeSet<String>) {
+    let _ = query.visit(&mut Adjuster(columns));
+}
+
+struct Adjuster<'a>(&'a BTreeSet<String>);
+
+impl VisitorMut for Adjuster<'_> {
+    type Break = datafusion::error::DataFusionError;
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
+        match expr {
+            // A field `Count` must not rename the function.
+            Expr::Function(function) => {
+                if let [ObjectNamePart::Identifier(name)] = &mut function.name.0[..]
+                    && self.spelling(name).is_some()
+                {
+                    *name = Ident::with_quote_and_span('"', name.span, normalized(name));
+                }
+            }
+            Expr::CompoundIdentifier(parts)
+                if parts.len() > 2 && normalized(&parts[0]) == "public" && !self.0.contains("public") =>
+            {
+                drop(parts.remove(0))
+            }
+            _ => {}
+        }
+        Flow::Continue(())
+    }
+
+    fn pre_visit_ident(&mut self, ident: &mut Ident) -> Flow {
+        if let Some(name) = self.spelling(ident) {
+            *ident = Ident::with_quote_and_span('"', ident.span, name);
+        }
+        Flow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, select: &mut Select) -> Flow {
+        let mut taken = BTreeSet::new();
+        for item in &mut select.projection {
+            let (expr, mut name, mut needs_alias) = match &*item {
+                SelectItem::UnnamedExpr(expr @ Expr::Identifier(name))
+                | SelectItem::ExprWithAlias { expr, alias: name } => (expr, normalized(name), false),
+                // DataFusion would name a cast after its operand.
+                SelectItem::UnnamedExpr(expr) => (expr, expr.to_string(), matches!(expr, Expr::Cast { .. })),
+                _ => continue,
+            };
+            while !taken.insert(name.clone()) {
+                name.push(REPEAT_MARK);
+                needs_alias = true;
+            }
+            if needs_alias {
+                *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', name) };
+            }
+        }
+        Flow::Continue(())
+    }
+}
+
+impl Adjuster<'_> {
+    /// The column with capital letters that an unquoted word means.
+    fn spelling(&self, ident: &Ident) -> Option<&String> {
+        let only_match = || self.0.iter().filter(|name| name.eq_ignore_ascii_case(&ident.value)).exactly_one().ok();
+        self.0
+            .get(&ident.value)
+            .or_else(only_match)
+            .filter(|name| ident.quote_style.is_none() && **name != normalized(ident))
+    }
+}

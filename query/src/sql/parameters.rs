@@ -1,0 +1,71 @@
+//! Puts the values of `$1`, `$2` and so on into a query. They are never parsed as SQL.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::error::Result;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::{Expr, Query, Value, visit_expressions_mut};
+use query_protocol::{Parameter, Sql, SqlType};
+
+use super::output::sql_type;
+use super::syntax::{self, flow, outcome, placeholder};
+use crate::error::invalid;
+
+/// PostgreSQL's protocol counts them in 16 bits.
+const PARAMETERS_MAX: usize = i16::MAX as usize;
+
+/// The text of a literal or a parameter.
+pub fn constant(expr: &Expr, sql: &Sql) -> Option<String> {
+    match (placeholder(expr), expr) {
+        (Some(at), _) => sql.parameters.get(at)?.text.clone(),
+        (_, Expr::Value(value)) => match &value.value {
+            Value::Number(digits, _) => Some(digits.clone()),
+            other => other.clone().into_string(),
+        },
+        (_, Expr::Cast { expr, .. } | Expr::Nested(expr)) => constant(expr, sql),
+        _ => None,
+    }
+}
+
+pub fn insert_typed(query: &mut Query, parameters: &[Parameter]) -> Result<()> {
+    let insert = |expr: &mut Expr| {
+        if placeholder(expr) >= Some(PARAMETERS_MAX) {
+            return Err(invalid(format!("a query has at most {PARAMETERS_MAX} parameters")));
+        }
+        if let Some(Parameter { text, sql_type: Some(sql_type) }) = placeholder(expr).and_then(|at| parameters.get(at))
+        {
+            let name = match sql_type {
+                SqlType::Numeric => format!(
+                    "numeric(38, {})",
+                    text.as_ref().and_then(|it| it.split_once('.')).map_or(0, |(_, digits)| digits.len().min(38))
+                ),
+                SqlType::Json => "text".to_owned(),
+                other => other.in_postgres().name.to_owned(),
+            };
+            *expr = syntax::template(
+                &format!("cast($1 as {name})"),
+                text.iter().map(|text| syntax::string(text)).collect(),
+            )?;
+        }
+        Ok(())
+    };
+    outcome(visit_expressions_mut(query, |expr| flow(insert(expr))))
+}
+
+/// Gives the remaining parameters the types that the plan needs. Returns the types of all.
+pub fn bind(plan: LogicalPlan, sql: &Sql) -> Result<(LogicalPlan, Vec<SqlType>)> {
+    let needed = plan.get_parameter_types()?;
+    let count = syntax::parameter_count(&sql.text);
+    if count > sql.parameters.len() && !sql.is_dry_run {
+        return Err(invalid(format!("the query uses ${count}, but has {} parameters", sql.parameters.len())));
+    }
+    let mut types = Vec::new();
+    let mut values = Vec::new();
+    for at in 0..count.min(PARAMETERS_MAX) {
+        let parameter = sql.parameters.get(at).cloned().unwrap_or_default();
+        let data_type = needed.get(&format!("${}", at + 1)).cloned().flatten().unwrap_or(DataType::Utf8);
+        types.push(parameter.sql_type.unwrap_or(sql_type(&data_type)));
+        values.push(ScalarValue::Utf8(parameter.text).cast_to(&data_type)?);
+    }
+    Ok((if needed.is_empty() { plan } else { plan.with_param_values(values)? }, types))
+}
