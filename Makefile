@@ -14,6 +14,7 @@ BUILT := $(call binary,$(BUILD_PROFILE))
 # Steps note their times in a file, which the end of a run prints. A `make` inside another one adds to that file.
 STEPS := $(TARGET_DIR)/steps
 STEP := scripts/step $(STEPS)
+QUERY := CARGO=$(CARGO) scripts/query $(TARGET_DIR)
 RUN_TESTS := $(CARGO) xtask test --steps $(STEPS)
 
 .PHONY: help
@@ -32,15 +33,15 @@ setup:
 timed-setup: begin
 	@$(STEP) "system packages" scripts/setup
 
-## make build   build muster for use (a release build)
+## make build   build muster for use (a release build, with the query engine)
 .PHONY: build
 build:
-	$(CARGO) build --profile $(BUILD_PROFILE) -p muster
+	engine=$$($(QUERY) build $(BUILD_PROFILE)) && MUSTER_QUERY_ENGINE=$$engine $(CARGO) build --profile $(BUILD_PROFILE) -p muster
 	@touch $(BUILT)
 	@echo "built $(BUILT); \`sudo make install\` installs it"
 
 # Only if there is none or the sources are newer: after `make build`, `sudo make install` needs no Rust for root.
-$(BUILT): Cargo.toml Cargo.lock $(wildcard console/dist/index.html) $(shell find crates -path '*/src/*' -type f ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
+$(BUILT): Cargo.toml Cargo.lock query/Cargo.lock $(wildcard console/dist/index.html) $(shell find crates query -path '*/src/*' -type f ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
 	@command -v $(CARGO) >/dev/null || { \
 		echo "muster is not built yet, or the sources are newer: run \`make build\` as a user who has Rust, then this again" >&2; exit 1; }
 	@$(MAKE) --no-print-directory setup build
@@ -95,6 +96,22 @@ run: timed-setup
 	@$(STEP) "build muster" $(CARGO) build --profile $(DEMO_PROFILE) $(DEMO_SETTINGS) -p muster
 	@$(STEP)
 	$(call binary,$(DEMO_PROFILE)) demo
+
+## make sql     add the query engine to the build of `make run` and `make test`, which leave it out
+.PHONY: sql
+sql:
+	engine=$$($(QUERY) build dev) && install -D $$engine $(TARGET_DIR)/debug/muster-query
+
+## make test-sql   queries beside DuckDB, columns, search, exports, PostgreSQL's clients, and their console views
+.PHONY: test-sql
+test-sql:
+	@scripts/setup --sql --console
+	@scripts/setup --s3 || echo "the test with SeaweedFS will fail; the others do not need it"
+	$(QUERY) check
+	@$(MAKE) --no-print-directory sql
+	$(CARGO) build -p muster
+	MUSTER_BIN=$(call binary,dev) $(QUERY) test
+	MUSTER_BIN=$(call binary,dev) TEST_SQL=1 $(CONSOLE) test tests/test_sql.py
 
 ## make stock-clients   install the Kafka clients that the tests use, and a JDK, Maven, Go and Node.js if they are missing
 STOCK_CLIENTS := $(TARGET_DIR)/stock-clients
@@ -180,7 +197,9 @@ soak-sim:
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
 		--nodes $$nodes --seconds 30 --background --batch --keep-going || failed=1; \
 		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
-		--nodes $$nodes --seconds 30 --background --transactions --keep-going || failed=1; done; exit $$failed
+		--nodes $$nodes --seconds 30 --background --transactions --keep-going || failed=1; \
+		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 50)) \
+		--nodes $$nodes --seconds 30 --background --queries --compaction --transactions --keep-going || failed=1; done; exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some
 FUZZ_SECONDS ?= 60
@@ -231,6 +250,12 @@ bench-kafka: stock-clients
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example kafka -- $(KAFKA_JARS) $(KAFKA)
 
+## make bench-sql   queries and searches over 20 million records, beside DuckDB; RECORDS=... for another number
+.PHONY: bench-sql
+bench-sql: setup
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(QUERY) bench $(RECORDS)
+
 ## make bench-beam   what watching Erlang nodes costs; 70 minutes, or parts: BEAM="top idle=60 polling=600"
 .PHONY: bench-beam
 bench-beam:
@@ -246,6 +271,7 @@ ci: export CARGO_INCREMENTAL = 0
 ci: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/scripts/clippy
 ci: timed-setup
 	@$(STEP) "formatting" $(CARGO) fmt --all --check
+	@$(CARGO) fmt --manifest-path query/Cargo.toml --check
 	@{ $(INSTALL_TOOLS) && $(STEP) "check the console" $(CONSOLE) check; } & \
 		$(STEP) "build and lint everything" $(CARGO) build --workspace --all-targets; \
 		built=$$?; wait $$! && exit $$built

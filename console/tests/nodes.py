@@ -71,12 +71,13 @@ class Node:
         self.name, self.data, self.log = name, folder / name, folder / f"{name}.log"
         self.api, self.kafka, self.peer = free_address(), free_address(), free_address()
         self.entrance = free_address()
+        self.flags = []
         self.process = self.preview = None
         self.site = f"http://{self.api}"
 
     def start(self, *verb):
         addresses = ["--api-listen", self.api, "--kafka-listen", self.kafka, "--peer-listen", self.peer]
-        addresses += ["--http-listen", self.entrance, "--history-interval", "1s"]
+        addresses += ["--http-listen", self.entrance, "--history-interval", "1s", *self.flags]
         command = [MUSTER, *(verb or ["up"]), "--name", self.name, "--data-dir", self.data, *addresses]
         with self.log.open("a") as log:
             self.process = subprocess.Popen([*command, "--parent", str(os.getpid())], stdout=log, stderr=log)

@@ -1,6 +1,6 @@
 //! The progress and the warnings of this process's job.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use query_protocol::Progress;
@@ -11,8 +11,8 @@ const WARNINGS_MAX: usize = 50;
 
 static PROGRESS: Mutex<Progress> = Mutex::new(Progress { from_log: 0, from_files: 0, total: 0 });
 static WARNINGS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-/// By topic and scan.
-static PROBLEMS: Mutex<BTreeMap<(String, usize), Problems>> = Mutex::new(BTreeMap::new());
+/// Each with its topic.
+static SCANS: Mutex<Vec<Option<(String, Problems)>>> = Mutex::new(Vec::new());
 
 pub fn progress() -> Progress {
     *PROGRESS.lock()
@@ -26,16 +26,32 @@ pub fn warn(message: String) {
     WARNINGS.lock().insert(message);
 }
 
-pub fn add_problems(topic: &str, scan: usize, problems: Problems) {
-    if !problems.is_empty() {
-        PROBLEMS.lock().entry((topic.to_owned(), scan)).or_default().add(problems);
+/// Returns the number under which a scan reports its problems.
+pub fn new_scan(topic: &str) -> usize {
+    let mut scans = SCANS.lock();
+    scans.push(Some((topic.to_owned(), Problems::default())));
+    scans.len() - 1
+}
+
+pub fn add_problems(scan: usize, problems: Problems) {
+    if let Some((_, all)) = &mut SCANS.lock()[scan] {
+        all.add(problems);
     }
+}
+
+/// For a query that starts over. Its earlier scans may not have stopped yet.
+pub fn forget_problems() {
+    SCANS.lock().fill(None);
+}
+
+pub fn has_met_wider_number() -> bool {
+    SCANS.lock().iter().flatten().any(|(_, problems)| problems.has_wider_number)
 }
 
 /// Two scans that found the same give one warning.
 pub fn warnings() -> Vec<String> {
     let mut all = WARNINGS.lock().clone();
-    all.extend(PROBLEMS.lock().iter().flat_map(|((topic, _), problems)| problems.sentences(topic)));
+    all.extend(SCANS.lock().iter().flatten().flat_map(|(topic, problems)| problems.sentences(topic)));
     let more = (all.len() > WARNINGS_MAX).then(|| format!("and {} more warnings", all.len() - WARNINGS_MAX));
     all.iter().take(WARNINGS_MAX).map(|warning| crate::error::shortened(warning)).chain(more).collect()
 }

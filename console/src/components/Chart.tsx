@@ -53,7 +53,7 @@ function options(element: HTMLElement, lines: number, format: (value: number) =>
           return [Math.min(times[0] ?? last, last - SPAN_MIN_MS), last];
         },
       },
-      y: { range: (_, _min, max) => [0, Math.max(4, (max ?? 0) * 1.1)] },
+      y: { range: (_, min, max) => [Math.min(0, (min ?? 0) * 1.1), Math.max(4, (max ?? 0) * 1.1)] },
     },
     axes: [
       {

@@ -91,11 +91,11 @@ function Row<T>({ row, index, columns, onOpen }: { row: T; index: number } & Pic
   const onClick = (event: MouseEvent) => (event.target as Element).closest("a, button") || onOpen?.(row);
   return (
     <div role="row" aria-rowindex={index + 2} tabIndex={onOpen && 0} onClick={onClick} onKeyDown={onKeyDown}>
-      {columns.map(({ title, cell, right }) => {
+      {columns.map(({ cell, right }, at) => {
         const value = cell(row);
         const whole = typeof value === "string" && value.length > 16 ? visible(value.slice(0, 500)) : undefined;
         return (
-          <div key={title} role="cell" class={right ? "right" : undefined} title={whole}>
+          <div key={at} role="cell" class={right ? "right" : undefined} title={whole}>
             {safe(value)}
           </div>
         );
@@ -125,8 +125,7 @@ export function Table<T>({ label, rows, columns, rowKey, empty = "Nothing to sho
       tabIndex={0}
     >
       <div role="row" aria-rowindex={1}>
-        {columns.map((column) => (
-          <Heading key={column.title} column={column} />
+        {columns.map((column, at) => ( <Heading key={at} column={column} />
         ))}
       </div>
       <div role="rowgroup" style={{ height: `${shown.length * ROW_PX}px`, paddingTop: `${items[0]?.start ?? 0}px` }}>

@@ -15,6 +15,7 @@ import { Jobs } from "./jobs/Jobs";
 import { Keys } from "./keys/Keys";
 import { Schema, Schemas } from "./schemas/Schemas";
 import { Secrets } from "./secrets/Secrets";
+import { Sql } from "./sql/Sql";
 import { Tasks } from "./tasks/Tasks";
 import { Templates } from "./templates/Templates";
 import { Topic } from "./topics/Topic";
@@ -52,7 +53,8 @@ export const views: View[] = [
     list: Topics,
     detail: Topic,
   },
-  {
+  { path: "sql", title: "SQL", icon: "sql", section: "Data", needs: "sql.query", list: Sql },
+{
     path: "groups",
     title: "Consumer groups",
     icon: "groups",

@@ -38,7 +38,7 @@ impl Connection {
             if self.input.len() > MESSAGE_BYTES_MAX {
                 return Err(Error::new(
                     PROTOCOL_VIOLATION,
-                    format!("a message may have at most {}", rpc::human::bytes(MESSAGE_BYTES_MAX)),
+                    format!("a message may have at most {}", rpc::human::limit(MESSAGE_BYTES_MAX as u64)),
                 ));
             }
             self.flush().await?;
@@ -77,8 +77,8 @@ impl Connection {
     }
 
     pub async fn close_with(&mut self, error: &Error) {
-        if self.send(error.response("FATAL")).await.is_ok() {
-            let _ = self.flush().await;
+        if self.send(error.response("FATAL")).await.is_ok() && self.flush().await.is_ok() {
+            let _ = self.stream.shutdown().await;
         }
     }
 }

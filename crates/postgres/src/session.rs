@@ -35,7 +35,7 @@ impl<T> Named<T> {
         {
             let message = format!(
                 "a connection may keep {POSTGRES_STATEMENTS_MAX} statements, of {} in all",
-                rpc::human::bytes(KEPT_BYTES_MAX)
+                rpc::human::limit(KEPT_BYTES_MAX as u64)
             );
             return Err(Error::new(error::LIMIT_EXCEEDED, message));
         }
@@ -193,7 +193,7 @@ impl Session {
         for text in statements {
             let mut portal = Portal::unbound(Statement::new(text, Vec::new())?);
             if let Err(mut error) = self.open(&mut portal, false).await {
-                let before = &script[..text.as_ptr().addr() - script.as_ptr().addr()];
+                let before = query_protocol::text::before(script, text);
                 error.position = error.position.map(|position| position + before.chars().count());
                 return Err(error);
             }
@@ -247,7 +247,7 @@ impl Session {
                 else {
                     unreachable!("a query is a stream")
                 };
-                portal.rows = Some(Rows::begin(items).await?);
+                portal.rows = Some(unless_interrupted(&mut self.connection, &self.cancel, Rows::begin(items)).await??);
             }
             _ => {}
         }

@@ -11,6 +11,7 @@ use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, Secret
 use pgwire::messages::{PgWireFrontendMessage as Frontend, SslNegotiationMetaMessage as Negotiation};
 use query_protocol::limits::POSTGRES_CONNECTIONS_MAX;
 use rpc::{Credentials, OpError};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::Server;
@@ -33,6 +34,7 @@ pub(crate) async fn admit(server: Arc<Server>, stream: TcpStream, peer: IpAddr) 
             {
                 cancel.notify_one();
             }
+            connection.stream.shutdown().await?;
             return Ok(None);
         }
         _ => return Ok(None),
@@ -58,10 +60,13 @@ pub(crate) async fn admit(server: Arc<Server>, stream: TcpStream, peer: IpAddr) 
 
 async fn negotiate(server: &Server, stream: TcpStream) -> Result<Connection> {
     let mut connection = Connection::new(tls::Stream::Plain(stream));
+    // With logins, a certificate is on its way, and the handshake waits for it.
+    let offers_tls = server.acceptor.has_certificate() || server.backend.has_logins();
     loop {
         match connection.receive().await? {
             Frontend::SslNegotiation(Negotiation::PostgresGss(_)) => connection.send(GssEncResponse::Refuse).await?,
-            Frontend::SslNegotiation(Negotiation::PostgresSsl(_)) => break,
+            Frontend::SslNegotiation(Negotiation::PostgresSsl(_)) if offers_tls => break,
+            Frontend::SslNegotiation(Negotiation::PostgresSsl(_)) => connection.send(SslResponse::Refuse).await?,
             _ => return Ok(connection),
         }
     }

@@ -6,6 +6,8 @@ use base::Millis;
 pub const QUERY_BYTES_MAX: usize = 64 << 10;
 /// Levels of parentheses and subqueries.
 pub const QUERY_NESTING_MAX: usize = 50;
+/// Operators in a row, as in `a or b or c`.
+pub const QUERY_CHAIN_MAX: usize = 500;
 /// How long a query may take, unless it asks for more.
 pub const QUERY_TIME_DEFAULT: Millis = Millis(300_000);
 /// The most that it may ask for, and the time of an export.

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub enum Output {
     /// Comes several times a second, and so also shows that the job lives.
     Progress(Progress),
+    /// The statement is valid. Its columns come with the first rows, because reading may still widen their types.
+    Planned,
     Columns {
         columns: Vec<(String, SqlType)>,
         parameters: Vec<SqlType>,

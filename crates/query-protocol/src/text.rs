@@ -31,6 +31,12 @@ pub fn statements(text: &str) -> Statements<'_> {
     Statements { all, is_open: start.is_some() }
 }
 
+/// The part of `text` before one of its [`statements`].
+#[must_use]
+pub fn before<'a>(text: &'a str, statement: &str) -> &'a str {
+    &text[..statement.as_ptr().addr() - text.as_ptr().addr()]
+}
+
 /// `None` if the first token lasts to the end. A doubled quote counts as two strings in a row.
 fn token_bytes(text: &str) -> Option<usize> {
     let until = |from: usize, end: &str| Some(from + text[from..].find(end)? + end.len());
@@ -93,6 +99,15 @@ pub fn split_place<'a>(message: &'a str, query: &str) -> Option<(&'a str, usize)
     let (line, column) = place.split_once(':')?.0.split_once(", column ")?;
     let lines_before = query.split_inclusive('\n').take(line.parse::<usize>().ok()?.checked_sub(1)?);
     Some((message, lines_before.flat_map(str::chars).count().checked_add(column.parse().ok()?)?))
+}
+
+/// Turns a message's place in one of the [`statements`] of `text` into the place in all of it.
+#[must_use]
+pub fn with_place_in(text: &str, statement: &str, message: &str) -> Option<String> {
+    let (message, position) = split_place(message, statement)?;
+    let earlier: String =
+        before(text, statement).chars().chain(statement.chars().take(position.checked_sub(1)?)).collect();
+    Some(with_place(message, text, earlier.split('\n').count(), earlier.rsplit('\n').next()?.chars().count() + 1))
 }
 
 #[cfg(test)]

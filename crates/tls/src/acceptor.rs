@@ -112,6 +112,11 @@ impl Acceptor {
         certificates.issued.iter().chain(&certificates.own).any(|identity| identity.covers(host))
     }
 
+    #[must_use]
+    pub fn has_certificate(&self) -> bool {
+        self.config.borrow().is_some()
+    }
+
     /// Waits for the first byte, for as long as the caller lets it, and then for the handshake if that byte begins one.
     ///
     /// # Errors

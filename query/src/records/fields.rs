@@ -39,6 +39,7 @@ pub fn arrow_type(field_type: &FieldType) -> DataType {
 pub struct Misfit {
     pub path: Vec<String>,
     pub is_kept_as_text: bool,
+    pub is_wider_number: bool,
 }
 
 struct Source<'a> {
@@ -182,7 +183,8 @@ impl Builder {
             self.valid.push(true);
         }
         if !is_kept || peek != Peek::String && matches!(self.field_type, FieldType::Text) {
-            let misfit = Misfit { path: self.path.clone(), is_kept_as_text: is_kept };
+            let is_wider_number = peek.is_num() && arrow_type(&self.field_type).is_numeric();
+            let misfit = Misfit { path: self.path.clone(), is_kept_as_text: is_kept, is_wider_number };
             if !source.misfits.contains(&misfit) {
                 source.misfits.push(misfit);
             }

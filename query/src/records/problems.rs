@@ -7,9 +7,14 @@ use serde::{Deserialize, Serialize};
 
 const PLACES_MAX: usize = 3;
 
-/// By the words that describe them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Problems(BTreeMap<String, Problem>);
+pub struct Problems {
+    /// By the words that describe them.
+    all: BTreeMap<String, Problem>,
+    /// A number did not fit a column of numbers. Parts do not keep this, because their types are no guess.
+    #[serde(skip)]
+    pub has_wider_number: bool,
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Problem {
@@ -22,12 +27,12 @@ struct Problem {
 
 impl Problems {
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     pub fn note(&mut self, words: String, field: Option<&str>, place: (u32, i64)) {
         let problem =
-            self.0.entry(words).or_insert_with(|| Problem { field: field.map(str::to_owned), ..Problem::default() });
+            self.all.entry(words).or_insert_with(|| Problem { field: field.map(str::to_owned), ..Problem::default() });
         problem.count += 1;
         if problem.places.len() < PLACES_MAX {
             problem.places.push(place);
@@ -35,22 +40,24 @@ impl Problems {
     }
 
     pub fn add(&mut self, other: Problems) {
-        for (words, new) in other.0 {
-            let known = self.0.remove(&words).unwrap_or_default();
+        self.has_wider_number |= other.has_wider_number;
+        for (words, new) in other.all {
+            let known = self.all.remove(&words).unwrap_or_default();
             let places = known.places.into_iter().chain(new.places).k_smallest(PLACES_MAX).collect();
-            self.0.insert(words, Problem { field: new.field, count: known.count + new.count, places });
+            self.all.insert(words, Problem { field: new.field, count: known.count + new.count, places });
         }
     }
 
     /// Those that a reader of these fields meets.
     pub fn of_fields(&self, fields: &[&str]) -> Problems {
         let mut met = self.clone();
-        met.0.retain(|_, problem| problem.field.as_deref().map_or(!fields.is_empty(), |field| fields.contains(&field)));
+        met.all
+            .retain(|_, problem| problem.field.as_deref().map_or(!fields.is_empty(), |field| fields.contains(&field)));
         met
     }
 
     pub fn sentences(&self, topic: &str) -> impl Iterator<Item = String> {
-        self.0.iter().map(move |(words, Problem { count, places, .. })| {
+        self.all.iter().map(move |(words, Problem { count, places, .. })| {
             let records = if *count == 1 { "record" } else { "records" };
             let more = if *count > places.len() as u64 { ", ..." } else { "" };
             let places = places.iter().map(|(partition, offset)| format!("{partition}:{offset}")).join(", ");

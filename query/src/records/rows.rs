@@ -177,6 +177,7 @@ impl<'a> Rows<'a> {
             return self.problems.note(format!("the value {reason}, so its fields are null"), None, place);
         };
         for misfit in misfits {
+            self.problems.has_wider_number |= misfit.is_wider_number && matches!(value, Decoded::Plain(_));
             let outcome = if misfit.is_kept_as_text { "was read as text" } else { "is null" };
             let words = format!("`{}` does not have its column's type, and {outcome}", misfit.path.join("."));
             self.problems.note(words, Some(&misfit.path[0]), place);

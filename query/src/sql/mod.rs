@@ -30,11 +30,13 @@ use self::output::Results;
 pub use self::syntax::place_of_word;
 use self::tables::Tables;
 use crate::error::{external, is_unknown_field};
+use crate::report;
 use crate::table::Effort;
 
 const SHOW_TABLES: &str = "select case table_schema when 'public' then '' else table_schema || '.' end || table_name as name \
                            from information_schema.tables order by table_schema, table_name";
 
+#[derive(Clone, Copy)]
 enum Action {
     Run,
     Describe,
@@ -50,11 +52,22 @@ struct Planned {
 
 pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
     let (action, query) = classify(syntax::statement(&sql.text)?)?;
-    let effort = if matches!(action, Action::Describe) { Effort::THOROUGH } else { Effort::QUICK };
-    let Planned { session, plan, names, parameters } = match plan(query.clone(), sql, user, effort).await {
-        Err(failure) if is_unknown_field(&failure) => plan(query, sql, user, Effort::THOROUGH).await?,
-        planned => planned?,
-    };
+    let mut effort = if matches!(action, Action::Describe) { Effort::THOROUGH } else { Effort::QUICK };
+    loop {
+        effort = match plan(query.clone(), sql, user, effort).await {
+            Err(failure) if effort == Effort::QUICK && is_unknown_field(&failure) => Effort::THOROUGH,
+            planned => match answer(action, planned?, sql, effort != Effort::COMPLETE).await? {
+                Some(summary) => return Ok(summary),
+                None => Effort::COMPLETE,
+            },
+        };
+        report::forget_problems();
+    }
+}
+
+/// `None` if a number needs a wider type than the sample gave its column, and no row was sent yet.
+async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: bool) -> Result<Option<Summary>> {
+    let Planned { session, plan, names, parameters } = planned;
     let fields = plan.schema().fields();
     let text = |name: &str| (name.to_owned(), SqlType::Text);
     let columns = match action {
@@ -84,12 +97,16 @@ pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
                 None => rows,
             };
             let mut batches = rows.execute_stream().await?;
-            while let Some(batch) = batches.try_next().await? {
-                results.add_batch(&batch)?;
+            loop {
+                match batches.try_next().await? {
+                    _ if may_start_over && results.is_unsent() && report::has_met_wider_number() => return Ok(None),
+                    Some(batch) => results.add_batch(&batch)?,
+                    None => break,
+                }
             }
         }
     }
-    Ok(results.finish())
+    Ok(Some(results.finish()))
 }
 
 fn classify(statement: Statement) -> Result<(Action, Query)> {

@@ -46,6 +46,8 @@ pub fn type_name(data_type: &DataType) -> String {
 
 #[derive(Default)]
 pub struct Results {
+    /// Until they are sent.
+    columns: Option<Output>,
     rows: Vec<Vec<Option<String>>>,
     bytes: usize,
     rows_max: Option<u64>,
@@ -54,8 +56,12 @@ pub struct Results {
 
 impl Results {
     pub fn begin(columns: Vec<(String, SqlType)>, parameters: Vec<SqlType>, rows_max: Option<u64>) -> Results {
-        node::emit(&Output::Columns { columns, parameters });
-        Results { rows_max, ..Results::default() }
+        node::emit(&Output::Planned);
+        Results { columns: Some(Output::Columns { columns, parameters }), rows_max, ..Results::default() }
+    }
+
+    pub fn is_unsent(&self) -> bool {
+        self.columns.is_some()
     }
 
     pub fn add_batch(&mut self, batch: &RecordBatch) -> Result<()> {
@@ -98,6 +104,7 @@ impl Results {
     }
 
     fn flush(&mut self) {
+        self.columns.take().inspect(node::emit);
         if std::mem::take(&mut self.bytes) > 0 {
             node::emit(&Output::Rows(std::mem::take(&mut self.rows)));
         }

@@ -2,15 +2,18 @@
 
 use std::ops::ControlFlow;
 
+use base::ErrorCode;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, Statement, Value, visit_expressions_mut,
+    Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, Statement, Value, Visit, Visitor,
+    visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
-use query_protocol::limits::QUERY_NESTING_MAX;
+use query_protocol::Error;
+use query_protocol::limits::{QUERY_CHAIN_MAX, QUERY_NESTING_MAX};
 
 use crate::error::{at, external, invalid, too_deep};
 
@@ -50,9 +53,31 @@ pub fn statement(text: &str) -> Result<Statement> {
         .with_recursion_limit(4 * QUERY_NESTING_MAX)
         .with_tokens_with_locations(tokens)
         .parse_statements()?;
+    outcome(all.visit(&mut Depth(0)))?;
     <[_; 1]>::try_from(all)
         .map(|[one]| one)
         .map_err(|all| invalid(format!("a query is one statement, and this text has {}", all.len())))
+}
+
+/// A chain of operators is a deep tree too, and takes long to plan.
+struct Depth(usize);
+
+impl Visitor for Depth {
+    type Break = DataFusionError;
+
+    fn pre_visit_expr(&mut self, _: &Expr) -> Flow {
+        self.0 += 1;
+        if self.0 <= QUERY_CHAIN_MAX + QUERY_NESTING_MAX {
+            return Flow::Continue(());
+        }
+        let message = format!("the query has more than its limit of {QUERY_CHAIN_MAX} operators in a row");
+        Flow::Break(external(Error::new(ErrorCode::TooLarge, message).hint("compare with many values by `in (...)`")))
+    }
+
+    fn post_visit_expr(&mut self, _: &Expr) -> Flow {
+        self.0 -= 1;
+        Flow::Continue(())
+    }
 }
 
 /// The line and column at which a word first appears.

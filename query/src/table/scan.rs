@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::Statistics;
@@ -28,8 +27,6 @@ use crate::report;
 /// Each thread holds a row group, or a few reads of the log.
 const THREAD_MEMORY_BYTES: usize = 128 << 20;
 
-static SCANS: AtomicUsize = AtomicUsize::new(0);
-
 type Batches = mpsc::Sender<RecordBatch>;
 
 #[derive(Clone, Debug)]
@@ -53,7 +50,7 @@ impl Scan {
             share.push(task);
         }
         Scan {
-            id: SCANS.fetch_add(1, Ordering::Relaxed),
+            id: report::new_scan(&topic.name),
             topic,
             columns,
             shares: Arc::new(shares.into_iter().map(|(_, share)| share).collect()),
@@ -75,11 +72,7 @@ impl Scan {
                         self.read_log(task, &mut out).await?;
                         continue;
                     };
-                    report::add_problems(
-                        &self.topic.name,
-                        self.id,
-                        part.manifest.groups[*index].problems.of_fields(&fields),
-                    );
+                    report::add_problems(self.id, part.manifest.groups[*index].problems.of_fields(&fields));
                     report::advance(|progress| progress.from_files += task.rows_max());
                     for batch in batches {
                         out.send(batch).await.map_err(external)?;
@@ -136,7 +129,7 @@ impl Scan {
     }
 
     async fn send(&self, rows: &mut Rows<'_>, out: &mut Batches) -> Result<()> {
-        report::add_problems(&self.topic.name, self.id, std::mem::take(&mut rows.problems));
+        report::add_problems(self.id, std::mem::take(&mut rows.problems));
         out.send(rows.finish()?).await.map_err(external)
     }
 

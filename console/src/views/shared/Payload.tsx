@@ -15,29 +15,33 @@ interface Value {
   encoding: Encoding;
 }
 
-/** The beginning of a value in one line, with the first occurrence of `mark` highlighted. */
-export function Preview({ value, encoding, mark }: Value & { mark?: string }) {
+/** A piece of text, or the whole words of a ranked search. */
+export type Mark = string | string[];
+
+/** The odd parts are the matches. */
+function splitAt(text: string, mark?: Mark): string[] {
+  if (!mark?.length) return [text];
+  const any = [mark].flat().map((it) => it.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|");
+  const letter = "[\\p{Alphabetic}\\p{N}]";
+  return text.split(new RegExp(typeof mark === "string" ? `(${any})` : `(?<!${letter})(${any})(?!${letter})`, "iu"));
+}
+
+/** A value in one line, from just before the first match of `mark`. */
+export function Preview({ value, encoding, mark }: Value & { mark?: Mark }) {
   if (!value) return <em class="muted">{value === "" ? "empty" : "null"}</em>;
   const bytes = encoding === "base64" && decode(value.slice(0, 4096), encoding);
   const text = bytes ? asText(bytes) : value;
   if (bytes && isBinary(text))
     return <span class="mono muted">{asHex(bytes.subarray(0, PREVIEW_CHARACTERS / 3))}</span>;
-  const at = mark ? text.toLowerCase().indexOf(mark.toLowerCase()) : -1;
-  const end = mark && at >= 0 ? at + mark.length : 0;
-  return (
-    <span class="mono">
-      {at >= 0 && (
-        <>
-          <Text value={at > 48 ? `…${text.slice(at - 24, at)}` : text.slice(0, at)} />
-          <mark>
-            <Text value={text.slice(at, end)} />
-          </mark>
-        </>
-      )}
-      <Text value={text.slice(end, end + PREVIEW_CHARACTERS)} />
-      {text.length > end + PREVIEW_CHARACTERS && "…"}
-    </span>
-  );
+  const [before = "", first] = splitAt(text, mark);
+const start = first && before.length > 48 ? before.length - 24 : 0;
+const end = start + (first?.length ?? 0) + PREVIEW_CHARACTERS;
+return (
+<span class="mono">
+{start > 0 && "…"}
+{splitAt(text.slice(start, end), mark).map((part, index) => index % 2 ? <mark key={index}><Text value={part} /></mark> : <Text key={index} value={part} />)}
+{text.length > end && "…"}
+</span>);
 }
 
 function Json({ text }: { text: string }) {

@@ -5,5 +5,5 @@ export { Choice, QueryForm, Select } from "./controls";
 export { decode, type Encoding } from "./encodings";
 export { bytesPerSecond, type Figure, History, percent, perSecond, usePeriod } from "./History";
 export { ListPage } from "./ListPage";
-export { Payload, Preview } from "./Payload";
+export { type Mark, Payload, Preview } from "./Payload";
 export { Links, Meter, Missing, NoRows, State, TreeLabel } from "./parts";

@@ -3,7 +3,7 @@
 import type { Output } from "../../api";
 import { Badge, Prose } from "../../components";
 import { label } from "../../format";
-import { type Encoding, Payload, Preview } from "../shared";
+import { type Encoding, type Mark, Payload, Preview } from "../shared";
 
 interface Part {
   value?: string | null;
@@ -11,7 +11,7 @@ interface Part {
   decoded: Output<"topic.consume">["decoded_value"];
 }
 
-export function DecodedPreview({ decoded, ...stored }: Part & { mark?: string }) {
+export function DecodedPreview({ decoded, ...stored }: Part & { mark?: Mark }) {
   if (decoded?.json != null) return <Preview value={decoded.json} encoding="text" mark={stored.mark} />;
   if (!decoded) return <Preview {...stored} />;
   return (

@@ -4,7 +4,7 @@ import { Age, Badge, type Column, Empty, Problem, Stale, Table } from "../../com
 import { bytes, count, plural, time } from "../../format";
 import { route, setQuery } from "../../router";
 import { useStore } from "../../store";
-import { Missing, QueryForm, Select } from "../shared";
+import { type Mark, Missing, QueryForm, Select } from "../shared";
 import { DecodedPreview } from "./Decoded";
 import { DownloadButton } from "./Download";
 import { MessageDialog } from "./MessageDialog";
@@ -17,7 +17,7 @@ const FIELDS = { text: "Text in key, value or headers", key: "Exact key", from: 
 
 const place = (message: Message) => `${message.partition}-${message.offset}`;
 
-const columns = (mark?: string): Column<Message>[] => [
+const columns = (mark?: Mark): Column<Message>[] => [
   { title: "Time", cell: (it) => <span class="muted right">{time(it.timestamp_ms)}</span>, width: 180, grow: 0 },
   { title: "Partition", cell: (it) => it.partition, width: 72, grow: 0, right: true },
   { title: "Offset", cell: (it) => count(it.offset), width: 120, grow: 0, right: true },
@@ -112,7 +112,7 @@ function Results({ input }: { input: Input<"topic.search"> }) {
           <Table
             label="Messages"
             rows={found.records}
-            columns={columns(input.text ?? undefined)}
+            columns={columns(found.words ?? input.text ?? undefined)}
             rowKey={place}
             empty={<Nothing {...progress} unfiltered={newest} />}
             onOpen={(it) => setQuery({ message: place(it) })}
@@ -123,7 +123,7 @@ function Results({ input }: { input: Input<"topic.search"> }) {
   );
 }
 
-export function Messages({ name, partitions }: { name: string; partitions: number }) {
+export function Messages({ name, partitions, hasIndex }: { name: string; partitions: number; hasIndex: boolean }) {
   const { query } = useStore(route);
   const [round, setRound] = useState(0);
   const [text, key, from, partition, message] = ["text", "key", "from", "partition", "message"].map(
@@ -136,10 +136,10 @@ export function Messages({ name, partitions }: { name: string; partitions: numbe
         ["newest", "Backwards"],
       ]
     : [
-        ["newest", "Newest first"],
+        ...(hasIndex && text && !key ? [["best", "Best first"]] : []),["newest", "Newest first"],
         ["oldest", "Oldest first"],
       ];
-  const order = (query.get("order") ?? orders[0]?.[0]) === "oldest" ? "oldest" : "newest";
+  const order = (orders.find(([it]) => it === query.get("order")) ?? orders[0])?.[0] as Input<"topic.search">["order"];
   const input = {
     name,
     text,

@@ -38,7 +38,8 @@ export function Topic({ name }: { name: string }) {
           Delete
         </OperationButton>
       )}
-      <OperationButton operation="topic.configure" input={{ name }}>
+      <button type="button" onClick={() => navigate(href(["sql"], { query: `select * from "${name}" limit 100` }))}>Query</button>
+<OperationButton operation="topic.configure" input={{ name }}>
         Edit
       </OperationButton>
       {!isOwn && (
@@ -50,7 +51,7 @@ export function Topic({ name }: { name: string }) {
   );
   const tabs = {
     // Messages do not wait for the description, which asks every node.
-    Messages: <Messages name={name} partitions={topic?.partitions ?? 0} />,
+    Messages: <Messages name={name} partitions={topic?.partitions ?? 0} hasIndex={/true/i.test(topic?.config["query.index"] ?? "")} />,
     Partitions: <Loaded live={live}>{(it) => <Partitions {...it} />}</Loaded>,
     "Consumer groups": <GroupTable topic={name} />,
     Settings: <Loaded live={live}>{(it) => <Settings {...it} />}</Loaded>,

@@ -47,7 +47,9 @@ export class Search extends Store<Progress> {
         limit -= page.records.length;
         const records = [...(found?.records ?? []), ...page.records].slice(-MESSAGES_MAX);
         const running = limit > 0 && page.remaining > 0 && Date.now() < until;
-        this.set({ found: { ...page, records, searched: page.searched + (found?.searched ?? 0) }, loadedAt, running });
+        // Each page of a ranked search comes from the whole topic.
+const searched = page.searched + (page.words ? 0 : (found?.searched ?? 0));
+this.set({ found: { ...page, records, searched }, loadedAt, running });
       }
     } catch (cause) {
       if (!signal.aborted) this.stop({ ...this.value, error: ApiError.from(cause) });

@@ -52,7 +52,7 @@ pub(crate) fn export(topic_args: &ArgMatches) -> anyhow::Result<()> {
         if let Some(summary) = item.summary {
             put(COMPLETE, Vec::new())?;
             super::warn(&summary);
-            let text = format!("exported {} records to {to} ({})", summary.rows, rpc::human::bytes(bytes));
+            let text = format!("exported {} records to {to} ({})", summary.rows, rpc::human::size(bytes as u64));
             let result = json!({ "to": to, "records": summary.rows, "files": names, "bytes": bytes, "warnings": summary.warnings });
             return output::print_result(remote::format(args), &result, text);
         }

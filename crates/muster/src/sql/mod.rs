@@ -49,9 +49,14 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     }
     terminal::end_with_reader();
     for statement in statements {
-        // Errors then name the script's lines.
-        let lines_before = script[..statement.as_ptr().addr() - script.as_ptr().addr()].matches('\n').count();
-        runner.run(&("\n".repeat(lines_before) + statement), &|| false)?;
+        if let Err(mut error) = runner.run(statement, &|| false) {
+            if let Some(OpError { message, .. }) = error.downcast_mut()
+                && let Some(placed) = query_protocol::text::with_place_in(&script, statement, message)
+            {
+                *message = placed;
+            }
+            return Err(error);
+        }
     }
     Ok(())
 }
@@ -63,7 +68,7 @@ fn read_file(path: &std::path::Path) -> anyhow::Result<String> {
 fn read_text(from: impl Read) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     if from.take(SCRIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > SCRIPT_BYTES_MAX {
-        return Err(std::io::Error::other(format!("it is larger than {}", rpc::human::bytes(SCRIPT_BYTES_MAX))));
+        return Err(std::io::Error::other(format!("it is larger than {}", rpc::human::limit(SCRIPT_BYTES_MAX as u64))));
     }
     let text = frontends::files::text(&bytes)?;
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })

@@ -65,7 +65,7 @@ impl Launcher {
     fn program(&self) -> io::Result<PathBuf> {
         if self.embedded.0.is_empty() {
             let beside = Some(std::env::current_exe()?.with_file_name(NAME)).filter(|path| path.exists());
-            return beside.ok_or_else(|| io::Error::other("this development build of muster has no query engine: `make sql` adds it, and `make build` includes it"));
+            return beside.ok_or_else(|| io::Error::other("this build of muster has no query engine: install one from `make build`, or run `make sql` in its checkout"));
         }
         let path_of = |file: &File| PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
         let mut executable = self.executable.lock();

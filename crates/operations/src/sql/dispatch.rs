@@ -50,7 +50,7 @@ pub(crate) fn run(call: &Call<Ports>, keeper: Option<NodeId>, job: &Job, time: M
     let running = Running {
         answers: call.context.hosts.follow(node, &request),
         fallback: (node != me).then_some(request),
-        columns: None,
+
         ports: call.context.clone(),
         clock: call.clock.clone(),
     };
@@ -67,8 +67,7 @@ struct Running {
     answers: BoxStream<'static, Result<String, RequestError>>,
     /// The job, while it can still start over on this node.
     fallback: Option<RunQuery>,
-    /// As the caller was told them.
-    columns: Option<Output>,
+
     ports: Arc<Ports>,
     clock: Arc<dyn Clock>,
 }
@@ -82,13 +81,9 @@ impl Running {
                     let request = self.fallback.take().filter(|_| is_gone).ok_or(error)?;
                     self.answers = self.ports.hosts.follow(self.ports.core.me(), &request);
                 }
-                Ok(columns @ Output::Columns { .. }) => match &self.columns {
-                    None => return Ok(self.columns.insert(columns).clone()),
-                    Some(told) if *told == columns => {}
-                    Some(_) => return Err(node_lost()),
-                },
+
                 Ok(output) => {
-                    self.fallback.take_if(|_| !matches!(output, Output::Progress(_)));
+                    self.fallback.take_if(|_| !matches!(output, Output::Progress(_) | Output::Planned));
                     return Ok(output);
                 }
             }

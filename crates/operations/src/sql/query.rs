@@ -44,7 +44,7 @@ struct Input {
     progress: bool,
 }
 
-/// The columns come first, then any rows, and the summary last.
+/// The columns come first, then any rows, and the summary last. Progress may come at any time.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,7 +128,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
     if input.query.len() + input.parameter.iter().map(|text| 1 + text.as_ref().map_or(0, String::len)).sum::<usize>()
         > QUERY_BYTES_MAX
     {
-        let message = format!("a query with its parameters may have at most {}", rpc::human::bytes(QUERY_BYTES_MAX));
+        let message =
+            format!("a query with its parameters may have at most {}", rpc::human::limit(QUERY_BYTES_MAX as u64));
         return Err(OpError::new(ErrorCode::TooLarge, message));
     }
     let parameters = parameters(input.parameter, &input.parameter_type)?;
@@ -137,23 +138,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
     let time = input.timeout_s.map_or(QUERY_TIME_DEFAULT, |seconds| Millis(seconds * 1_000));
     let mut outputs = dispatch::run(&call, keeper, &job, time);
     // A wrong query fails before the stream begins, and so gets its HTTP status.
-    let (columns, parameters) = loop {
-        if let Output::Columns { columns, parameters } =
-            outputs.try_next().await?.ok_or_else(crate::common::unexpected)?
-        {
-            break (columns, parameters);
-        }
-    };
-    let types: Vec<_> = columns.iter().map(|(_, it)| if input.as_text { SqlType::Text } else { *it }).collect();
-    let first = Item {
-        columns: Some(
-            columns.into_iter().map(|(name, it)| ResultColumn { name, sql_type: it.name().into() }).collect(),
-        ),
-        parameter_types: (!parameters.is_empty()).then(|| parameters.iter().map(|it| it.name().into()).collect()),
-        ..Item::default()
-    };
-    let rest = outputs.try_filter_map(move |output| ready(Ok(item(output, &types, input.progress))));
-    Ok(futures::stream::once(ready(Ok(first))).chain(rest).boxed())
+    while let Some(Output::Progress(_)) = outputs.try_next().await? {}
+    let mut items = Items { types: Vec::new(), as_text: input.as_text, wants_progress: input.progress };
+    Ok(outputs.try_filter_map(move |output| ready(Ok(items.next(output)))).boxed())
 }
 
 fn parameters(values: Vec<Option<String>>, types: &[Option<String>]) -> Result<Vec<Parameter>, OpError> {
@@ -170,16 +157,39 @@ fn parameters(values: Vec<Option<String>>, types: &[Option<String>]) -> Result<V
     values.into_iter().enumerate().map(parameter).collect()
 }
 
-fn item(output: Output, types: &[SqlType], wants_progress: bool) -> Option<Item> {
-    let row = |row: Vec<Option<String>>| {
-        row.into_iter().zip(types).map(|(text, it)| text.map_or(Value::Null, |text| typed_value(text, *it))).collect()
-    };
-    Some(match output {
-        Output::Rows(rows) => Item { rows: Some(rows.into_iter().map(row).collect()), ..Item::default() },
-        Output::Progress(progress) if wants_progress => Item { progress: Some(progress.into()), ..Item::default() },
-        Output::Done(summary) => Item { summary: Some(summary.into()), ..Item::default() },
-        _ => return None,
-    })
+struct Items {
+    types: Vec<SqlType>,
+    as_text: bool,
+    wants_progress: bool,
+}
+
+impl Items {
+    fn next(&mut self, output: Output) -> Option<Item> {
+        let mut item = Item::default();
+        match output {
+            Output::Columns { columns, parameters } => {
+                self.types = columns.iter().map(|(_, it)| if self.as_text { SqlType::Text } else { *it }).collect();
+                item.columns = Some(
+                    columns.into_iter().map(|(name, it)| ResultColumn { name, sql_type: it.name().into() }).collect(),
+                );
+                item.parameter_types =
+                    (!parameters.is_empty()).then(|| parameters.iter().map(|it| it.name().into()).collect());
+            }
+            Output::Rows(rows) => item.rows = Some(rows.into_iter().map(|row| self.row(row)).collect()),
+            Output::Progress(progress) if self.wants_progress => item.progress = Some(progress.into()),
+            Output::Done(summary) => item.summary = Some(summary.into()),
+            _ => return None,
+        }
+        Some(item)
+    }
+
+    fn row(&self, texts: Vec<Option<String>>) -> Vec<Value> {
+        texts
+            .into_iter()
+            .zip(&self.types)
+            .map(|(text, it)| text.map_or(Value::Null, |text| typed_value(text, *it)))
+            .collect()
+    }
 }
 
 /// The JSON for the text of a value. Numbers that JSON lacks, such as `NaN`, stay text.

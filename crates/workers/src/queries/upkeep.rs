@@ -152,7 +152,7 @@ impl Queries {
     /// Returns whether the part was full before the offsets ended.
     async fn build(&self, job: Job) -> Result<bool> {
         if self.engine.free_bytes().await? < PARTS_BUILT_FREE_BYTES_MIN {
-            let needed = rpc::human::bytes(PARTS_BUILT_FREE_BYTES_MIN as usize);
+            let needed = rpc::human::limit(PARTS_BUILT_FREE_BYTES_MIN);
             return Err(Failure::new(ErrorCode::DiskFull, format!("the node's disk has less than {needed} free")));
         }
         let last = self.run(job, Principal::local(), PART_BUILD_TIME_MAX, None).await;
