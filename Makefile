@@ -36,15 +36,18 @@ timed-setup: begin
 ## make build   build muster for use (a release build, with the query engine)
 .PHONY: build
 build:
-	engine=$$($(QUERY) build $(BUILD_PROFILE)) && MUSTER_QUERY_ENGINE=$$engine $(CARGO) build --profile $(BUILD_PROFILE) -p muster
+	engine=$$($(QUERY) build) && MUSTER_QUERY_ENGINE=$$engine $(CARGO) build --profile $(BUILD_PROFILE) -p muster
 	@touch $(BUILT)
 	@echo "built $(BUILT); \`sudo make install\` installs it"
 
 # Only if there is none or the sources are newer: after `make build`, `sudo make install` needs no Rust for root.
-$(BUILT): Cargo.toml Cargo.lock query/Cargo.lock $(wildcard console/dist/index.html) $(shell find crates query -path '*/src/*' -type f ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
+$(BUILT): Cargo.toml Cargo.lock $(wildcard query/Cargo.*) $(wildcard console/dist/index.html) $(shell find crates $(wildcard query) -path '*/src/*' -type f ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
 	@command -v $(CARGO) >/dev/null || { \
 		echo "muster is not built yet, or the sources are newer: run \`make build\` as a user who has Rust, then this again" >&2; exit 1; }
 	@$(MAKE) --no-print-directory setup build
+
+# A binary from a plain `cargo build` lacks the query engine, as the list of its sources shows.
+.PHONY: $(if $(shell grep -sL /muster-query $(BUILT).d),$(BUILT))
 
 ## make install put muster into PREFIX/bin (/usr/local); builds it first if need be
 PREFIX ?= /usr/local
@@ -100,7 +103,7 @@ run: timed-setup
 ## make sql     add the query engine to the build of `make run` and `make test`, which leave it out
 .PHONY: sql
 sql:
-	engine=$$($(QUERY) build dev) && install -D $$engine $(TARGET_DIR)/debug/muster-query
+	engine=$$($(QUERY) build) && install -D $$engine $(TARGET_DIR)/debug/muster-query
 
 ## make test-sql   queries beside DuckDB, columns, search, exports, PostgreSQL's clients, and their console views
 .PHONY: test-sql

@@ -13,6 +13,16 @@ use query_protocol::text::with_place;
 
 const MESSAGE_CHARS_MAX: usize = 600;
 
+const UNNEST_HINT: &str = "unnest in a subquery: select item.sku from (select unnest(items) as item from orders)";
+/// For DataFusion's messages that contain the first text.
+const HINTS: [(&str, &str); 5] = [
+    ("OuterReferenceColumn", UNNEST_HINT),
+    ("UNNEST(outer_ref", UNNEST_HINT),
+    ("automatically convert Struct", "a nested field is written with a dot, as in address.city"),
+    ("PGAbs", "put a name with an @ into double quotes"),
+    ("to Nanosecond", "times in a query must be between the years 1678 and 2261"),
+];
+
 pub fn external(error: impl std::error::Error + Send + Sync + 'static) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
@@ -59,9 +69,9 @@ pub fn shortened(text: &str) -> String {
         .map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 
-/// Whether more records might have shown the column or field that the query wants.
-pub fn is_unknown_field(failure: &DataFusionError) -> bool {
-    matches!(failure.find_root(), DataFusionError::SchemaError(..)) || failure.message().contains("not found in struct")
+/// Whether more records might have shown the field or type that the query wants.
+pub fn may_be_about_fields(failure: &DataFusionError) -> bool {
+    !matches!(failure.find_root(), DataFusionError::External(_) | DataFusionError::NotImplemented(_))
 }
 
 pub fn explain(failure: &DataFusionError, query: &str) -> Error {
@@ -93,7 +103,12 @@ pub fn explain(failure: &DataFusionError, query: &str) -> Error {
                 let known = shortened(&valid_fields.iter().map(|it| &it.name).unique().join(", "));
                 let hint =
                     format!("the columns are: {known}. A field that few records have is read with _value ->> 'NAME'");
-                wrong(&format!("there is no column {field}")).hint(hint)
+                let is_quoted = valid_fields.is_empty() || query.contains(&format!("= \"{}\"", field.name));
+                wrong(&format!("there is no column {field}")).hint(if is_quoted {
+                    "text is written in 'single quotes'"
+                } else {
+                    &hint
+                })
             }
             other => wrong(&other.to_string()),
         },
@@ -103,6 +118,10 @@ pub fn explain(failure: &DataFusionError, query: &str) -> Error {
         DataFusionError::Internal(message) => wrong(message),
         other => wrong(&other.message()),
     };
+    let told = format!("{} {:?}", error.message, error.hint);
+    if let Some((_, hint)) = HINTS.iter().find(|(sign, _)| told.contains(sign)) {
+        error = error.hint(*hint);
+    }
     error.message = shortened(&error.message);
     if let Some((line, column)) = place {
         error.message = with_place(&error.message, query, line, column);

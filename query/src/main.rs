@@ -6,6 +6,7 @@
 mod error;
 mod export;
 mod node;
+mod pacing;
 mod parts;
 mod records;
 mod report;
@@ -38,8 +39,13 @@ fn main() -> ExitCode {
     let Ok(start) = node::connect() else { return ExitCode::FAILURE };
     std::panic::set_hook(Box::new(|panic| node::fail(error::of_panic(panic))));
     parts::set_directory(directory);
-    let least_bytes = if matches!(start.job, Job::Build { .. }) { parts::BUILD_MEMORY_BYTES } else { 0 };
-    watchdog::start(least_bytes.max(memory_mib << 20));
+    if matches!(start.job, Job::Build { .. }) {
+        // Parts have to keep up with the producers, so building them is not paced.
+        watchdog::start(parts::BUILD_MEMORY_BYTES.max(memory_mib << 20));
+    } else {
+        pacing::start();
+        watchdog::start(memory_mib << 20);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_BYTES).enable_time().build();
     let runtime = runtime.unwrap_or_else(|error| node::fail(Error::new(ErrorCode::Busy, error.to_string())));
     let text = if let Job::Sql(sql) = &start.job { sql.text.clone() } else { String::new() };

@@ -44,8 +44,8 @@ pub fn forget_problems() {
     SCANS.lock().fill(None);
 }
 
-pub fn has_met_wider_number() -> bool {
-    SCANS.lock().iter().flatten().any(|(_, problems)| problems.has_wider_number)
+pub fn has_outgrown_sample() -> bool {
+    SCANS.lock().iter().flatten().any(|(_, problems)| problems.outgrows_sample)
 }
 
 /// Two scans that found the same give one warning.

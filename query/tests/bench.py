@@ -98,7 +98,7 @@ def producers(cluster: SqlCluster, folder: Path) -> None:
     produce = partial(load, cluster, "written", folder, 1)
     produce()
     before, ratios = terms(), []
-    for _ in range(2 * ROUNDS + 1):
+    for _ in range(ROUNDS + 4):
         alone_s = timed(produce)
         with ThreadPoolExecutor() as pool:
             asking = pool.submit(keep_asking, stop := threading.Event())
@@ -110,6 +110,7 @@ def producers(cluster: SqlCluster, folder: Path) -> None:
 
 
 def main(records: str = "20000000", only: str = "") -> None:
+    duckdb.sql("set enable_progress_bar = false")
     with tempfile.TemporaryDirectory() as name:
         generate(folder := Path(name), int(records))
         print(

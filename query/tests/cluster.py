@@ -122,6 +122,7 @@ class SqlCluster(Cluster):
 
 @contextlib.contextmanager
 def started(folder, size, *flags):
+    folder.mkdir(exist_ok=True)
     with contextlib.closing(SqlCluster(folder, size)) as cluster:
         for node in cluster.nodes:
             node.postgres = free_address()

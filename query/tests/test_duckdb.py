@@ -97,12 +97,24 @@ def fill(cluster, chance):
         else:
             producer.commit_transaction()
             committed += 4000
-    wait_until(
-        "compaction", lambda: len(keys := [it.key() for it in cluster.consume("customers", 2)]) == len(set(keys))
-    )
+    await_compaction(cluster)
     producer.begin_transaction()
     cluster.produce("orders", [order(chance, -at) for at in range(100)], producer)
     return producer, committed
+
+
+def await_compaction(cluster):
+    wait_until(
+        "compaction", lambda: len(keys := [it.key() for it in cluster.consume("customers", 2)]) == len(set(keys))
+    )
+
+
+def update_customers(cluster, chance):
+    """Each key then has several versions, until the lag of compaction is taken back."""
+    lag = {"max.compaction.lag.ms": "3600000", "min.compaction.lag.ms": "3600000"}
+    cluster.call("topic.configure", name="customers", config=lag)
+    values = [{"name": f"u{at}", "tier": at % 4} if at % 7 else None for at in range(500)]
+    cluster.produce("customers", [{"key": f"c{chance.randrange(320)}", "value": it} for it in values])
 
 
 def load(cluster, duck, topic, partitions):
@@ -118,7 +130,7 @@ def load(cluster, duck, topic, partitions):
                 "_headers": json.dumps({name: value.decode() for name, value in it.headers() or []}),
             }
             print(json.dumps(own | json.loads(it.value() or "{}")), file=file)
-    duck.sql(f"""create table {topic} as select * replace (epoch_ms(_timestamp)::timestamptz as _timestamp)
+    duck.sql(f"""create or replace table {topic} as select * replace (epoch_ms(_timestamp)::timestamptz as _timestamp)
                  from read_json('{path}', sample_size = -1)""")
 
 
@@ -172,9 +184,11 @@ def test_answers_equal_those_of_duckdb(tmp_path):
     with started(tmp_path, 5, "--node-lost-after", "20s") as cluster:
         _open_transaction, committed = fill(cluster, chance)
         assert cluster.sql("select voters_min from system.topics where name = 'orders'").rows == [[3]]
+        update_customers(cluster, chance)
         load(cluster, duck, "orders", 6)
         load(cluster, duck, "customers", 2)
-        duck.sql("create view latest_customers as select * from customers where _value is not null")
+        duck.sql("""create view latest_customers as select * from customers
+                    qualify row_number() over (partition by _key order by _offset desc) = 1 and _value is not null""")
         assert duck.sql("select count(*) from orders").fetchall() == [(committed,)]
         results = []
         for number, query in enumerate(queries(chance)):
@@ -183,6 +197,11 @@ def test_answers_equal_those_of_duckdb(tmp_path):
                     cluster.call("topic.configure", name=topic, config=COLUMNS)
             if number == 60:
                 keeper = cluster.await_files("orders")
+            if number == 80:
+                cluster.await_files("customers")
+                cluster.call("topic.configure", name="customers", config=COMPACTED | {"min.compaction.lag.ms": "0"})
+                await_compaction(cluster)
+                load(cluster, duck, "customers", 2)
             if number == 100:
                 slow = "select sum(cents % (k + 1)) from orders, generate_series(1, 1000) as t(k)"
                 result = kill_during(cluster, keeper, slow)

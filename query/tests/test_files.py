@@ -128,6 +128,7 @@ def test_words_phrases_and_fields_best_first(cluster):
         ],
     )
     cluster.produce("notes", [{"key": "k-1", "value": None, "headers": {"trace": "f" * 64}}])
+    cluster.produce("notes", [{"value": '{"http.Price": 19.90}'}])
     expected = {
         "coffee": [1, 3, 0],
         "cold tea": [2, 0],
@@ -141,7 +142,13 @@ def test_words_phrases_and_fields_best_first(cluster):
         "_key:k-1": [4],
         "f" * 64: [4],
         "coff": [],
-        "-coffee": [2, 4],
+        "story OR plain coffee": [3, 0],
+        "cold story OR plain": [0],
+        "plain:coffee": [3],
+        "T:(tea story)": [0],
+        "http.Price:19.90": [5],
+        "_headers.trace:" + "f" * 64: [4],
+        "-coffee": [2, 4, 5],
         "(plain OR story) coffee": [3, 0],
     }
 
@@ -166,6 +173,21 @@ def test_words_phrases_and_fields_best_first(cluster):
     for wrong in '"open', "cof*", "n:>5", "...", "(" * 100 + "a" + ")" * 100:
         with pytest.raises(Refused, match="the search"):
             found(text=wrong)
+
+
+def test_a_limit_keeps_the_best_hit_when_parts_differ_in_length(cluster):
+    cluster.topic("ranks", ["w " * 12 + "z " * 40 if at == 700 else "w " + "z " * (at % 6) for at in range(1000)])
+    cluster.await_files("ranks", FILES)
+    cluster.produce("ranks", [{"value": "y " * 5000}] * 200)
+    assert cluster.sql("select _offset from search(ranks, 'w') limit 1").rows == [[700]]
+
+
+def test_parts_are_built_again_when_their_schema_arrives(own_cluster):
+    own_cluster.topic("early", [b"\0\0\0\0\1\2"], config=FILES)
+    own_cluster.await_files("early")
+    own_cluster.register("any", "AVRO", {"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]})
+    assert own_cluster.sql("select n from early").rows == [[1]]
+    wait_until("new files", lambda: own_cluster.sql("select n from early").from_files)
 
 
 @pytest.fixture(scope="module")

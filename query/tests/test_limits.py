@@ -1,12 +1,13 @@
 """Wrong queries, limits and rights."""
 
+import contextlib
 import json
 import os
 import signal
 
 import pytest
 
-from cluster import FILES
+from cluster import FILES, started
 from nodes import Refused, wait_until
 
 ENDLESS = "select max(value % 7) from generate_series(1, 9000000000000000)"
@@ -20,6 +21,11 @@ REFUSED = {
     "select 1; select 2": "one statement",
     "select $2": "has 0 parameters",
     "select 1 / 0": "zero",
+    "select 1 except all select 1": "not supported",
+    "select * from muster.events tablesample bernoulli(1)": "not supported",
+    "select to_char(now(), 'YYYY')": "strftime",
+    "select 'private'::int": "private",
+    f"select -(-x - 1) from {BIG}": "64-bit",
     f"select sum(x) from {BIG}": "64-bit",
     f"select sum(x) from {BIG} group by g": "64-bit",
     f"select sum(x) over () from {BIG}": "64-bit",
@@ -40,6 +46,7 @@ def test_a_wrong_query_is_told_why(cluster, query):
     with pytest.raises(Refused, match=REFUSED[query]):
         cluster.sql(query, timeout_s=60)
     assert cluster.sql("select " + "(" * 50 + "1" + ")" * 50).rows == [[1]]
+    assert "private" not in cluster.nodes[0].log.read_text()
 
 
 def test_no_statement_touches_a_file_or_changes_anything(cluster, tmp_path):
@@ -115,3 +122,23 @@ def test_a_caller_sees_only_what_the_roles_allow(own_cluster):
     with cluster.post("/v1/sql", {"query": ENDLESS}, token=token) as answer:
         cluster.run("api-token", "revoke", "shop")
         assert b"unauthenticated" in answer.read()
+
+
+def test_callers_that_do_not_read_give_way(cluster):
+    with contextlib.ExitStack() as stalled:
+        for _ in range(4):
+            query = "select repeat('x', 1000) from generate_series(1, 100000000)"
+            stalled.enter_context(cluster.post("/v1/sql", {"query": query}))
+        assert wait_until("a turn", lambda: cluster.sql("select 1")).rows == [[1]]
+
+
+def test_a_query_fails_without_a_majority_or_before_an_upgrade_is_complete(tmp_path):
+    with started(tmp_path / "three", 3) as cluster:
+        for node in cluster.nodes[1:]:
+            node.kill()
+        assert cluster.command("sql", "select 1", "--timeout", "3").returncode == 1
+    with started(tmp_path / "old", 1, "--cluster-version-max", "3") as cluster:
+        with pytest.raises(Refused, match="unsupported_version"):
+            cluster.sql("select 1")
+        with pytest.raises(Refused, match="unsupported_version"):
+            cluster.topic("early", config=FILES)

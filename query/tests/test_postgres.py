@@ -67,6 +67,7 @@ def test_psycopg(login, binary):
         2**63 - 1,
         0.1,
         Decimal("-12345.678"),
+        Decimal("1E-7"),
         "it's; --",
         date(1999, 1, 2),
         datetime(2026, 1, 2, 3, 4, 5, 6, UTC),

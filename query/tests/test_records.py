@@ -80,10 +80,42 @@ def test_random_nested_values_come_back(cluster):
 
 
 def test_a_field_or_fraction_outside_of_the_first_sample(cluster):
-    cluster.topic("rare", [{"n": 1} if at != 15_000 else {"n": 1.5, "seldom": True} for at in range(30_000)])
-    assert cluster.sql("select _offset from rare where seldom").rows == [[15_000]]
-    result = cluster.sql("select sum(n) from rare")
-    assert (result.rows, result.warnings) == ([[30_000.5]], [])
+    usual = {"n": 1, "refund": None, "o": {"a": 1}}
+    odd = {15_000: {"n": 1.5, "seldom": True, "refund": 9, "o": {"a": 1, "b": 2}}, 15_001: usual | {"refund": 100}}
+    cluster.topic("rare", [odd.get(at, usual) for at in range(30_000)])
+    for query, value in {
+        "_offset from rare where seldom": 15_000,
+        "sum(n) from rare": 30_000.5,
+        "max(refund) from rare": 100,
+        "sum(refund) from rare": 109,
+        "o from rare where _offset = 15000": {"a": 1, "b": 2},
+        "count(*) from rare where o.b is null": 29_999,
+    }.items():
+        result = cluster.sql(f"select {query}")
+        assert (result.rows, result.warnings) == ([[value]], []), query
+
+
+def test_any_changed_byte_is_judged_as_by_another_parser(cluster):
+    """Each follows enough regular records for the engine to take its shortcut."""
+    usual = b'{"i":10,"skipped":"abcdefghijk","s":"abcdefghijk","k":20}'
+    changed = [
+        usual[:at] + bytes([byte]) + usual[at + 1 :] for at in range(len(usual)) for byte in b'0-"\\ ,}\x1f\x7f\xa2'
+    ]
+    values = [it for one in changed for it in [usual] * 35 + [one]]
+
+    def expected(value):
+        try:
+            return [json.loads(value.decode()).get(name) for name in "is"]
+        except ValueError:
+            return [None, None]
+
+    cluster.topic("flipped", values)
+    assert cluster.sql("select i, s from flipped").rows == list(map(expected, values))
+
+
+def test_a_thousand_sparse_fields_fit_into_little_memory(cluster):
+    cluster.topic("wide", [{f"f{at % 1000}": "x"} for at in range(20_000)])
+    assert len(both_ways(cluster, "wide", "select * from wide limit 1").columns) == 1006
 
 
 def avro(schema, value):

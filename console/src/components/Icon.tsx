@@ -4,7 +4,7 @@ const PATHS = {
   nodes: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h.1M7.5 17h.1",
   topics: "M12 4l9 4-9 4-9-4zM3 12l9 4 9-4M3 16l9 4 9-4",
   sql: "M4 5h16v14H4zM4 10h16M10 10v9",
-groups: "M3 12h18M8 12l5-7h8M8 12l5 7h8",
+  groups: "M3 12h18M8 12l5-7h8M8 12l5 7h8",
   apps: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z",
   jobs: "M12 3a9 9 0 1 0 0 18a9 9 0 1 0 0-18M12 7v5l3 2",
   templates: "M9 9h11v11H9zM5 15H4V4h11v1",

@@ -125,7 +125,8 @@ export function Table<T>({ label, rows, columns, rowKey, empty = "Nothing to sho
       tabIndex={0}
     >
       <div role="row" aria-rowindex={1}>
-        {columns.map((column, at) => ( <Heading key={at} column={column} />
+        {columns.map((column, at) => (
+          <Heading key={at} column={column} />
         ))}
       </div>
       <div role="rowgroup" style={{ height: `${shown.length * ROW_PX}px`, paddingTop: `${items[0]?.start ?? 0}px` }}>

@@ -54,7 +54,7 @@ export const views: View[] = [
     detail: Topic,
   },
   { path: "sql", title: "SQL", icon: "sql", section: "Data", needs: "sql.query", list: Sql },
-{
+  {
     path: "groups",
     title: "Consumer groups",
     icon: "groups",

@@ -59,15 +59,17 @@ impl Observer for Watcher {
         let principal = record.principal.as_deref().unwrap_or("-");
         let (operation, door, ended) = (&record.operation, record.frontend, record.ended.as_str());
         let took_ms = record.took.0;
+        // The errors of a query quote its text and the values of records, which must not outlive their erasure.
+        let message = record.message.as_deref().filter(|_| operation != "sql.query");
         if record.panicked || record.undeclared {
-            let message = record.message.as_deref().unwrap_or_default();
+            let message = message.unwrap_or_default();
             tracing::error!(target: "audit", operation, door, principal, ended, took_ms, message, "a defect");
         } else if record.ended == Ended::Ok || (audited && record.ended != Ended::Failed(ErrorCode::Internal)) {
             // Unlike the trail, the log has no bound on what strangers can cause.
             tracing::debug!(target: "audit", operation, door, principal, ended, took_ms);
         } else {
             // Complaints about the input quote it, and it may be a secret.
-            let message = record.message.as_deref().filter(|_| record.stage != Stage::Validate).unwrap_or_default();
+            let message = message.filter(|_| record.stage != Stage::Validate).unwrap_or_default();
             tracing::info!(target: "audit", operation, door, principal, ended, took_ms, message);
         }
     }

@@ -10,7 +10,7 @@ pub(crate) const NOT_SUPPORTED: &str = "0A000";
 pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
 pub(crate) const INVALID_VALUE: &str = "22023";
 pub(crate) const FAILED_TRANSACTION: &str = "25P02";
-pub(crate) const UNDEFINED_OBJECT: &str = "42704";
+pub(crate) const UNKNOWN_STATEMENT: &str = "26000";
 pub(crate) const TOO_MANY_CONNECTIONS: &str = "53300";
 pub(crate) const LIMIT_EXCEEDED: &str = "54000";
 pub(crate) const CANCELED: &str = "57014";
@@ -23,11 +23,22 @@ pub(crate) struct Error {
     hint: Option<String>,
     /// The number of a character in the query.
     pub position: Option<usize>,
+    routine: Option<&'static str>,
 }
 
 impl Error {
     pub fn new(state: &'static str, message: impl Into<String>) -> Error {
-        Error { state, message: message.into(), hint: None, position: None }
+        Error { state, message: message.into(), hint: None, position: None, routine: None }
+    }
+
+    /// Drivers know this text and routine of PostgreSQL, and prepare the statement again.
+    pub fn columns_changed() -> Error {
+        let hint = "the columns of a topic follow its records: name and cast those that you select";
+        Error {
+            routine: Some("RevalidateCachedQuery"),
+            hint: Some(hint.into()),
+            ..Error::new(NOT_SUPPORTED, "cached plan must not change result type")
+        }
     }
 
     pub fn of_query(error: OpError, query: &str) -> Error {
@@ -57,6 +68,7 @@ impl Error {
             (b'M', Some(&self.message)),
             (b'H', self.hint.as_deref()),
             (b'P', position.as_deref()),
+            (b'R', self.routine),
         ];
         // A zero byte would end the field, and clients print the rest unescaped.
         fields.into_iter().filter_map(|(code, text)| Some((code, rpc::human::many_lines(text?)))).collect()

@@ -61,11 +61,16 @@ impl Portal {
     pub fn bound(statement: Statement, bind: &Bind) -> Result<Portal> {
         let text = |at: usize, bytes: &Bytes| {
             let sql_type = match statement.parameter_oids.get(at) {
+                Some(&values::UUID) if bytes.len() == 16 => return Ok(values::uuid_text(bytes)),
                 _ if !is_binary(&bind.parameter_format_codes, at) => Some(SqlType::Text),
                 oid => oid.copied().and_then(values::type_of),
             };
-            let unreadable =
-                || Error::new(INVALID_VALUE, format!("parameter ${} cannot be read; send it as text in UTF-8", at + 1));
+            let unreadable = || {
+                Error::new(
+                    INVALID_VALUE,
+                    format!("parameter ${} cannot be read; pass a string, and cast it in the query", at + 1),
+                )
+            };
             sql_type.and_then(|it| values::from_binary(bytes, it)).ok_or_else(unreadable)
         };
         let parameters = bind

@@ -46,7 +46,7 @@ impl<T> Named<T> {
     fn get(&mut self, name: &Option<String>) -> Result<&mut T> {
         let unknown = || {
             Error::new(
-                error::UNDEFINED_OBJECT,
+                error::UNKNOWN_STATEMENT,
                 format!("there is no statement or portal {:?}", name.as_deref().unwrap_or_default()),
             )
         };
@@ -116,7 +116,7 @@ impl Session {
             let mut has_failed = false;
             while !matches!(message, Frontend::Sync(_)) {
                 if matches!(message, Frontend::Terminate(_)) {
-                    return Ok(());
+                    return self.connection.flush().await;
                 }
                 let is_simple = !has_failed && matches!(message, Frontend::Query(_));
                 if !has_failed && let Err(error) = self.handle(message, &mut portals).await {
@@ -258,9 +258,8 @@ impl Session {
         self.open(portal, false).await?;
         let tag = match (&portal.statement.command, &mut portal.rows) {
             (_, Some(rows)) => {
-                // The columns of a topic follow its records.
                 if portal.statement.columns.as_ref().is_some_and(|told| *told != rows.columns) {
-                    return Err(Error::new(error::NOT_SUPPORTED, "cached plan must not change result type"));
+                    return Err(Error::columns_changed());
                 }
                 return self.send_rows(rows, &portal.formats, rows_max).await;
             }
@@ -268,17 +267,22 @@ impl Session {
                 self.status = TransactionStatus::Transaction;
                 "BEGIN"
             }
-            (Command::End(tag), _) => {
-                self.status = TransactionStatus::Idle;
-                tag
-            }
+            (Command::End(tag), _) => match std::mem::replace(&mut self.status, TransactionStatus::Idle) {
+                TransactionStatus::Error => "ROLLBACK",
+                _ => tag,
+            },
             (Command::Timeout(seconds), _) => {
                 self.timeout_s = *seconds;
                 "SET"
             }
             (Command::Deallocate(name), _) => {
                 self.statements.0.retain(|known, _| name.is_some() && known != name);
-                "DEALLOCATE"
+                if name.is_some() { "DEALLOCATE" } else { "DEALLOCATE ALL" }
+            }
+            (Command::Discard, _) => {
+                self.statements.0.clear();
+                self.timeout_s = None;
+                "DISCARD ALL"
             }
             (Command::Ignored(tag), _) => tag,
             _ => return self.connection.send(EmptyQueryResponse::new()).await,

@@ -31,6 +31,7 @@ pub(crate) enum Command {
     Timeout(Option<u64>),
     /// `None`: all statements.
     Deallocate(Option<String>),
+    Discard,
     Query,
 }
 
@@ -69,7 +70,8 @@ impl Command {
             }
             ["set", ..] => Command::Ignored("SET"),
             ["reset", ..] => Command::Ignored("RESET"),
-            ["deallocate" | "discard", "all"] => Command::Deallocate(None),
+            ["discard", "all"] => Command::Discard,
+            ["deallocate", "all"] => Command::Deallocate(None),
             ["deallocate", _] => Command::Deallocate(Some(spelled[1].to_owned())),
             ["show", wanted] => FIXED
                 .iter()

@@ -7,6 +7,11 @@ use query_protocol::SqlType;
 const EPOCH_MICROS: i64 = 946_684_800_000_000;
 const DAY_MICROS: i64 = 86_400_000_000;
 const NEGATIVE: u16 = 0x4000;
+pub(crate) const UUID: u32 = 2950;
+
+pub(crate) fn uuid_text(bytes: &[u8]) -> String {
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| data_encoding::HEXLOWER.encode(&bytes[group])).join("-")
+}
 
 /// The type for a parameter's OID. `None` leaves it to the query.
 pub(crate) fn type_of(oid: u32) -> Option<SqlType> {

@@ -30,3 +30,13 @@ pub const POSTGRES_CONNECTIONS_MAX: usize = 256;
 pub const POSTGRES_STATEMENTS_MAX: usize = 512;
 /// Either half of a frame from the engine.
 pub const FRAME_BYTES_MAX: usize = QUERY_ROW_BYTES_MAX + (512 << 10);
+/// The time for one part of a topic's columns or text index.
+pub const PART_BUILD_TIME_MAX: Millis = Millis(300_000);
+/// With less free space, a node builds no columns or text indexes.
+pub const PARTS_BUILT_FREE_BYTES_MIN: u64 = 2 << 30;
+/// With less, it removes all of them, to leave the space to the log.
+pub const PARTS_KEPT_FREE_BYTES_MIN: u64 = 512 << 20;
+/// Records that the index may lack for a ranked `topic search`, which has to index them first.
+pub const RANKED_UNINDEXED_MAX: u64 = 1_000_000;
+/// A query whose caller reads nothing for this long is ended if another one waits for its turn.
+pub const QUERY_STALL_MAX: Millis = Millis(10_000);

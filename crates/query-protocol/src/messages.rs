@@ -120,7 +120,10 @@ pub enum Answer {
     },
     Offset(i64),
     /// Each id with the GUID by which a header may name it.
-    Schemas(Vec<(u32, [u8; 16])>),
+    Schemas {
+        readable: Vec<(u32, [u8; 16])>,
+        are_all: bool,
+    },
     Schema,
     Objects(Objects),
 }

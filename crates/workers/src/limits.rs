@@ -25,10 +25,3 @@ pub const EACH_RESULT_BYTES_MAX: usize = 1_000_000;
 pub const EACH_LOG_BYTES_MAX: usize = 64 << 10;
 /// VMs of one node whose figures `muster.history` keeps; the oldest ones count.
 pub const HISTORY_VMS_MAX: usize = 200;
-
-/// The time for one part of a topic's columns or text index.
-pub const PART_BUILD_TIME_MAX: base::Millis = base::Millis(300_000);
-/// With less free space, a node builds no columns or text indexes.
-pub const PARTS_BUILT_FREE_BYTES_MIN: u64 = 2 << 30;
-/// With less, it removes all of them, to leave the space to the log.
-pub const PARTS_KEPT_FREE_BYTES_MIN: u64 = 512 << 20;

@@ -57,8 +57,8 @@ pub struct OpenPart {
 }
 
 impl OpenPart {
-    /// `None` if it is gone or damaged, or was decoded with other schemas than the caller has now.
-    pub fn open(group: u64, part: &Part) -> Option<OpenPart> {
+    /// `None` if it is gone, damaged or outdated, or was decoded with a schema that the caller may not read.
+    pub fn open(topic: &query_protocol::Topic, group: u64, part: &Part) -> Option<OpenPart> {
         let name = part.path(group);
         let manifest = std::fs::read(path_of(&name).join(MANIFEST)).ok().and_then(|bytes| {
             let (checksum, json) = bytes.split_first_chunk()?;
@@ -66,10 +66,11 @@ impl OpenPart {
                 .ok()
                 .filter(|_| crc32c::crc32c(json) == u32::from_be_bytes(*checksum))
         });
+        let manifest = manifest.filter(|it| !it.schemas.is_outdated(topic));
         if manifest.is_none() {
             discard(&name);
         }
-        Some(OpenPart { name, manifest: manifest.filter(|it| it.schemas.still_holds())?, footer: OnceLock::new() })
+        Some(OpenPart { name, manifest: manifest.filter(|it| it.schemas.is_readable())?, footer: OnceLock::new() })
     }
 
     pub fn directory(&self) -> PathBuf {

@@ -13,7 +13,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::error::Result;
 use datafusion::parquet::arrow::arrow_reader::{
-    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder,
+    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder,
 };
 use datafusion::parquet::arrow::{ArrowWriter, ProjectionMask};
 use datafusion::parquet::basic::{Compression, Encoding, ZstdLevel};
@@ -26,7 +26,7 @@ use schemas::FieldType;
 
 use super::{OpenPart, RowGroup};
 use crate::error::corrupt;
-use crate::records::{BATCH_ROWS, Column, LogReader, Rows, schema_of};
+use crate::records::{BATCH_ROWS, Column, LogReader, Rows, batch_rows, schema_of};
 
 const FILE: &str = "records.parquet";
 const GROUP_ROWS: usize = 16 * BATCH_ROWS;
@@ -110,15 +110,21 @@ impl OpenPart {
         self.places(columns).is_some()
     }
 
-    /// Returns all rows with these offsets, or none.
-    pub fn read_group(&self, index: usize, columns: &[Column], offsets: &Range<i64>) -> Result<Vec<RecordBatch>> {
+    /// Fails before the first row if the file is gone or damaged.
+    pub fn read_group(
+        &self,
+        index: usize,
+        columns: &[Column],
+        offsets: Range<i64>,
+    ) -> Result<impl Iterator<Item = Result<RecordBatch>> + use<>> {
         let group = &self.manifest.groups[index];
         let places = self.places(columns).ok_or_else(|| corrupt("a column is missing"))?;
         let offset_place =
-            self.manifest.columns.iter().position(|it| *it == Column::Offset && *offsets != group.offsets);
+            self.manifest.columns.iter().position(|it| *it == Column::Offset && offsets != group.offsets);
         let roots = places.iter().flatten().copied().chain(offset_place).sorted().dedup().collect_vec();
         let schema = schema_of(columns);
-        let arrange = |mut batch: RecordBatch| {
+        Ok(self.read_roots(index, &roots, batch_rows(columns))?.map(move |batch| {
+            let mut batch = batch?;
             let position = |place| roots.partition_point(|root| *root < place);
             if let Some(place) = offset_place {
                 let stored = batch.column(position(place)).as_primitive::<Int64Type>().values();
@@ -134,20 +140,20 @@ impl OpenPart {
                 arrays.try_collect()?,
                 &RecordBatchOptions::new().with_row_count(Some(batch.num_rows())),
             )?)
-        };
-        let batches = self.read_roots(index, &roots)?;
-        if batches.iter().map(RecordBatch::num_rows).sum::<usize>() != group.rows {
-            return Err(corrupt("rows are missing"));
-        }
-        batches.into_iter().map(arrange).collect()
+        }))
     }
 
-    fn read_roots(&self, index: usize, roots: &[usize]) -> Result<Vec<RecordBatch>> {
+    fn read_roots(&self, index: usize, roots: &[usize], batch_rows: usize) -> Result<ParquetRecordBatchReader> {
         let file = File::open(self.directory().join(FILE))?;
         let footer = self.footer.get_or_init(|| ArrowReaderMetadata::load(&file, ArrowReaderOptions::new()).ok());
         let footer = footer
             .clone()
-            .filter(|it| index < it.metadata().num_row_groups())
+            .filter(|it| {
+                it.metadata()
+                    .row_groups()
+                    .get(index)
+                    .is_some_and(|it| it.num_rows() == self.manifest.groups[index].rows as i64)
+            })
             .ok_or_else(|| corrupt("the footer is damaged"))?;
         let mask = ProjectionMask::roots(footer.parquet_schema(), roots.iter().copied());
         let mut chunks = Vec::new();
@@ -166,12 +172,7 @@ impl OpenPart {
             chunks.push((start, bytes));
         }
         let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(Verified(chunks), footer);
-        Ok(reader
-            .with_projection(mask)
-            .with_row_groups(vec![index])
-            .with_batch_size(BATCH_ROWS)
-            .build()?
-            .try_collect()?)
+        Ok(reader.with_projection(mask).with_row_groups(vec![index]).with_batch_size(batch_rows).build()?)
     }
 }
 
@@ -211,7 +212,9 @@ impl ChunkReader for Verified {
 /// Whether converting gives the same values as parsing the records again.
 fn widens(from: &FieldType, to: &FieldType) -> bool {
     match (from, to) {
-        (FieldType::Integer, FieldType::Double | FieldType::Decimal { scale: 0..=18 }) => true,
+        (FieldType::Unknown, _) | (FieldType::Integer, FieldType::Double | FieldType::Decimal { scale: 0..=18 }) => {
+            true
+        }
         (FieldType::List(from), FieldType::List(to)) => widens(from, to),
         (FieldType::Record(from), FieldType::Record(to)) => {
             from.iter().all(|(name, from)| to.iter().any(|(known, to)| known == name && widens(from, to)))
@@ -221,7 +224,7 @@ fn widens(from: &FieldType, to: &FieldType) -> bool {
 }
 
 fn widen(array: Option<&ArrayRef>, to: &DataType, rows: usize) -> Result<ArrayRef> {
-    let Some(array) = array else { return Ok(new_null_array(to, rows)) };
+    let Some(array) = array.filter(|array| array.null_count() < rows) else { return Ok(new_null_array(to, rows)) };
     Ok(match to {
         _ if array.data_type() == to => array.clone(),
         DataType::Struct(fields) => {

@@ -1,7 +1,7 @@
 //! Decodes keys and values by their registered schemas, with the rules of `topic consume`.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use datafusion::error::Result;
@@ -23,9 +23,14 @@ struct Schema {
 /// The schemas that the caller may read.
 static REGISTRY: OnceLock<BTreeMap<u32, Schema>> = OnceLock::new();
 
+static SEES_ALL: OnceLock<bool> = OnceLock::new();
+
 pub async fn load_registry() -> Result<()> {
     if REGISTRY.get().is_none() {
-        let (Answer::Schemas(all), _) = node::ask(Question::Schemas).await? else { return node::wrong_answer() };
+        let (Answer::Schemas { readable: all, are_all }, _) = node::ask(Question::Schemas).await? else {
+            return node::wrong_answer();
+        };
+        SEES_ALL.get_or_init(|| are_all);
         REGISTRY
             .get_or_init(|| all.into_iter().map(|(id, guid)| (id, Schema { guid, reader: OnceLock::new() })).collect());
     }
@@ -48,14 +53,29 @@ pub(super) fn declared_type(id: u32, selector: &[u8]) -> Option<FieldType> {
     reader(id)?.field_type(selector)
 }
 
-/// The ids that records have named, each with whether the registry had it.
+/// The facts about the registry on which the decoding of some records rested.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct SchemaUse(BTreeMap<u32, bool>);
+pub struct SchemaUse {
+    /// Each with whether the registry had it.
+    ids: BTreeMap<u32, bool>,
+    unknown_guids: BTreeSet<[u8; 16]>,
+    has_key_subject: bool,
+    has_value_subject: bool,
+}
 
 impl SchemaUse {
-    /// Whether the same records would be decoded alike now, for this caller.
-    pub fn still_holds(&self) -> bool {
-        self.0.iter().all(|(id, was_known)| registry().contains_key(id) == *was_known)
+    /// Whether this caller may read all schemas that were used.
+    pub fn is_readable(&self) -> bool {
+        self.ids.iter().all(|(id, was_known)| !was_known || registry().contains_key(id))
+    }
+
+    /// Whether the same records would be decoded differently now.
+    pub fn is_outdated(&self, topic: &Topic) -> bool {
+        (self.has_key_subject, self.has_value_subject) != (topic.has_key_subject, topic.value_schema.is_some())
+            || registry()
+                .iter()
+                .any(|(id, it)| self.ids.get(id) == Some(&false) || self.unknown_guids.contains(&it.guid))
+            || SEES_ALL.get() == Some(&true) && !self.is_readable()
     }
 }
 
@@ -100,34 +120,38 @@ pub fn as_text(bytes: &[u8]) -> Cow<'_, str> {
 
 #[derive(Default)]
 pub struct Decoder {
-    has_key_subject: bool,
-    has_value_subject: bool,
     pub used: SchemaUse,
 }
 
 impl Decoder {
     pub fn new(topic: &Topic) -> Decoder {
         Decoder {
-            has_key_subject: topic.has_key_subject,
-            has_value_subject: topic.value_schema.is_some(),
-            used: SchemaUse::default(),
+            used: SchemaUse {
+                has_key_subject: topic.has_key_subject,
+                has_value_subject: topic.value_schema.is_some(),
+                ..SchemaUse::default()
+            },
         }
     }
 
     /// A key whose schema is a string has no quotes.
     pub fn key<'a>(&mut self, record: &RecordRef<'a>) -> Option<Cow<'a, str>> {
-        Some(match self.decode(record, record.key?, "__key_schema_id", self.has_key_subject) {
+        Some(match self.decode(record, record.key?, "__key_schema_id", self.used.has_key_subject) {
             Decoded::Plain(bytes) | Decoded::Failed(bytes, _) => as_text(bytes),
             Decoded::Registered { json, .. } => serde_json::from_str(&json).unwrap_or(json).into(),
         })
     }
 
     pub fn value<'a>(&mut self, record: &RecordRef<'a>) -> Option<Decoded<'a>> {
-        Some(self.decode(record, record.value?, "__value_schema_id", self.has_value_subject))
+        Some(self.decode(record, record.value?, "__value_schema_id", self.used.has_value_subject))
     }
 
     fn decode<'a>(&mut self, record: &RecordRef<'a>, bytes: &'a [u8], header: &str, has_subject: bool) -> Decoded<'a> {
-        let headers = if registry().is_empty() { Vec::new() } else { record.headers().unwrap_or_default() };
+        let headers = if registry().is_empty() && bytes.starts_with(b"{") {
+            Vec::new()
+        } else {
+            record.headers().unwrap_or_default()
+        };
         let header = headers.into_iter().rfind(|(name, _)| name == header).and_then(|(_, value)| value);
         let (id, rest) = match header.unwrap_or(bytes) {
             _ if header.is_none() && bytes.len() == size_of::<i64>() && !has_subject => return Decoded::Plain(bytes),
@@ -135,14 +159,19 @@ impl Decoder {
             [1, guid @ ..] if header.is_some() => {
                 match registry().iter().find_map(|(id, it)| Some((*id, guid.strip_prefix(&it.guid)?))) {
                     Some(found) => found,
-                    None => return Decoded::Plain(bytes),
+                    None => {
+                        if self.used.unknown_guids.len() < UNKNOWN_IDS_MAX {
+                            self.used.unknown_guids.extend(guid.first_chunk::<16>());
+                        }
+                        return Decoded::Plain(bytes);
+                    }
                 }
             }
             _ => return Decoded::Plain(bytes),
         };
         let is_known = registry().contains_key(&id);
-        if is_known || self.used.0.len() < UNKNOWN_IDS_MAX {
-            self.used.0.insert(id, is_known);
+        if is_known || self.used.ids.len() < UNKNOWN_IDS_MAX {
+            self.used.ids.insert(id, is_known);
         }
         let decoded = reader(id).and_then(|reader| {
             let json = if header.is_some() { reader.json(&[rest, bytes].concat()) } else { reader.json(rest) };

@@ -16,6 +16,7 @@ use datafusion::error::Result;
 use jiter::{Jiter, JiterError, Peek};
 use schemas::FieldType;
 
+use super::layout::Simple;
 use super::shape::{DECIMAL_END, EXACT_DOUBLE_MAX};
 
 pub fn arrow_type(field_type: &FieldType) -> DataType {
@@ -24,7 +25,7 @@ pub fn arrow_type(field_type: &FieldType) -> DataType {
         FieldType::Integer => DataType::Int64,
         FieldType::Double => DataType::Float64,
         FieldType::Decimal { scale } => DataType::Decimal128(38, *scale),
-        FieldType::Text | FieldType::Json => DataType::Utf8,
+        FieldType::Text | FieldType::Json | FieldType::Unknown => DataType::Utf8,
         FieldType::Date => DataType::Date32,
         FieldType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
         FieldType::List(item) => DataType::new_list(arrow_type(item), true),
@@ -38,8 +39,15 @@ pub fn arrow_type(field_type: &FieldType) -> DataType {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Misfit {
     pub path: Vec<String>,
-    pub is_kept_as_text: bool,
-    pub is_wider_number: bool,
+    pub kind: MisfitKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MisfitKind {
+    OtherType,
+    WiderNumber,
+    ReadAsText { was_unknown: bool },
+    MoreFields,
 }
 
 struct Source<'a> {
@@ -47,6 +55,14 @@ struct Source<'a> {
     /// Avro and Protobuf write some numbers as strings.
     has_quoted_numbers: bool,
     misfits: Vec<Misfit>,
+}
+
+impl Source<'_> {
+    fn note(&mut self, path: &[String], kind: MisfitKind) {
+        if !self.misfits.iter().any(|it| it.kind == kind && it.path == path) {
+            self.misfits.push(Misfit { path: path.to_vec(), kind });
+        }
+    }
 }
 
 /// The builders for the fields of an object.
@@ -76,7 +92,46 @@ impl Fields {
         None
     }
 
-    fn read(&mut self, row: usize, source: &mut Source<'_>) -> Result<(), JiterError> {
+    pub(super) fn position(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|(known, _)| known == name)
+    }
+
+    /// Takes the value at the start of `json` for one field, and returns its length. `None` if it is wrong or does not fit.
+    #[inline]
+    pub(super) fn set_value(
+        &mut self,
+        at: usize,
+        row: usize,
+        json: &[u8],
+        simple: Option<(Simple<'_>, usize)>,
+    ) -> Option<usize> {
+        let builder = &mut self.0[at].1;
+        if builder.valid.len() != row {
+            builder.resize(row);
+        }
+        match (&mut builder.values, simple) {
+            (Values::Integers(values), Some((Simple::Integer(number), _)))
+                if matches!(builder.field_type, FieldType::Integer) =>
+            {
+                values.push(number)
+            }
+            (Values::Texts { offsets, bytes }, Some((Simple::Text(text), _))) => {
+                bytes.extend_from_slice(text);
+                offsets.push(bytes.len() as i32);
+            }
+            _ => {
+                let mut source = Source { json: Jiter::new(json), has_quoted_numbers: false, misfits: Vec::new() };
+                return (builder.set(row, &mut source).is_ok() && source.misfits.is_empty())
+                    .then(|| source.json.current_index());
+            }
+        }
+        builder.valid.push(true);
+        simple.map(|(_, length)| length)
+    }
+
+    /// Returns whether it skipped a field.
+    fn read(&mut self, row: usize, source: &mut Source<'_>) -> Result<bool, JiterError> {
+        let mut has_skipped = false;
         let mut next = source.json.next_object_bytes()?;
         // Records tend to have their fields in the same order.
         let mut guess = 0;
@@ -93,14 +148,17 @@ impl Fields {
                     self.0[at].1.set(row, source)?;
                     guess = at + 1;
                 }
-                None => source.json.next_skip()?,
+                None => {
+                    has_skipped = true;
+                    source.json.next_skip()?;
+                }
             }
             next = source.json.next_key_bytes()?;
         }
-        Ok(())
+        Ok(has_skipped)
     }
 
-    fn resize(&mut self, rows: usize) {
+    pub(super) fn resize(&mut self, rows: usize) {
         self.0.iter_mut().for_each(|(_, builder)| builder.resize(rows));
     }
 
@@ -142,7 +200,9 @@ impl Builder {
             FieldType::Integer | FieldType::Date | FieldType::Timestamp => Values::Integers(Vec::new()),
             FieldType::Double => Values::Doubles(Vec::new()),
             FieldType::Decimal { scale } => Values::Decimals(Vec::new(), *scale),
-            FieldType::Text | FieldType::Json => Values::Texts { offsets: vec![0], bytes: Vec::new() },
+            FieldType::Text | FieldType::Json | FieldType::Unknown => {
+                Values::Texts { offsets: vec![0], bytes: Vec::new() }
+            }
             FieldType::List(item) => {
                 Values::Lists { offsets: vec![0], items: Box::new(Builder::new(path.clone(), item)) }
             }
@@ -182,13 +242,15 @@ impl Builder {
         if is_kept {
             self.valid.push(true);
         }
-        if !is_kept || peek != Peek::String && matches!(self.field_type, FieldType::Text) {
-            let is_wider_number = peek.is_num() && arrow_type(&self.field_type).is_numeric();
-            let misfit = Misfit { path: self.path.clone(), is_kept_as_text: is_kept, is_wider_number };
-            if !source.misfits.contains(&misfit) {
-                source.misfits.push(misfit);
+        let kind = match &self.field_type {
+            it @ (FieldType::Text | FieldType::Unknown) if peek != Peek::String => {
+                MisfitKind::ReadAsText { was_unknown: *it == FieldType::Unknown }
             }
-        }
+            _ if is_kept => return Ok(()),
+            it if peek.is_num() && arrow_type(it).is_numeric() => MisfitKind::WiderNumber,
+            _ => MisfitKind::OtherType,
+        };
+        source.note(&self.path, kind);
         Ok(())
     }
 
@@ -208,7 +270,11 @@ impl Builder {
                 offsets.push(bytes.len() as i32);
             }
             (Values::Booleans(values), Peek::True | Peek::False) => values.push(json.known_bool(peek)?),
-            (Values::Records(fields), Peek::Object) => fields.read(row, source)?,
+            (Values::Records(fields), Peek::Object) => {
+                if fields.read(row, source)? {
+                    source.note(&self.path, MisfitKind::MoreFields);
+                }
+            }
             (Values::Lists { offsets, items }, Peek::Array) => {
                 let mut end = offsets[row];
                 let mut next = json.known_array()?;

@@ -83,6 +83,7 @@ impl<'a> LogReader<'a> {
     }
 
     async fn next_batch(&mut self) -> Result<()> {
+        crate::pacing::wait();
         if let Some(batch) = self.batches.pop_front() {
             let unpacked = BatchHeader::parse(&batch).and_then(|header| Ok((header, uncompressed(&header, &batch)?)));
             self.current = Some(unpacked.map_err(|error| self.unreadable(&error))?);

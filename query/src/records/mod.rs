@@ -2,6 +2,7 @@
 
 mod decoder;
 mod fields;
+mod layout;
 mod log;
 mod problems;
 mod rows;
@@ -12,5 +13,5 @@ pub use self::decoder::{Decoder, SchemaUse, as_text, load_registry};
 pub use self::fields::{Fields, arrow_type};
 pub use self::log::LogReader;
 pub use self::problems::Problems;
-pub use self::rows::{BATCH_ROWS, Column, Rows, schema_of};
-pub use self::survey::Survey;
+pub use self::rows::{BATCH_ROWS, Column, Rows, batch_rows, schema_of};
+pub use self::survey::{Survey, is_object};

@@ -11,9 +11,9 @@ const PLACES_MAX: usize = 3;
 pub struct Problems {
     /// By the words that describe them.
     all: BTreeMap<String, Problem>,
-    /// A number did not fit a column of numbers. Parts do not keep this, because their types are no guess.
+    /// A value may fit the types of all records. Parts do not keep this, because their types are no guess.
     #[serde(skip)]
-    pub has_wider_number: bool,
+    pub outgrows_sample: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl Problems {
     }
 
     pub fn add(&mut self, other: Problems) {
-        self.has_wider_number |= other.has_wider_number;
+        self.outgrows_sample |= other.outgrows_sample;
         for (words, new) in other.all {
             let known = self.all.remove(&words).unwrap_or_default();
             let places = known.places.into_iter().chain(new.places).k_smallest(PLACES_MAX).collect();

@@ -16,9 +16,12 @@ use serde_json::json;
 use stream::record::RecordRef;
 
 use super::decoder::Decoded;
+use super::fields::MisfitKind;
+use super::layout::Layout;
 use super::{Decoder, Fields, Problems, arrow_type, as_text};
 
 pub const BATCH_ROWS: usize = 8_192;
+const BATCH_CELLS: usize = 1 << 19;
 const BATCH_BYTES: usize = 4 << 20;
 const OWN_NAMES: [&str; 7] = ["_partition", "_offset", "_timestamp", "_key", "_value", "_headers", "_score"];
 
@@ -80,10 +83,18 @@ pub fn schema_of(columns: &[Column]) -> SchemaRef {
     Arc::new(Schema::new(columns.iter().map(Column::arrow_field).collect_vec()))
 }
 
+/// A null takes memory too, so a wide table has smaller batches.
+pub fn batch_rows(columns: &[Column]) -> usize {
+    let width: usize = columns.iter().map(|it| if let Column::Field(_, it) = it { it.count() } else { 1 }).sum();
+    (BATCH_CELLS / width.max(1)).clamp(1, BATCH_ROWS)
+}
+
 /// Collects records of one partition.
 pub struct Rows<'a> {
     columns: &'a [Column],
     schema: SchemaRef,
+    rows_max: usize,
+    layout: Layout,
     partition: u32,
     pub decoder: Decoder,
     pub problems: Problems,
@@ -110,6 +121,8 @@ impl<'a> Rows<'a> {
         Rows {
             columns,
             schema: schema_of(columns),
+            rows_max: batch_rows(columns),
+            layout: Layout::default(),
             partition,
             decoder,
             problems: Problems::default(),
@@ -126,7 +139,7 @@ impl<'a> Rows<'a> {
     }
 
     pub fn has_room(&self) -> bool {
-        self.offsets.len() < BATCH_ROWS && self.bytes < BATCH_BYTES
+        self.offsets.len() < self.rows_max && self.bytes < BATCH_BYTES
     }
 
     /// Returns whether there is room for more.
@@ -164,6 +177,11 @@ impl<'a> Rows<'a> {
     }
 
     fn parse(&mut self, value: &Decoded<'_>, offset: i64) {
+        if let Decoded::Plain(json) = value
+            && self.layout.read(&mut self.fields, self.offsets.len(), json)
+        {
+            return;
+        }
         let place = (self.partition, offset);
         let has_quoted_numbers = matches!(value, Decoded::Registered { is_json: false, .. });
         let Some(misfits) =
@@ -177,9 +195,16 @@ impl<'a> Rows<'a> {
             return self.problems.note(format!("the value {reason}, so its fields are null"), None, place);
         };
         for misfit in misfits {
-            self.problems.has_wider_number |= misfit.is_wider_number && matches!(value, Decoded::Plain(_));
-            let outcome = if misfit.is_kept_as_text { "was read as text" } else { "is null" };
-            let words = format!("`{}` does not have its column's type, and {outcome}", misfit.path.join("."));
+            let (what, may_fit_later) = match misfit.kind {
+                MisfitKind::OtherType => ("does not have its column's type, and is null", false),
+                MisfitKind::WiderNumber => ("does not have its column's type, and is null", true),
+                MisfitKind::ReadAsText { was_unknown } => {
+                    ("does not have its column's type, and was read as text", was_unknown)
+                }
+                MisfitKind::MoreFields => ("has fields that its column lacks; only _value has them", true),
+            };
+            self.problems.outgrows_sample |= may_fit_later;
+            let words = format!("`{}` {what}", misfit.path.join("."));
             self.problems.note(words, Some(&misfit.path[0]), place);
         }
     }

@@ -107,6 +107,9 @@ impl Shape {
 
     /// Adds the field if there is room.
     fn place_of(&mut self, name: &str, guess: usize, depth: usize, nested: &mut usize) -> Option<usize> {
+        if self.is_overfull && depth > 0 {
+            return None;
+        }
         let count = self.fields.len();
         if let Some(at) = (guess..count).chain(0..guess).find(|at| self.fields[*at].0 == name) {
             return Some(at);
@@ -115,6 +118,9 @@ impl Shape {
             if depth == 0 { count < QUERY_FIELDS_MAX } else { count < NESTED_FIELDS_MAX && *nested < QUERY_FIELDS_MAX };
         if !has_room || name.len() > NAME_BYTES_MAX {
             self.is_overfull = true;
+            if depth > 0 {
+                *nested -= std::mem::take(&mut self.fields).len();
+            }
             return None;
         }
         *nested += usize::from(depth > 0);
@@ -158,7 +164,7 @@ impl Shape {
 
     fn field_type(&self) -> FieldType {
         match (self.class(), self.magnitude) {
-            (None, _) => FieldType::Json,
+            (None, _) => FieldType::Unknown,
             (Some(Class::Text), _) => FieldType::Text,
             (Some(Class::Boolean), _) => FieldType::Boolean,
             (Some(Class::Number), Magnitude::Double) if self.has_fractions => FieldType::Double,
@@ -168,7 +174,7 @@ impl Shape {
             (Some(Class::Number), _) => FieldType::Integer,
             _ if self.is_overfull => FieldType::Json,
             (Some(Class::List), _) => {
-                FieldType::List(Box::new(self.item.as_ref().map_or(FieldType::Json, |item| item.field_type())))
+                FieldType::List(Box::new(self.item.as_ref().map_or(FieldType::Unknown, |item| item.field_type())))
             }
             (Some(Class::Record), _) => FieldType::record(self.field_types()),
         }

@@ -65,7 +65,7 @@ impl Survey {
     }
 }
 
-fn is_object(json: &[u8]) -> bool {
+pub fn is_object(json: &[u8]) -> bool {
     let mut json = Jiter::new(json);
     json.peek().is_ok_and(|peek| peek == Peek::Object) && json.next_skip().is_ok() && json.finish().is_ok()
 }
@@ -82,6 +82,7 @@ fn complete(fields: &mut Vec<(String, FieldType)>, more: Vec<(String, FieldType)
 fn complete_type(known: &mut FieldType, new: FieldType) {
     match (known, new) {
         (FieldType::Record(fields), FieldType::Record(more)) => complete(fields, more),
+        (known @ FieldType::Unknown, new) => *known = new,
         (FieldType::List(item), FieldType::List(new)) => complete_type(item, *new),
         _ => {}
     }

@@ -3,16 +3,18 @@
 use std::sync::LazyLock;
 
 use datafusion::error::Result;
-use serde_json::Value;
+use jiter::{Jiter, JiterError, Peek};
 use stream::record::RecordRef;
-use tantivy::schema::{FAST, Field, IndexRecordOption, OwnedValue, Schema, TextFieldIndexing, TextOptions};
+use tantivy::schema::{
+    FAST, Field, IndexRecordOption, JsonObjectOptions, OwnedValue, Schema, TextFieldIndexing, TextOptions,
+};
 use tantivy::tokenizer::{LowerCaser, RemoveLongFilter, SimpleTokenizer, TextAnalyzer, TokenizerManager};
 use tantivy::{Directory, Index, SingleSegmentIndexWriter, TantivyDocument};
 
 use crate::error::external;
-use crate::records::{Decoder, as_text};
+use crate::records::{Decoder, as_text, is_object};
 
-const INDEX_MEMORY_BYTES: usize = 128 << 20;
+const INDEX_MEMORY_BYTES: usize = 256 << 20;
 /// Only sizes the first table of words.
 const START_MEMORY_BYTES: usize = 4 << 20;
 /// Long enough for digests and other ids.
@@ -36,7 +38,7 @@ pub(super) static LAYOUT: LazyLock<Layout> = LazyLock::new(|| {
     let mut schema = Schema::builder();
     Layout {
         text: schema.add_text_field("_text", words.clone()),
-        fields: schema.add_json_field("_fields", words),
+        fields: schema.add_json_field("_fields", JsonObjectOptions::from(words).set_expand_dots_enabled()),
         partition: schema.add_i64_field(PARTITION, FAST),
         offset: schema.add_i64_field(OFFSET, FAST),
         schema: schema.build(),
@@ -70,19 +72,21 @@ impl Indexer {
         document.add_i64(LAYOUT.partition, partition.into());
         document.add_i64(LAYOUT.offset, record.offset);
         let mut fields = Vec::new();
-        let mut add = |name: String, value| fields.push((name, words_of(value, &mut document)));
         if let Some(value) = decoder.value(record) {
-            match value.json().and_then(|json| serde_json::from_slice(json).ok()) {
-                Some(Value::Object(members)) => members.into_iter().for_each(|(name, value)| add(name, value)),
-                _ if value.json().is_none() => {
-                    add("_value".into(), String::from_utf8_lossy(record.value.unwrap_or_default()).into())
-                }
-                other => add("_value".into(), other.unwrap_or_else(|| value.text().into())),
+            match value.json().filter(|json| is_object(json)).map(|json| words_of(&mut Jiter::new(json), &mut document))
+            {
+                Some(Ok(OwnedValue::Object(members))) => fields = members,
+                _ => fields.push((
+                    "_value".into(),
+                    leaf(&String::from_utf8_lossy(value.json().or(record.value).unwrap_or_default()), &mut document),
+                )),
             }
         }
-        add("_key".into(), decoder.key(record).into());
+        fields.extend(decoder.key(record).map(|key| ("_key".into(), leaf(&key, &mut document))));
         for (name, value) in record.headers().map_err(crate::error::corrupt)? {
-            add("_headers".into(), Value::from_iter([(name, value.map(as_text))]));
+            fields.extend(
+                value.map(|value| (format!("_headers.{}", name.to_lowercase()), leaf(&as_text(value), &mut document))),
+            );
         }
         document.add_field_value(LAYOUT.fields, &OwnedValue::Object(fields));
         self.0.add_document(document).map_err(external)?;
@@ -90,7 +94,7 @@ impl Indexer {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.0.mem_usage() < INDEX_MEMORY_BYTES
+        self.0.mem_usage() < INDEX_MEMORY_BYTES.min(crate::watchdog::memory_bytes_max() / 4)
     }
 
     pub fn finish(self) -> Result<Index> {
@@ -98,21 +102,38 @@ impl Indexer {
     }
 }
 
-/// Adds each leaf to the document's text. Numbers count as words, so that a field is found whatever its type.
-fn words_of(value: Value, document: &mut TantivyDocument) -> OwnedValue {
-    let text = match value {
-        Value::Null => return OwnedValue::Null,
-        Value::Array(items) => {
-            return OwnedValue::Array(items.into_iter().map(|item| words_of(item, document)).collect());
+fn leaf(text: &str, document: &mut TantivyDocument) -> OwnedValue {
+    document.add_text(LAYOUT.text, text);
+    OwnedValue::Str(text.to_owned())
+}
+
+/// Adds each leaf to the document's text. Numbers are words as they are written, so that a field is found whatever its type.
+fn words_of(json: &mut Jiter<'_>, document: &mut TantivyDocument) -> Result<OwnedValue, JiterError> {
+    Ok(match json.peek()? {
+        Peek::Null => json.known_null().map(|()| OwnedValue::Null)?,
+        Peek::String => leaf(json.known_str()?, document),
+        Peek::Array => {
+            let mut items = Vec::new();
+            let mut next = json.known_array()?;
+            while next.is_some() {
+                items.push(words_of(json, document)?);
+                next = json.array_step()?;
+            }
+            OwnedValue::Array(items)
         }
-        Value::Object(members) => {
-            return OwnedValue::Object(
-                members.into_iter().map(|(name, value)| (name, words_of(value, document))).collect(),
-            );
+        Peek::Object => {
+            let mut members = Vec::new();
+            let mut next = json.known_object()?;
+            while let Some(name) = next.map(str::to_lowercase) {
+                members.push((name, words_of(json, document)?));
+                next = json.next_key()?;
+            }
+            OwnedValue::Object(members)
         }
-        Value::String(text) => text,
-        other => other.to_string(),
-    };
-    document.add_text(LAYOUT.text, &text);
-    OwnedValue::Str(text)
+        other => {
+            let start = json.current_index();
+            json.known_skip(other)?;
+            leaf(&String::from_utf8_lossy(json.slice_to_current(start)), document)
+        }
+    })
 }

@@ -5,11 +5,13 @@ mod syntax;
 
 use std::ops::Range;
 
+use base::ErrorCode;
 use datafusion::error::Result;
+use query_protocol::limits::RANKED_UNINDEXED_MAX;
 use query_protocol::parts::Kind;
-use query_protocol::{Hit, Output, Summary, Topic};
+use query_protocol::{Error, Hit, Output, Summary, Topic};
 use tantivy::directory::RamDirectory;
-use tantivy::query::{Bm25StatisticsProvider, EnableScoring, Query};
+use tantivy::query::{Bm25StatisticsProvider, EnableScoring};
 use tantivy::schema::Field;
 use tantivy::{Index, IndexReader, ReloadPolicy, Searcher, Term};
 
@@ -21,32 +23,33 @@ use crate::{node, report};
 
 pub async fn run(topic: String, text: &str, partition: Option<u32>, limit: usize) -> Result<Summary> {
     let search = Search::new(text, Some(limit))?;
-    let hits = search.rank(&ask_for_topic(topic, partition).await?).await?;
-    node::emit(&Output::Hits { hits, words: search.words });
+    let hits = search.rank(&ask_for_topic(topic, partition).await?, RANKED_UNINDEXED_MAX).await?;
+    node::emit(&Output::Hits { hits, words: search.pattern.words() });
     Ok(Summary::default())
 }
 
 #[derive(Debug)]
 pub struct Search {
-    query: Box<dyn Query>,
-    words: Vec<String>,
+    pattern: syntax::Pattern,
     pub limit: usize,
 }
 
 impl Search {
     pub fn new(text: &str, limit: Option<usize>) -> Result<Search> {
-        let mut words = Vec::new();
-        Ok(Search { query: syntax::parse(text, &mut words)?, words, limit: limit.unwrap_or(usize::MAX) })
+        Ok(Search { pattern: syntax::parse(text)?, limit: limit.unwrap_or(usize::MAX) })
     }
 
     /// Best first. Equal scores keep one order, so a smaller limit gives the beginning of the same list.
-    pub async fn rank(&self, topic: &Topic) -> Result<Vec<Hit>> {
-        self.collect(&Indexes::open(topic).await?).map_err(corrupt)
+    pub async fn rank(&self, topic: &Topic, unindexed_max: u64) -> Result<Vec<Hit>> {
+        self.collect(&Indexes::open(topic, unindexed_max).await?).map_err(corrupt)
     }
 
     fn collect(&self, indexes: &Indexes) -> tantivy::Result<Vec<Hit>> {
         let Some((first, _)) = indexes.0.first() else { return Ok(Vec::new()) };
-        let weight = self.query.weight(EnableScoring::enabled_from_statistics_provider(indexes, first))?;
+        let weight = self
+            .pattern
+            .query(&|term| indexes.has_prefix(term))
+            .weight(EnableScoring::enabled_from_statistics_provider(indexes, first))?;
         let keep_best = |hits: &mut Vec<Hit>| {
             hits.sort_by(|a, b| b.score.total_cmp(&a.score));
             hits.truncate(self.limit);
@@ -57,7 +60,11 @@ impl Search {
             for segment in searcher.segment_readers().iter().filter(|segment| segment.num_docs() > 0) {
                 let partitions = segment.fast_fields().i64(indexer::PARTITION)?.values;
                 let offsets = segment.fast_fields().i64(indexer::OFFSET)?.values;
-                weight.for_each_pruning(threshold, segment, &mut |document, score| {
+                // Tantivy's skipping of blocks assumes the statistics of one segment, and would miss hits.
+                weight.for_each(segment, &mut |document, score| {
+                    if score <= threshold {
+                        return;
+                    }
                     let hit = Hit {
                         partition: partitions.get_val(document) as u32,
                         offset: offsets.get_val(document),
@@ -70,7 +77,6 @@ impl Search {
                         keep_best(&mut hits);
                         threshold = hits.last().map_or(f32::MAX, |worst| worst.score);
                     }
-                    threshold
                 })?;
             }
         }
@@ -87,10 +93,10 @@ fn searcher(index: Index) -> tantivy::Result<Searcher> {
 }
 
 impl Indexes {
-    async fn open(topic: &Topic) -> Result<Indexes> {
+    async fn open(topic: &Topic, unindexed_max: u64) -> Result<Indexes> {
         let mut indexes = Indexes(Vec::new());
         let mut gaps = Vec::new();
-        for piece in topic.partitions.iter().flat_map(|partition| open_pieces(partition, Kind::Index)) {
+        for piece in topic.partitions.iter().flat_map(|partition| open_pieces(topic, partition, Kind::Index)) {
             report::advance(|progress| progress.total += piece.length());
             match piece.part.as_ref().and_then(|part| {
                 Index::open_in_dir(part.directory()).and_then(searcher).inspect_err(|_| part.discard()).ok()
@@ -102,10 +108,36 @@ impl Indexes {
                 None => gaps.push(piece),
             }
         }
+        let unindexed: u64 = gaps.iter().map(OpenPiece::length).sum();
+        if unindexed > unindexed_max {
+            let message = format!(
+                "{unindexed} records of {} are in no text index, and a ranked search allows {unindexed_max}",
+                topic.name
+            );
+            let hint = "scan with `--order newest`; `muster topic files` shows how far the index is, and on which node";
+            return Err(external(Error::new(ErrorCode::FailedPrecondition, message).hint(hint)));
+        }
         if !gaps.is_empty() {
             indexes.add_from_log(topic, gaps).await?;
         }
         Ok(indexes)
+    }
+
+    fn has_prefix(&self, term: &Term) -> bool {
+        let prefix = term.serialized_value_bytes();
+        let mut all = self
+            .0
+            .iter()
+            .flat_map(|(searcher, _)| searcher.segment_readers())
+            .flat_map(|it| it.inverted_index(term.field()));
+        all.any(|index| {
+            index
+                .terms()
+                .range()
+                .ge(prefix)
+                .into_stream()
+                .is_ok_and(|mut terms| terms.advance() && terms.key().starts_with(prefix))
+        })
     }
 
     async fn add_from_log(&mut self, topic: &Topic, gaps: Vec<OpenPiece<'_>>) -> Result<()> {

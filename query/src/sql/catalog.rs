@@ -18,7 +18,7 @@ use crate::table::{Effort, TopicTable};
 const SCHEMAS: [(&str, u32); 3] = [("pg_catalog", 11), ("public", 2_200), ("system", 2_201)];
 
 /// Each table with its columns. `=` gives a column its usual value in JSON, and `#` marks a number that is usually null.
-const TABLES: [(&str, &str); 12] = [
+const TABLES: [(&str, &str); 13] = [
     (
         "columns",
         r#"table_catalog="muster" table_schema table_name column_name ordinal_position# column_default is_nullable
@@ -42,6 +42,7 @@ const TABLES: [(&str, &str); 12] = [
         r#"oid=1 datname="muster" datdba=10 encoding=6 datlocprovider="c" datistemplate=false datallowconn=true
            datcollate="C" datctype="C" daticulocale datacl"#,
     ),
+    ("pg_settings", r#"name="max_index_keys" setting="32""#),
     ("pg_namespace", "oid# nspname nspowner=10 nspacl"),
     (
         "pg_type",
@@ -54,7 +55,7 @@ const TABLES: [(&str, &str); 12] = [
     ("pg_description", "objoid# classoid# objsubid# description"),
     ("pg_index", "indexrelid# indrelid#"),
 ];
-const TABLES_WITH_ROWS: usize = 8;
+const TABLES_WITH_ROWS: usize = 9;
 
 pub fn is_postgres_table(name: &str) -> bool {
     name.starts_with("pg_") && TABLES.iter().any(|(known, _)| *known == name)
@@ -102,7 +103,7 @@ pub async fn table(name: &str, names: &TableNames, narrowings: &[Narrowing]) -> 
         "schemata" | "pg_namespace" => {
             SCHEMAS.map(|(name, oid)| json!({ "oid": oid, "nspname": name, "schema_name": name })).into()
         }
-        "pg_database" => vec![json!({})],
+        "pg_database" | "pg_settings" => vec![json!({})],
         "pg_type" => SqlType::ALL
             .map(SqlType::in_postgres)
             .map(|it| json!({ "oid": it.oid, "typname": it.short_name, "typlen": it.bytes }))

@@ -1,4 +1,4 @@
-//! Makes integer arithmetic fail where DataFusion's would wrap around.
+//! Makes integer arithmetic fail where DataFusion's would wrap around, and casts round where its would cut off.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +14,9 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, merge_schema};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, BinaryExpr, ColumnarValue, Expr, ExprSchemable, GroupsAccumulator,
-    LogicalPlan, Operator, ReversedUDAF, Signature, Volatility, WindowFunctionDefinition, create_udf,
+    Accumulator, AggregateUDF, AggregateUDFImpl, BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable,
+    GroupsAccumulator, LogicalPlan, Operator, ReversedUDAF, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    TryCast, Volatility, WindowFunctionDefinition, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum;
@@ -72,25 +73,63 @@ fn checked(mut expr: Expr, schema: &DFSchema) -> Expr {
             right,
         }) => {
             if let Some(data_type) = integer_type(right).filter(|it| integer_type(left).as_ref() == Some(it)) {
-                let kernel = match op {
-                    Operator::Plus => numeric::add,
-                    Operator::Minus => numeric::sub,
-                    _ => numeric::mul,
-                };
-                let run = move |operands: &[ColumnarValue]| datum::apply(&operands[0], &operands[1], kernel);
-                let function = create_udf(
-                    &op.to_string(),
-                    vec![data_type.clone(); 2],
-                    data_type,
-                    Volatility::Immutable,
-                    Arc::new(run),
-                );
-                return function.call(vec![std::mem::take(left), std::mem::take(right)]);
+                return Arithmetic::call(*op, data_type, std::mem::take(left), std::mem::take(right));
+            }
+        }
+        Expr::Negative(operand) if integer_type(operand) == Some(DataType::Int64) => {
+            return Arithmetic::call(Operator::Minus, DataType::Int64, lit(0_i64), std::mem::take(operand));
+        }
+        Expr::Cast(Cast { expr: operand, field }) | Expr::TryCast(TryCast { expr: operand, field })
+            if field.data_type().is_integer() =>
+        {
+            let has_fraction =
+                operand.get_type(schema).is_ok_and(|it| it.is_floating() || matches!(it, DataType::Decimal128(_, 1..)));
+            let is_rounded =
+                matches!(&**operand, Expr::ScalarFunction(call) if call.name() == "round" && call.args.len() == 1);
+            if has_fraction && !is_rounded {
+                **operand = datafusion::functions::math::round().call(vec![std::mem::take(operand)]);
             }
         }
         _ => {}
     }
     expr
+}
+
+#[derive(PartialEq, Eq, Hash, Debug)]
+struct Arithmetic {
+    operator: Operator,
+    name: String,
+    signature: Signature,
+}
+
+impl Arithmetic {
+    fn call(operator: Operator, data_type: DataType, left: Expr, right: Expr) -> Expr {
+        let signature = Signature::exact(vec![data_type; 2], Volatility::Immutable);
+        ScalarUDF::from(Arithmetic { operator, name: operator.to_string(), signature }).call(vec![left, right])
+    }
+}
+
+impl ScalarUDFImpl for Arithmetic {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, operands: &[DataType]) -> Result<DataType> {
+        Ok(operands[0].clone())
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let kernel = match self.operator {
+            Operator::Plus => numeric::add,
+            Operator::Minus => numeric::sub,
+            _ => numeric::mul,
+        };
+        datum::apply(&call.args[0], &call.args[1], kernel)
+    }
 }
 
 #[derive(PartialEq, Eq, Hash, Debug)]

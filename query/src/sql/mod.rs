@@ -8,6 +8,7 @@ mod output;
 mod parameters;
 mod postgres;
 mod relations;
+mod semantics;
 mod syntax;
 mod tables;
 
@@ -29,7 +30,7 @@ use query_protocol::{Error, Sql, SqlType, Summary};
 use self::output::Results;
 pub use self::syntax::place_of_word;
 use self::tables::Tables;
-use crate::error::{external, is_unknown_field};
+use crate::error::{external, may_be_about_fields};
 use crate::report;
 use crate::table::Effort;
 
@@ -54,18 +55,23 @@ pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
     let (action, query) = classify(syntax::statement(&sql.text)?)?;
     let mut effort = if matches!(action, Action::Describe) { Effort::THOROUGH } else { Effort::QUICK };
     loop {
-        effort = match plan(query.clone(), sql, user, effort).await {
-            Err(failure) if effort == Effort::QUICK && is_unknown_field(&failure) => Effort::THOROUGH,
-            planned => match answer(action, planned?, sql, effort != Effort::COMPLETE).await? {
-                Some(summary) => return Ok(summary),
-                None => Effort::COMPLETE,
-            },
+        let outcome = match plan(query.clone(), sql, user, effort).await {
+            Ok(planned) => answer(action, planned, sql, effort != Effort::COMPLETE).await,
+            Err(failure) if effort == Effort::QUICK && may_be_about_fields(&failure) => {
+                effort = Effort::THOROUGH;
+                continue;
+            }
+            Err(failure) => Err(failure),
         };
+        if let Some(summary) = outcome? {
+            return Ok(summary);
+        }
+        effort = Effort::COMPLETE;
         report::forget_problems();
     }
 }
 
-/// `None` if a number needs a wider type than the sample gave its column, and no row was sent yet.
+/// `None` if a value needs a wider type than the sample gave its column, and no row was sent yet.
 async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: bool) -> Result<Option<Summary>> {
     let Planned { session, plan, names, parameters } = planned;
     let fields = plan.schema().fields();
@@ -99,7 +105,7 @@ async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: boo
             let mut batches = rows.execute_stream().await?;
             loop {
                 match batches.try_next().await? {
-                    _ if may_start_over && results.is_unsent() && report::has_met_wider_number() => return Ok(None),
+                    _ if may_start_over && results.is_unsent() && report::has_outgrown_sample() => return Ok(None),
                     Some(batch) => results.add_batch(&batch)?,
                     None => break,
                 }
@@ -112,7 +118,7 @@ async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: boo
 fn classify(statement: Statement) -> Result<(Action, Query)> {
     let refused = || {
         external(
-            Error::new(ErrorCode::InvalidArgument, "SQL in muster only reads")
+            Error::new(ErrorCode::InvalidArgument, "muster has no such statement, and its SQL changes nothing")
                 .hint("the statements are select, with, values, describe, explain and show tables"),
         )
     };
@@ -142,6 +148,7 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
     postgres::translate(&mut query, user, &tables.names)?;
     tables.register(relations::resolve(&mut query, &tables.names, &session.state(), sql)?).await?;
     names::adjust(&mut query, &tables.column_names);
+    semantics::align(&mut query)?;
     parameters::insert_typed(&mut query, &sql.parameters)?;
     let statement = datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query))));
     let state = session.state();
@@ -150,6 +157,10 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
     let (plan, parameters) = parameters::bind(plan, sql)?;
     // Only now do the columns have their final types.
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+    // Some wrong fields are found only by the optimizer.
+    if !sql.is_dry_run && tables.has_nested_fields {
+        state.optimize(&plan)?;
+    }
     let names = names::of_result(spelled, plan.schema().fields());
     Ok(Planned { session, plan, names, parameters })
 }

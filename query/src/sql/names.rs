@@ -21,7 +21,7 @@ pub fn as_spelled(query: &Query) -> Vec<Option<String>> {
     }
     let items = body.as_select().map_or(&[][..], |select| &select.projection);
     let spelled = |item: &SelectItem| match item {
-        SelectItem::UnnamedExpr(Expr::Identifier(_) | Expr::CompoundIdentifier(_)) => None,
+        SelectItem::UnnamedExpr(expr) if column_name(expr).is_some() => None,
         SelectItem::UnnamedExpr(expr) => Some(crate::error::shortened(&expr.to_string())),
         SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
         _ => None,
@@ -83,11 +83,32 @@ impl VisitorMut for Adjuster<'_> {
 
     fn post_visit_select(&mut self, select: &mut Select) -> Flow {
         let mut taken = BTreeSet::new();
+        let has_wildcard = select
+            .projection
+            .iter()
+            .any(|item| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)));
+        if select.projection.iter().any(|item| matches!(item, SelectItem::Wildcard(_))) {
+            taken.extend(
+                select
+                    .projection
+                    .iter()
+                    .filter(|item| matches!(item, SelectItem::UnnamedExpr(Expr::Identifier(_))))
+                    .filter_map(item_name),
+            );
+        }
+        let uses = select.projection.iter().filter_map(item_name).counts();
         for item in &mut select.projection {
             let (expr, mut name, mut needs_alias) = match &*item {
                 SelectItem::UnnamedExpr(expr @ Expr::Identifier(name))
                 | SelectItem::ExprWithAlias { expr, alias: name } => (expr, normalized(name), false),
-                // DataFusion would name a cast after its operand.
+                // As in PostgreSQL, a cast of a column and a nested field keep their plain name.
+                SelectItem::UnnamedExpr(expr)
+                    if !has_wildcard
+                        && self.loses_name(expr)
+                        && item_name(item).is_some_and(|name| uses[&name] == 1) =>
+                {
+                    (expr, item_name(item).unwrap_or_default(), true)
+                }
                 SelectItem::UnnamedExpr(expr) => (expr, expr.to_string(), matches!(expr, Expr::Cast { .. })),
                 _ => continue,
             };
@@ -103,7 +124,33 @@ impl VisitorMut for Adjuster<'_> {
     }
 }
 
+fn item_name(item: &SelectItem) -> Option<String> {
+    match item {
+        SelectItem::UnnamedExpr(expr) => column_name(expr),
+        SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
+        _ => None,
+    }
+}
+
+fn column_name(expr: &Expr) -> Option<String> {
+    match expr {
+        Expr::Identifier(name) => Some(normalized(name)),
+        Expr::CompoundIdentifier(parts) => parts.last().map(normalized),
+        Expr::Cast { expr, .. } => column_name(expr),
+        _ => None,
+    }
+}
+
 impl Adjuster<'_> {
+    fn loses_name(&self, expr: &Expr) -> bool {
+        match expr {
+            Expr::CompoundIdentifier(parts) => {
+                parts.iter().nth_back(1).is_some_and(|outer| self.0.contains(&normalized(outer)))
+            }
+            other => matches!(other, Expr::Cast { .. }),
+        }
+    }
+
     /// The column with capital letters that an unquoted word means.
     fn spelling(&self, ident: &Ident) -> Option<&String> {
         let only_match = || self.0.iter().filter(|name| name.eq_ignore_ascii_case(&ident.value)).exactly_one().ok();

@@ -35,10 +35,7 @@ pub fn insert_typed(query: &mut Query, parameters: &[Parameter]) -> Result<()> {
         if let Some(Parameter { text, sql_type: Some(sql_type) }) = placeholder(expr).and_then(|at| parameters.get(at))
         {
             let name = match sql_type {
-                SqlType::Numeric => format!(
-                    "numeric(38, {})",
-                    text.as_ref().and_then(|it| it.split_once('.')).map_or(0, |(_, digits)| digits.len().min(38))
-                ),
+                SqlType::Numeric => format!("numeric(38, {})", text.as_deref().map_or(0, scale)),
                 SqlType::Json => "text".to_owned(),
                 other => other.in_postgres().name.to_owned(),
             };
@@ -50,6 +47,13 @@ pub fn insert_typed(query: &mut Query, parameters: &[Parameter]) -> Result<()> {
         Ok(())
     };
     outcome(visit_expressions_mut(query, |expr| flow(insert(expr))))
+}
+
+fn scale(number: &str) -> i64 {
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    (mantissa.split_once('.').map_or(0, |(_, digits)| digits.len() as i64)
+        - exponent.parse::<i32>().map_or(0, i64::from))
+    .clamp(0, 38)
 }
 
 /// Gives the remaining parameters the types that the plan needs. Returns the types of all.

@@ -25,7 +25,10 @@ impl VisitorMut for Translator<'_> {
     type Break = DataFusionError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
-        let Some(select) = self.without_rows(&query.body).filter(|_| query.with.is_none()) else {
+        let Some(select) = self
+            .without_rows(&query.body)
+            .filter(|it| query.with.is_none() && !it.to_string().to_lowercase().starts_with("select count("))
+        else {
             return Flow::Continue(());
         };
         let name = |item: &SelectItem| match item {

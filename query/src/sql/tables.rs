@@ -40,6 +40,7 @@ pub struct Tables {
     pub names: TableNames,
     /// Of all registered tables, with the nested fields.
     pub column_names: BTreeSet<String>,
+    pub has_nested_fields: bool,
 }
 
 impl Tables {
@@ -53,6 +54,7 @@ impl Tables {
             topics: BTreeMap::new(),
             names: TableNames { topics, system },
             column_names: BTreeSet::new(),
+            has_nested_fields: false,
         })
     }
 
@@ -97,6 +99,7 @@ impl Tables {
             DataType::Struct(fields) => {
                 for field in fields {
                     self.column_names.insert(field.name().clone());
+                    self.has_nested_fields |= field.data_type().is_nested();
                     self.note_names(field.data_type());
                 }
             }

@@ -51,9 +51,9 @@ fn length(offsets: &Range<i64>) -> u64 {
     offsets.end.abs_diff(offsets.start)
 }
 
-pub fn open_pieces(partition: &Partition, kind: Kind) -> impl Iterator<Item = OpenPiece<'_>> {
+pub fn open_pieces<'a>(topic: &Topic, partition: &'a Partition, kind: Kind) -> impl Iterator<Item = OpenPiece<'a>> {
     cover(&partition.extent, &partition.parts, kind).into_iter().map(move |piece| {
-        let part = piece.part.and_then(|part| OpenPart::open(partition.group, &part)).map(Arc::new);
+        let part = piece.part.and_then(|part| OpenPart::open(topic, partition.group, &part)).map(Arc::new);
         OpenPiece { partition, offsets: piece.offsets, part }
     })
 }
@@ -111,7 +111,7 @@ impl TableProvider for TopicTable {
         let columns = projection
             .map_or_else(|| self.columns.clone(), |all| all.iter().map(|at| self.columns[*at].clone()).collect());
         let tasks = match &self.search {
-            Some(search) => tasks::for_hits(search.rank(&self.topic).await?),
+            Some(search) => tasks::for_hits(search.rank(&self.topic, u64::MAX).await?),
             None => tasks::for_ranges(&self.topic, &columns, &Bounds::of(filters)).await?,
         };
         let threads = if limit.is_some() { 1 } else { session.config().target_partitions() };

@@ -32,7 +32,8 @@ pub(super) async fn survey(topic: &Topic, effort: Effort) -> Result<Survey> {
     let mut survey = Survey::default();
     let mut gaps = Vec::new();
     for partition in &topic.partitions {
-        for piece in open_pieces(partition, partition.parts.iter().map(|part| part.kind).min().unwrap_or(Kind::Columns))
+        for piece in
+            open_pieces(topic, partition, partition.parts.iter().map(|part| part.kind).min().unwrap_or(Kind::Columns))
         {
             match &piece.part {
                 Some(part) => survey.add(&part.manifest.survey),

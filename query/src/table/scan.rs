@@ -67,7 +67,7 @@ impl Scan {
                 Source::Hits(hits) => self.read_hits(task, hits, &mut out).await?,
                 Source::RowGroup(part, index) => {
                     // The node may have removed the part since the query began.
-                    let Ok(batches) = part.read_group(*index, &self.columns, &task.offsets) else {
+                    let Ok(batches) = part.read_group(*index, &self.columns, task.offsets.clone()) else {
                         part.discard();
                         self.read_log(task, &mut out).await?;
                         continue;
@@ -75,7 +75,8 @@ impl Scan {
                     report::add_problems(self.id, part.manifest.groups[*index].problems.of_fields(&fields));
                     report::advance(|progress| progress.from_files += task.rows_max());
                     for batch in batches {
-                        out.send(batch).await.map_err(external)?;
+                        crate::pacing::wait();
+                        out.send(batch?).await.map_err(external)?;
                     }
                 }
             }

@@ -55,11 +55,11 @@ pub(super) async fn for_ranges(topic: &Topic, columns: &[Column], bounds: &Bound
         .partitions
         .iter()
         .filter(|it| bounds.partitions.contains(&it.number.into()) && it.extent.start < it.extent.end);
-    let planned = partitions.map(|partition| for_partition(partition, columns, bounds)).collect_vec();
+    let planned = partitions.map(|partition| for_partition(topic, partition, columns, bounds)).collect_vec();
     Ok(futures::future::try_join_all(planned).await?.into_iter().flatten().collect())
 }
 
-async fn for_partition(partition: &Partition, columns: &[Column], bounds: &Bounds) -> Result<Vec<Task>> {
+async fn for_partition(topic: &Topic, partition: &Partition, columns: &[Column], bounds: &Bounds) -> Result<Vec<Task>> {
     let mut wanted = *bounds.offsets.start()..bounds.offsets.end().saturating_add(1);
     // Timestamps need not rise, so the log cannot tell where a time ends.
     if let time_ms @ 1.. = *bounds.times_ms.start() {
@@ -73,7 +73,7 @@ async fn for_partition(partition: &Partition, columns: &[Column], bounds: &Bound
     let fields = columns.iter().filter_map(Column::field_name).collect_vec();
     let mut tasks = Vec::new();
     let mut add = |offsets, source| tasks.push(Task { partition: partition.number, offsets, source });
-    for piece in open_pieces(partition, Kind::Columns) {
+    for piece in open_pieces(topic, partition, Kind::Columns) {
         let offsets = overlap(&piece.offsets, &wanted);
         let Some(part) = piece.part.filter(|part| part.has_columns(columns)) else {
             offsets

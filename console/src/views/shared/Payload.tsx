@@ -21,7 +21,10 @@ export type Mark = string | string[];
 /** The odd parts are the matches. */
 function splitAt(text: string, mark?: Mark): string[] {
   if (!mark?.length) return [text];
-  const any = [mark].flat().map((it) => it.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|");
+  const any = [mark]
+    .flat()
+    .map((it) => it.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"))
+    .join("|");
   const letter = "[\\p{Alphabetic}\\p{N}]";
   return text.split(new RegExp(typeof mark === "string" ? `(${any})` : `(?<!${letter})(${any})(?!${letter})`, "iu"));
 }
@@ -34,14 +37,23 @@ export function Preview({ value, encoding, mark }: Value & { mark?: Mark }) {
   if (bytes && isBinary(text))
     return <span class="mono muted">{asHex(bytes.subarray(0, PREVIEW_CHARACTERS / 3))}</span>;
   const [before = "", first] = splitAt(text, mark);
-const start = first && before.length > 48 ? before.length - 24 : 0;
-const end = start + (first?.length ?? 0) + PREVIEW_CHARACTERS;
-return (
-<span class="mono">
-{start > 0 && "…"}
-{splitAt(text.slice(start, end), mark).map((part, index) => index % 2 ? <mark key={index}><Text value={part} /></mark> : <Text key={index} value={part} />)}
-{text.length > end && "…"}
-</span>);
+  const start = first && before.length > 48 ? before.length - 24 : 0;
+  const end = start + (first?.length ?? 0) + PREVIEW_CHARACTERS;
+  return (
+    <span class="mono">
+      {start > 0 && "…"}
+      {splitAt(text.slice(start, end), mark).map((part, index) =>
+        index % 2 ? (
+          <mark key={index}>
+            <Text value={part} />
+          </mark>
+        ) : (
+          <Text key={index} value={part} />
+        ),
+      )}
+      {text.length > end && "…"}
+    </span>
+  );
 }
 
 function Json({ text }: { text: string }) {

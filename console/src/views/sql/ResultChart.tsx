@@ -30,11 +30,21 @@ export function ResultChart({ columns, rows }: { columns: Columns; rows: Row[] }
   const series = [...columns.entries()].filter(([at, it]) => at > 0 && isNumber(it)).slice(0, SERIES_MAX);
   if (!series.length) return <Empty title="Nothing to draw">Select a label or a time first, and then numbers.</Empty>;
   if (!["timestamp", "date"].includes(columns[0]?.type ?? ""))
-    return <>{series.map(([at, { name }]) => (
-      <Card key={at} title={rows.length > BARS_MAX ? `${name}, first ${BARS_MAX} rows` : name}><Bars rows={rows.slice(0, BARS_MAX)} at={at} /></Card>
-    ))}</>;
+    return (
+      <>
+        {series.map(([at, { name }]) => (
+          <Card key={at} title={rows.length > BARS_MAX ? `${name}, first ${BARS_MAX} rows` : name}>
+            <Bars rows={rows.slice(0, BARS_MAX)} at={at} />
+          </Card>
+        ))}
+      </>
+    );
   const time = (row: Row) => Date.parse(row[0] ?? "");
   const points = rows.filter((row) => !Number.isNaN(time(row))).sort((a, b) => time(a) - time(b));
   const lines = Object.fromEntries(series.map(([at, { name }]) => [name, points.map((row) => amount(row[at]))]));
-  return <Card title="Over time"><Chart label="Result over time" times={points.map(time)} series={lines} /></Card>;
+  return (
+    <Card title="Over time">
+      <Chart label="Result over time" times={points.map(time)} series={lines} />
+    </Card>
+  );
 }

@@ -21,7 +21,9 @@ export interface Outcome extends Omit<Item, "rows"> {
 export class Query extends Store<Outcome> {
   private current = new AbortController();
 
-  constructor() { super({ rows: [] }); }
+  constructor() {
+    super({ rows: [] });
+  }
 
   stop(error?: ApiError) {
     this.current.abort();
@@ -36,12 +38,17 @@ export class Query extends Store<Outcome> {
     let characters = 0;
     this.set({ rows: [], running: true, tookMs: 0 });
     try {
-      for await (const item of stream("sql.query", { query, limit: ROWS_MAX, as_text: true, progress: true }, { signal })) {
+      for await (const item of stream(
+        "sql.query",
+        { query, limit: ROWS_MAX, as_text: true, progress: true },
+        { signal },
+      )) {
         if (signal.aborted) return;
         const rows = (item.rows ?? []) as Row[];
         this.set({ ...this.value, ...item, rows: [...this.value.rows, ...rows], tookMs: Date.now() - began });
         characters += rows.join().length;
-        if (characters > CHARACTERS_MAX) throw new ApiError("too_large", "the result is too large for a browser", "run it with `muster sql`");
+        if (characters > CHARACTERS_MAX)
+          throw new ApiError("too_large", "the result is too large for a browser", "run it with `muster sql`");
       }
       if (!signal.aborted) this.stop();
     } catch (cause) {

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { type Input, toJson, useLive } from "../../api";
-import { Age, Badge, type Column, Empty, Problem, Stale, Table } from "../../components";
+import { Age, Badge, type Column, Empty, Problem, Prose, Stale, Table } from "../../components";
 import { bytes, count, plural, time } from "../../format";
 import { route, setQuery } from "../../router";
 import { useStore } from "../../store";
@@ -8,14 +8,12 @@ import { type Mark, Missing, QueryForm, Select } from "../shared";
 import { DecodedPreview } from "./Decoded";
 import { DownloadButton } from "./Download";
 import { MessageDialog } from "./MessageDialog";
-import { type Message, PAGE, type Progress, position, Search } from "./search";
+import { type Message, PAGE, type Progress, place, position, Search } from "./search";
 import "./topics.css";
 
 const LIVE_MS = 1500;
 const MORE = 1000;
 const FIELDS = { text: "Text in key, value or headers", key: "Exact key", from: "Offset or time" };
-
-const place = (message: Message) => `${message.partition}-${message.offset}`;
 
 const columns = (mark?: Mark): Column<Message>[] => [
   { title: "Time", cell: (it) => <span class="muted right">{time(it.timestamp_ms)}</span>, width: 180, grow: 0 },
@@ -102,6 +100,11 @@ function Results({ input }: { input: Input<"topic.search"> }) {
       <Stale live={live} />
       <Problem error={error} />
       <Missing reasons={found?.unreachable ?? []} />
+      {found?.warnings?.map((it) => (
+        <p key={it} class="notice warn">
+          <Prose text={it} />
+        </p>
+      ))}
       {!found && !error && (following || running) && (
         <div class="loading" role="status">
           Loading…
@@ -136,7 +139,8 @@ export function Messages({ name, partitions, hasIndex }: { name: string; partiti
         ["newest", "Backwards"],
       ]
     : [
-        ...(hasIndex && text && !key ? [["best", "Best first"]] : []),["newest", "Newest first"],
+        ...(hasIndex && text && !key ? [["best", "Best first"]] : []),
+        ["newest", "Newest first"],
         ["oldest", "Oldest first"],
       ];
   const order = (orders.find(([it]) => it === query.get("order")) ?? orders[0])?.[0] as Input<"topic.search">["order"];

@@ -38,8 +38,10 @@ export function Topic({ name }: { name: string }) {
           Delete
         </OperationButton>
       )}
-      <button type="button" onClick={() => navigate(href(["sql"], { query: `select * from "${name}" limit 100` }))}>Query</button>
-<OperationButton operation="topic.configure" input={{ name }}>
+      <button type="button" onClick={() => navigate(href(["sql"], { query: `select * from "${name}" limit 100` }))}>
+        Query
+      </button>
+      <OperationButton operation="topic.configure" input={{ name }}>
         Edit
       </OperationButton>
       {!isOwn && (
@@ -51,7 +53,13 @@ export function Topic({ name }: { name: string }) {
   );
   const tabs = {
     // Messages do not wait for the description, which asks every node.
-    Messages: <Messages name={name} partitions={topic?.partitions ?? 0} hasIndex={/true/i.test(topic?.config["query.index"] ?? "")} />,
+    Messages: (
+      <Messages
+        name={name}
+        partitions={topic?.partitions ?? 0}
+        hasIndex={/true/i.test(topic?.config["query.index"] ?? "")}
+      />
+    ),
     Partitions: <Loaded live={live}>{(it) => <Partitions {...it} />}</Loaded>,
     "Consumer groups": <GroupTable topic={name} />,
     Settings: <Loaded live={live}>{(it) => <Settings {...it} />}</Loaded>,

@@ -6,6 +6,8 @@ import { Store } from "../../store";
 export type Page = Output<"topic.search">;
 export type Message = Page["records"][number];
 
+export const place = (message: Message) => `${message.partition}-${message.offset}`;
+
 export const PAGE = { limit: 100, preview_bytes: 1024, search_ms: 500 };
 /** Beyond this, the messages that were found first are dropped. */
 const MESSAGES_MAX = 10_000;
@@ -45,11 +47,15 @@ export class Search extends Store<Progress> {
         const page = await call("topic.search", { ...this.input, ...PAGE, limit, cursor: found?.next }, { signal });
         if (signal.aborted) return;
         limit -= page.records.length;
-        const records = [...(found?.records ?? []), ...page.records].slice(-MESSAGES_MAX);
+        // Ranks shift while messages arrive.
+        const shown = new Set(found?.records.map(place));
+        const records = [...(found?.records ?? []), ...page.records.filter((it) => !shown.has(place(it)))].slice(
+          -MESSAGES_MAX,
+        );
         const running = limit > 0 && page.remaining > 0 && Date.now() < until;
         // Each page of a ranked search comes from the whole topic.
-const searched = page.searched + (page.words ? 0 : (found?.searched ?? 0));
-this.set({ found: { ...page, records, searched }, loadedAt, running });
+        const searched = page.searched + (page.words ? 0 : (found?.searched ?? 0));
+        this.set({ found: { ...page, records, searched }, loadedAt, running });
       }
     } catch (cause) {
       if (!signal.aborted) this.stop({ ...this.value, error: ApiError.from(cause) });

@@ -30,12 +30,13 @@ pub(super) fn run(runner: &Runner) -> anyhow::Result<()> {
         typed += &line;
         let script = match typed.trim().trim_end_matches(';') {
             "exit" | "quit" | "\\q" => return Ok(()),
-            "help" | "\\?" => {
+
+            "\\d" | "\\dt" => "show tables".to_owned(),
+            short if short.starts_with("\\d ") => short.replacen("\\d", "describe", 1),
+            other if other == "help" || other.starts_with('\\') => {
                 terminal::complain(HELP);
                 String::new()
             }
-            "\\d" | "\\dt" => "show tables".to_owned(),
-            short if short.starts_with("\\d ") => short.replacen("\\d", "describe", 1),
             _ if statements(&typed).is_open => {
                 typed.push('\n');
                 continue;

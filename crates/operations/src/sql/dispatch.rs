@@ -77,8 +77,9 @@ impl Running {
         loop {
             match self.receive().await {
                 Err(error) => {
-                    let is_gone = matches!(error.code, ErrorCode::Unreachable | ErrorCode::ShuttingDown);
-                    let request = self.fallback.take().filter(|_| is_gone).ok_or(error)?;
+                    let is_unavailable =
+                        matches!(error.code, ErrorCode::Busy | ErrorCode::Unreachable | ErrorCode::ShuttingDown);
+                    let request = self.fallback.take().filter(|_| is_unavailable).ok_or(error)?;
                     self.answers = self.ports.hosts.follow(self.ports.core.me(), &request);
                 }
 

@@ -5,7 +5,7 @@ use std::future::ready;
 
 use base::{ErrorCode, Millis};
 use futures::{StreamExt, TryStreamExt};
-use query_protocol::limits::{QUERY_BYTES_MAX, QUERY_TIME_DEFAULT, QUERY_TIME_MAX};
+use query_protocol::limits::{QUERY_BYTES_MAX, QUERY_TIME_DEFAULT, QUERY_TIME_MAX, QUERY_WAIT_MAX};
 use query_protocol::{Job, Output, Parameter, Sql, SqlType};
 use rpc::{Call, Example, Limits, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
@@ -124,7 +124,7 @@ Example { command: "muster sql \"select * from latest(stock)\" -o csv", says: "t
 .limits(Limits { deadline: QUERY_TIME_DEFAULT, ..Limits::default() })
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
+async fn run(mut call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
     if input.query.len() + input.parameter.iter().map(|text| 1 + text.as_ref().map_or(0, String::len)).sum::<usize>()
         > QUERY_BYTES_MAX
     {
@@ -133,12 +133,17 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError> {
         return Err(OpError::new(ErrorCode::TooLarge, message));
     }
     let parameters = parameters(input.parameter, &input.parameter_type)?;
+    let time = input.timeout_s.map_or(QUERY_TIME_DEFAULT, |seconds| Millis(seconds * 1_000));
+    // Planning may take long, but reaching the leader may not.
+    call.deadline = call.deadline.min(call.clock.now().mono.plus(time.min(QUERY_WAIT_MAX)));
     let keeper = placement::keeper_for_text(&*dispatch::state(&call).await?, &input.query);
     let job = Job::Sql(Sql { text: input.query, parameters, is_dry_run: input.dry_run, rows_max: input.limit });
-    let time = input.timeout_s.map_or(QUERY_TIME_DEFAULT, |seconds| Millis(seconds * 1_000));
+
     let mut outputs = dispatch::run(&call, keeper, &job, time);
-    // A wrong query fails before the stream begins, and so gets its HTTP status.
-    while let Some(Output::Progress(_)) = outputs.try_next().await? {}
+    // A wrong query fails before the stream begins, and so gets its HTTP status, unless progress is due first.
+    while let Some(Output::Progress(_)) = outputs.try_next().await?
+        && !input.progress
+    {}
     let mut items = Items { types: Vec::new(), as_text: input.as_text, wants_progress: input.progress };
     Ok(outputs.try_filter_map(move |output| ready(Ok(items.next(output)))).boxed())
 }

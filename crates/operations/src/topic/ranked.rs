@@ -42,7 +42,10 @@ pub(super) async fn search(call: &Call<Ports>, input: &Input) -> Result<Output, 
     while let Some(output) = outputs.try_next().await? {
         match output {
             query_protocol::Output::Hits { hits: best, words } => (hits, page.words) = (best, Some(words)),
-            query_protocol::Output::Done(summary) => page.searched = summary.read.total as i64,
+            query_protocol::Output::Done(summary) => {
+                page.searched = summary.read.total as i64;
+                page.warnings = summary.warnings;
+            }
             _ => {}
         }
     }
@@ -59,6 +62,9 @@ pub(super) async fn search(call: &Call<Ports>, input: &Input) -> Result<Output, 
         page.records.extend(found);
     }
     page.next = (shown < hits.len()).then(|| format!("{CURSOR_PREFIX}{shown}"));
+    if shown == RANKED_HITS_MAX {
+        page.warnings.push(format!("only the best {RANKED_HITS_MAX} are listed; `search()` in `muster sql` has all"));
+    }
     Ok(page)
 }
 

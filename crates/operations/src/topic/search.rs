@@ -99,6 +99,9 @@ pub(super) struct Output {
     /// In a ranked search: the words to highlight, in lower case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub words: Option<Vec<String>>,
+    /// In a ranked search: why records may be missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -173,6 +176,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     Ok(Output {
         records: page.matches,
         words: None,
+        warnings: Vec::new(),
         searched,
         remaining,
         next: (remaining > 0 || !failed.is_empty()).then(|| cursor.text()),
@@ -238,6 +242,7 @@ fn text(output: Output) -> String {
     let ranking = if output.words.is_some() { ", best first" } else { "" };
     lines.push(format!("found {} among {}{ranking}", count(rows.len(), "record"), output.searched));
     lines.extend(output.unreachable.iter().map(|reason| format!("not searched: {}", human::one_line(reason))));
+    lines.extend(output.warnings.iter().map(|warning| format!("warning: {}", human::one_line(warning))));
     if let Some(next) = &output.next {
         let left = if output.words.is_some() { "more".to_owned() } else { output.remaining.to_string() };
         lines.push(format!("{left} left: continue with --cursor {}", human::one_line(next)));

@@ -55,7 +55,10 @@ impl<'a> Answers<'a> {
             }
             Question::Schemas => {
                 let with_guid = |id: &u32| Some((*id, *store.schemas.get(id)?.digest.0.first_chunk()?));
-                Answer::Schemas(self.readable_schemas().iter().filter_map(with_guid).collect())
+                Answer::Schemas {
+                    readable: self.readable_schemas().iter().filter_map(with_guid).collect(),
+                    are_all: self.caller.sees(""),
+                }
             }
             Question::Schema(id) => {
                 let source = self.readable_schemas().get(&id).and_then(|_| engine.schema(store, id));

@@ -13,16 +13,16 @@ use async_trait::async_trait;
 use auth::{Identity, Principal};
 use base::{ErrorCode, GroupId, Millis, NodeId};
 use futures::channel::mpsc;
-use futures::{SinkExt, StreamExt};
+use futures::{FutureExt, SinkExt, StreamExt};
 use operations::HostCall;
 use operations::sql::RunQuery;
 use parking_lot::Mutex;
-use query_protocol::limits::{FRAME_BYTES_MAX, QUERIES_RUNNING_MAX, QUERY_WAIT_MAX};
+use query_protocol::limits::{FRAME_BYTES_MAX, QUERIES_RUNNING_MAX, QUERY_STALL_MAX, QUERY_WAIT_MAX};
 use query_protocol::parts::{Kind, Part};
 use query_protocol::{FromEngine, Job, Objects, Output, Progress, Question, Reply, Start, frame_head, frame_lengths};
 use rpc::OpError;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use self::answers::Answers;
 use crate::context::race;
@@ -62,6 +62,7 @@ struct Queries {
     context: Context,
     engine: Arc<dyn Engine>,
     turns: Semaphore,
+    turn_wanted: Notify,
     /// The last build's failure.
     problems: Mutex<BTreeMap<(GroupId, Kind), upkeep::Problem>>,
 }
@@ -69,7 +70,13 @@ struct Queries {
 /// Serves queries from now on. The result keeps the files up to date, and never ends.
 pub fn serve(services: &Services, engine: Arc<dyn Engine>) -> impl Future<Output = ()> + use<> {
     let turns = Semaphore::new(QUERIES_RUNNING_MAX);
-    let queries = Arc::new(Queries { context: services.context.clone(), engine, turns, problems: Mutex::default() });
+    let queries = Arc::new(Queries {
+        context: services.context.clone(),
+        engine,
+        turns,
+        turn_wanted: Notify::new(),
+        problems: Mutex::default(),
+    });
     services.serve_with(&queries, RunQuery::SERVICE, Queries::on_request);
     services.answer_with(&queries, Queries::report);
     async move { race(queries.keep_pruning(), queries.keep_building()).await }
@@ -99,6 +106,7 @@ impl Queries {
         let report_waiting = async {
             loop {
                 self.context.sleep(WAITING_REPORT_INTERVAL).await;
+                self.turn_wanted.notify_waiters();
                 let _ = outputs.try_send(serde_json::json!(Output::Progress(Progress::default())).to_string());
             }
         };
@@ -133,36 +141,47 @@ impl Queries {
                 let _ = reply(&answers, asked, to_engine).await;
                 pending().await
             };
-            race(listen(from_engine, questions, outputs), answer).await
+            race(self.listen(from_engine, questions, outputs), answer).await
         };
         self.context.timeout(time, work).await.unwrap_or_else(|| {
             let message = format!(
-                "the query took longer than its limit of {}; `--timeout-s` allows more",
+                "the query took longer than its limit of {}; see `--timeout`, or statement_timeout",
                 rpc::human::duration(time.0)
             );
             Err(Failure::new(ErrorCode::DeadlineExceeded, message))
         })
     }
-}
 
-async fn listen(
-    mut engine: impl AsyncRead + Unpin,
-    mut questions: mpsc::Sender<(u64, Question)>,
-    mut outputs: Option<mpsc::Sender<String>>,
-) -> Result<String> {
-    loop {
-        match read_message(&mut engine).await.map_err(|_| engine_died())? {
-            (FromEngine::Ask { id, question }, _) => drop(questions.send((id, question)).await),
-            (FromEngine::Output { is_last }, body) => {
-                let json = String::from_utf8(body).map_err(|_| engine_died())?;
-                if is_last {
-                    return Ok(json);
-                }
-                if let Some(outputs) = &mut outputs {
-                    drop(outputs.send(json).await);
+    async fn listen(
+        &self,
+        mut engine: impl AsyncRead + Unpin,
+        mut questions: mpsc::Sender<(u64, Question)>,
+        mut outputs: Option<mpsc::Sender<String>>,
+    ) -> Result<String> {
+        loop {
+            match read_message(&mut engine).await.map_err(|_| engine_died())? {
+                (FromEngine::Ask { id, question }, _) => drop(questions.send((id, question)).await),
+                (FromEngine::Output { is_last }, body) => {
+                    let json = String::from_utf8(body).map_err(|_| engine_died())?;
+                    if is_last {
+                        return Ok(json);
+                    }
+                    if let Some(outputs) = &mut outputs {
+                        race(outputs.send(json).map(|_| Ok(())), self.stalled()).await?;
+                    }
                 }
             }
         }
+    }
+
+    /// Fails once a caller that does not read has kept another query waiting.
+    async fn stalled(&self) -> Result<()> {
+        self.context.sleep(QUERY_STALL_MAX).await;
+        self.turn_wanted.notified().await;
+        Err(Failure::new(
+            ErrorCode::Busy,
+            "the query was ended, because its result was not being read while other queries waited",
+        ))
     }
 }
 

@@ -6,19 +6,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::Principal;
-use base::{ErrorCode, GroupId, Mono};
+use base::{ErrorCode, GroupId, Millis, Mono};
 use futures::StreamExt;
 use metadata::Metadata;
 use operations::sql::{GetQueryFiles, QueryFiles, keeper, wanted_kinds};
+use query_protocol::limits::{PART_BUILD_TIME_MAX, PARTS_BUILT_FREE_BYTES_MIN, PARTS_KEPT_FREE_BYTES_MIN};
 use query_protocol::parts::{Extent, Kind, Part, Piece, cover, next_build};
 use query_protocol::{Job, Output};
 
 use super::{Parts, Queries, log};
-use crate::limits::{PART_BUILD_TIME_MAX, PARTS_BUILT_FREE_BYTES_MIN, PARTS_KEPT_FREE_BYTES_MIN};
+
 use crate::{Failure, Result};
 
 /// A part whose first records were deleted stays for so many intervals. Retention would otherwise keep it being rebuilt.
 const TRIM_INTERVALS: u64 = 24;
+/// Each part costs a process and a few syncs. A trickle into many partitions is therefore caught up with less often.
+const SMALL_GAP_OFFSETS: u64 = 10_000;
+const SMALL_GAP_PAUSE_FACTOR: u64 = 10;
 /// The pause after a failed build.
 const RETRY_INTERVALS: u64 = 6;
 
@@ -70,7 +74,7 @@ impl Queries {
             if has_room { self.wanted(&*self.context.latest(log::ASK_WITHIN).await?) } else { BTreeMap::new() };
         for (group, parts) in &stored {
             for part in parts.iter().filter(|part| !wanted.get(group).is_some_and(|kinds| kinds.contains(&part.kind))) {
-                self.engine.remove_part(*group, *part).await?;
+                self.remove(*group, *part).await;
             }
         }
         let groups = stored.keys().copied().filter(|group| wanted.contains_key(group)).collect();
@@ -91,24 +95,32 @@ impl Queries {
                     || is_mostly_deleted
                     || since.is_some_and(|since| self.have_passed(TRIM_INTERVALS, since))
                 {
-                    self.engine.remove_part(group, *part).await?;
+                    self.remove(group, *part).await;
                 }
             }
         }
         Ok(())
     }
 
+    /// A failure must not keep the other parts from being erased.
+    async fn remove(&self, group: GroupId, part: Part) {
+        if let Err(failure) = self.engine.remove_part(group, part).await {
+            tracing::warn!(%failure, part = part.path(group.0), "cannot remove old columns or indexes");
+        }
+    }
+
     pub(super) async fn keep_building(&self) {
+        let mut small_gaps_due = Mono(0);
         self.remove_drafts().await;
         loop {
-            if !self.build_round().await.unwrap_or(false) {
+            if !self.build_round(&mut small_gaps_due).await.unwrap_or(false) {
                 self.context.sleep(self.engine.upkeep_interval()).await;
             }
         }
     }
 
     /// Builds one part for each partition and kind that needs one. Returns whether there is a backlog.
-    async fn build_round(&self) -> Result<bool> {
+    async fn build_round(&self, small_gaps_due: &mut Mono) -> Result<bool> {
         let metadata = self.context.metadata();
         let wanted = self.wanted(&metadata);
         self.problems.lock().retain(|(group, kind), _| wanted.get(group).is_some_and(|kinds| kinds.contains(kind)));
@@ -117,6 +129,8 @@ impl Queries {
         }
         let stored = self.engine.parts().await?;
         let mut has_backlog = false;
+        let takes_small_gaps = self.context.now().mono >= *small_gaps_due;
+        let mut small_ms = 0;
         for (group, extent) in
             log::extents(&self.context, log::ONCE, wanted.keys().copied().collect()).collect::<Vec<_>>().await
         {
@@ -130,7 +144,14 @@ impl Queries {
                 {
                     continue;
                 }
-                let built = match next_build(&pieces(&stored, group, &extent, kind)) {
+                let pieces = pieces(&stored, group, &extent, kind);
+                let is_small =
+                    pieces.iter().filter(|it| it.part.is_none()).map(Piece::length).sum::<u64>() < SMALL_GAP_OFFSETS;
+                if is_small && !takes_small_gaps {
+                    continue;
+                }
+                let began = self.context.now().mono;
+                let built = match next_build(&pieces) {
                     Some(offsets) => {
                         self.build(Job::Build {
                             topic: partition.topic.clone(),
@@ -142,9 +163,15 @@ impl Queries {
                     }
                     None => Ok(false),
                 };
+                small_ms += if is_small { self.context.elapsed(began).0 } else { 0 };
                 has_backlog |= matches!(built, Ok(true));
                 self.note(&partition.topic, (group, kind), built.err());
             }
+        }
+        if takes_small_gaps {
+            *small_gaps_due = self.context.deadline(Millis(
+                (SMALL_GAP_PAUSE_FACTOR * small_ms).min(TRIM_INTERVALS * self.engine.upkeep_interval().0),
+            ));
         }
         Ok(has_backlog)
     }

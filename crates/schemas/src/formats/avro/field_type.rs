@@ -7,7 +7,7 @@ use crate::formats::{FieldType, TYPE_DEPTH_MAX};
 
 impl Avro {
     pub(in crate::formats) fn field_type(&self) -> FieldType {
-        self.type_of(&self.root, 0)
+        FieldType::bounded(|depth| self.type_of(&self.root, depth))
     }
 
     fn type_of(&self, schema: &Schema, depth: usize) -> FieldType {

@@ -10,7 +10,7 @@ const HOPS_MAX: usize = 4;
 impl FieldType {
     #[must_use]
     pub fn of_json_schema(schema: &Value) -> FieldType {
-        type_of(schema, schema, 0, 0)
+        FieldType::bounded(|depth| type_of(schema, schema, depth, 0))
     }
 }
 
@@ -49,5 +49,18 @@ fn type_of(root: &Value, schema: &Value, depth: usize, hops: usize) -> FieldType
             FieldType::record(properties.map(|(name, schema)| (name.clone(), inner(schema))))
         }
         _ => FieldType::Json,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_schema_that_contains_itself_many_times_gets_few_levels() {
+        let properties: Value = (0..20).map(|at| (at.to_string(), json!({ "$ref": "#" }))).collect();
+        assert_eq!(FieldType::of_json_schema(&json!({ "properties": properties })).count(), 1 + 20 + 400);
     }
 }

@@ -18,7 +18,8 @@ impl Protobuf {
     }
 
     pub(in crate::formats) fn field_type(&self, mut data: &[u8]) -> Option<crate::FieldType> {
-        Some(super::field_type::of_message(&self.message(&mut data)?, 0))
+        let message = self.message(&mut data)?;
+        Some(crate::FieldType::bounded(|depth| super::field_type::of_message(&message, depth)))
     }
 
     pub(in crate::formats) fn message_indexes<'a>(&self, data: &'a [u8]) -> &'a [u8] {
