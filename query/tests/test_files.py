@@ -128,7 +128,7 @@ def test_words_phrases_and_fields_best_first(cluster):
         ],
     )
     cluster.produce("notes", [{"key": "k-1", "value": None, "headers": {"trace": "f" * 64}}])
-    cluster.produce("notes", [{"value": '{"http.Price": 19.90}'}])
+    cluster.produce("notes", [{"value": '{"http.Price": 19.90}'}, {"value": r'["failed\ntimeout"]'}])
     expected = {
         "coffee": [1, 3, 0],
         "cold tea": [2, 0],
@@ -141,14 +141,14 @@ def test_words_phrases_and_fields_best_first(cluster):
         "it's": [3],
         "_key:k-1": [4],
         "f" * 64: [4],
-        "coff": [],
+        "coff": [], "(köln)OR\nstory": [1, 0], "timeout": [6],
         "story OR plain coffee": [3, 0],
         "cold story OR plain": [0],
         "plain:coffee": [3],
         "T:(tea story)": [0],
         "http.Price:19.90": [5],
         "_headers.trace:" + "f" * 64: [4],
-        "-coffee": [2, 4, 5],
+        "-coffee": [2, 4, 5, 6],
         "(plain OR story) coffee": [3, 0],
     }
 

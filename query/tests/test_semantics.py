@@ -12,6 +12,7 @@ ANSWERS = {
         [True, "1234567890123456.78"]
     ],
     "select -9223372036854775808, -a from t where a = 1": [[-(2**63), -1]],
+    "select a::text from t order by -a": [["2"], ["1"]],
     "select n::int from t order by n": [[9], [100]],
     "select a, city from (select a::text, o.city from t) x order by 1": [["1", "x"], ["2", "y"]],
     "select o.city, count(*) from t group by o.city order by o.city desc": [["y", 1], ["x", 1]],
@@ -22,7 +23,7 @@ ANSWERS = {
     "select distinct upper(n) from t order by upper(n)": [["100"], ["9"]],
     "select items[1].unitCount from t order by a offset 1 fetch first 1 row only": [[2]],
     "select item.unitCount from (select unnest(items) as item from t) order by 1": [[1], [2]],
-    "select count(*) from pg_catalog.pg_index": [[0]],
+    "select count(*) from pg_catalog.pg_trigger": [[0]],
     "select to_char(to_timestamp_millis(1700000000000), '%Y-%m-%d')": [["2023-11-14"]],
 }
 

@@ -104,9 +104,12 @@ impl Command {
 
     fn has_query_setting(&self) -> bool {
         match self {
-            Command::CreateTopic { config, .. } | Command::CreateAssignedTopic { config, .. } => {
+            Command::CreateTopic { config, .. }
+            | Command::CreateAssignedTopic { config, .. }
+            | Command::ChangeBackups { change: BackupChange::Stage(_, RestorePart::Topic { config, .. }) } => {
                 config.iter().any(|(key, _)| stream::topic::is_for_queries(key))
             }
+            Command::Once { command, .. } => command.has_query_setting(),
             Command::ConfigureTopic { changes, .. } => {
                 changes.iter().any(|(key, _)| stream::topic::is_for_queries(key))
             }
@@ -439,6 +442,12 @@ mod tests {
 
     fn once(command: Command) -> Command {
         Command::Once { key: OnceKey([1; 16]), command: Box::new(command) }
+    }
+
+    #[test]
+    fn settings_for_queries_need_version_4() {
+        let changes = vec![(stream::topic::QUERY_INDEX.into(), Some("true".into()))];
+        assert_eq!(once(Command::ConfigureTopic { name: "a".into(), changes, replace: false }).since(), V4);
     }
 
     #[test]

@@ -135,6 +135,19 @@ impl Rows {
         }
     }
 
+    /// Takes over the columns that a client was told, if the rows can be sent as those. Any value can be sent as text.
+    pub fn conform_to(&mut self, told: &Columns) -> bool {
+        let fits = told.len() == self.columns.len()
+            && told
+                .iter()
+                .zip(&self.columns)
+                .all(|(told, now)| told.0 == now.0 && [now.1, SqlType::Text].contains(&told.1));
+        if fits {
+            self.columns.clone_from(told);
+        }
+        fits
+    }
+
     pub fn description(&self, formats: &[i16]) -> RowDescription {
         let field = |(at, (name, sql_type)): (usize, &(String, SqlType))| {
             let known = sql_type.in_postgres();

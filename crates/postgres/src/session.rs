@@ -258,7 +258,7 @@ impl Session {
         self.open(portal, false).await?;
         let tag = match (&portal.statement.command, &mut portal.rows) {
             (_, Some(rows)) => {
-                if portal.statement.columns.as_ref().is_some_and(|told| *told != rows.columns) {
+                if portal.statement.columns.as_ref().is_some_and(|told| !rows.conform_to(told)) {
                     return Err(Error::columns_changed());
                 }
                 return self.send_rows(rows, &portal.formats, rows_max).await;

@@ -14,4 +14,4 @@ pub use self::fields::{Fields, arrow_type};
 pub use self::log::LogReader;
 pub use self::problems::Problems;
 pub use self::rows::{BATCH_ROWS, Column, Rows, batch_rows, schema_of};
-pub use self::survey::{Survey, is_object};
+pub use self::survey::{Survey, is_valid};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use jiter::{Jiter, Peek};
+use jiter::Jiter;
 use schemas::FieldType;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ impl Survey {
                 return;
             }
         }
-        if let Some(json) = value.json().filter(|json| is_object(json)) {
+        if let Some(json) = value.json().filter(|json| json.trim_ascii_start().starts_with(b"{") && is_valid(json)) {
             let _ = self.plain.observe(&mut Jiter::new(json), 0, &mut self.nested_fields);
         }
     }
@@ -65,9 +65,9 @@ impl Survey {
     }
 }
 
-pub fn is_object(json: &[u8]) -> bool {
+pub fn is_valid(json: &[u8]) -> bool {
     let mut json = Jiter::new(json);
-    json.peek().is_ok_and(|peek| peek == Peek::Object) && json.next_skip().is_ok() && json.finish().is_ok()
+     json.next_skip().is_ok() && json.finish().is_ok()
 }
 
 fn complete(fields: &mut Vec<(String, FieldType)>, more: Vec<(String, FieldType)>) {

@@ -12,7 +12,7 @@ use tantivy::tokenizer::{LowerCaser, RemoveLongFilter, SimpleTokenizer, TextAnal
 use tantivy::{Directory, Index, SingleSegmentIndexWriter, TantivyDocument};
 
 use crate::error::external;
-use crate::records::{Decoder, as_text, is_object};
+use crate::records::{Decoder, as_text, is_valid};
 
 const INDEX_MEMORY_BYTES: usize = 256 << 20;
 /// Only sizes the first table of words.
@@ -73,9 +73,9 @@ impl Indexer {
         document.add_i64(LAYOUT.offset, record.offset);
         let mut fields = Vec::new();
         if let Some(value) = decoder.value(record) {
-            match value.json().filter(|json| is_object(json)).map(|json| words_of(&mut Jiter::new(json), &mut document))
+            match value.json().filter(|json| is_valid(json)).map(|json| words_of(&mut Jiter::new(json), &mut document))
             {
-                Some(Ok(OwnedValue::Object(members))) => fields = members,
+                Some(Ok(OwnedValue::Object(members))) => fields = members, Some(Ok(other)) => fields.push(("_value".into(), other)),
                 _ => fields.push((
                     "_value".into(),
                     leaf(&String::from_utf8_lossy(value.json().or(record.value).unwrap_or_default()), &mut document),

@@ -45,13 +45,18 @@ impl<'a> Parser<'a> {
         self.0.strip_prefix(sign).map(|rest| self.0 = rest).is_some()
     }
 
-    fn sequence(&mut self, field: Option<&'a str>, depth: usize) -> Result<Option<Pattern>> {
+    fn takes_keyword(&mut self, word: &str) -> bool {
+self.0 = self.0.trim_start();
+self.0.strip_prefix(word).is_some_and(|rest| rest.starts_with(|c: char| c.is_whitespace() || "(\"".contains(c))) && self.takes(word)
+}
+
+fn sequence(&mut self, field: Option<&'a str>, depth: usize) -> Result<Option<Pattern>> {
         let joined =
             |mut all: Vec<Pattern>, join: fn(_) -> Pattern| if all.len() > 1 { Some(join(all)) } else { all.pop() };
         let mut all = Vec::new();
-        while self.takes("AND ") || !(self.0.is_empty() || self.0.starts_with(')')) {
+        while self.takes_keyword("AND") || !(self.0.is_empty() || self.0.starts_with(')')) {
             let mut any = Vec::from_iter(self.item(field, depth)?);
-            while self.takes("OR ") {
+            while self.takes_keyword("OR") {
                 any.extend(self.item(field, depth)?);
             }
             all.extend(joined(any, Pattern::Any));
@@ -63,7 +68,7 @@ impl<'a> Parser<'a> {
         if depth > QUERY_NESTING_MAX {
             return Err(wrong(&format!("is nested deeper than its limit of {QUERY_NESTING_MAX} levels")));
         }
-        if self.takes("NOT ") || !self.0.starts_with("- ") && self.takes("-") {
+        if self.takes_keyword("NOT") || !self.0.starts_with("- ") && self.takes("-") {
             return Ok(self.item(field, depth + 1)?.map(|it| Pattern::Not(Box::new(it))));
         }
         if self.takes("(") {

@@ -27,11 +27,14 @@ impl VisitorMut for Translator<'_> {
     fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
         let Some(select) = self
             .without_rows(&query.body)
-            .filter(|it| query.with.is_none() && !it.to_string().to_lowercase().starts_with("select count("))
+            .filter(|_| query.with.is_none())
         else {
             return Flow::Continue(());
         };
-        let name = |item: &SelectItem| match item {
+        if let [only] = &select.projection[..] && only.to_string().to_lowercase().starts_with("count(*)") {
+return flow(syntax::query(&format!("select {only} where false")).map(|zero| *query = zero));
+}
+let name = |item: &SelectItem| match item {
             SelectItem::ExprWithAlias { alias: name, .. } | SelectItem::UnnamedExpr(Expr::Identifier(name)) => {
                 Some(name.clone())
             }
