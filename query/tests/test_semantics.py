@@ -1,5 +1,7 @@
 """SQL that DataFusion alone would answer otherwise than PostgreSQL, or refuse."""
 
+from collections import Counter
+
 import pytest
 
 ANSWERS = {
@@ -42,3 +44,22 @@ def table(cluster):
 @pytest.mark.parametrize("query", ANSWERS, ids=lambda it: it[:40])
 def test_the_answer(cluster, query):
     assert cluster.sql(query).rows == ANSWERS[query]
+
+
+def test_grouping_by_few_and_by_many_texts(cluster):
+    """Each of two threads gets more groups than its first step keeps."""
+    few = ["", None, "a", "twelve bytes", "twelve bytez"]
+    values = [
+        {
+            "few": few[at % 5],
+            "later": str(at // 900),
+            "long": f"thirteen byt{at // 8192 % 3}",
+            "many": str(at % 590_000),
+        }
+        for at in range(600_000)
+    ]
+    cluster.topic("texts", values, partitions=2)
+    for name in values[0]:
+        query = f"select {name}, count(*) from texts group by 1"
+        assert "CachedAggregate" in str(cluster.sql(f"explain {query}").rows)
+        assert Counter(map(tuple, cluster.sql(query).rows)) == Counter(Counter(it[name] for it in values).items()), name

@@ -67,7 +67,7 @@ impl Survey {
 
 pub fn is_valid(json: &[u8]) -> bool {
     let mut json = Jiter::new(json);
-     json.next_skip().is_ok() && json.finish().is_ok()
+    json.next_skip().is_ok() && json.finish().is_ok()
 }
 
 fn complete(fields: &mut Vec<(String, FieldType)>, more: Vec<(String, FieldType)>) {

@@ -56,14 +56,19 @@ impl Search {
         };
         let mut hits = Vec::new();
         let mut threshold = f32::MIN;
+        let topic_average = average_length(indexes)?;
         for (searcher, wanted) in &indexes.0 {
             for segment in searcher.segment_readers().iter().filter(|segment| segment.num_docs() > 0) {
                 let partitions = segment.fast_fields().i64(indexer::PARTITION)?.values;
                 let offsets = segment.fast_fields().i64(indexer::OFFSET)?.values;
-                // Tantivy's skipping of blocks assumes the statistics of one segment, and would miss hits.
-                weight.for_each(segment, &mut |document, score| {
+                // Tantivy skips blocks by the segment's average length. A score differs by at most the ratio of the averages.
+                let ratio = average_length(searcher)? / topic_average;
+                let may_skip = matches!(self.pattern, syntax::Pattern::Phrase { field: None, .. }) && ratio.is_normal();
+                let lowered =
+                    |threshold: f32| if may_skip { 0.999 * threshold / ratio.max(1.0 / ratio) } else { f32::MIN };
+                weight.for_each_pruning(lowered(threshold), segment, &mut |document, score| {
                     if score <= threshold {
-                        return;
+                        return lowered(threshold);
                     }
                     let hit = Hit {
                         partition: partitions.get_val(document) as u32,
@@ -77,12 +82,17 @@ impl Search {
                         keep_best(&mut hits);
                         threshold = hits.last().map_or(f32::MAX, |worst| worst.score);
                     }
+                    lowered(threshold)
                 })?;
             }
         }
         keep_best(&mut hits);
         Ok(hits)
     }
+}
+
+fn average_length(index: &dyn Bm25StatisticsProvider) -> tantivy::Result<f32> {
+    Ok(index.total_num_tokens(indexer::LAYOUT.text)? as f32 / index.total_num_docs()? as f32)
 }
 
 /// Each with the offsets that count.

@@ -46,11 +46,12 @@ impl<'a> Parser<'a> {
     }
 
     fn takes_keyword(&mut self, word: &str) -> bool {
-self.0 = self.0.trim_start();
-self.0.strip_prefix(word).is_some_and(|rest| rest.starts_with(|c: char| c.is_whitespace() || "(\"".contains(c))) && self.takes(word)
-}
+        self.0 = self.0.trim_start();
+        self.0.strip_prefix(word).is_some_and(|rest| rest.starts_with(|c: char| c.is_whitespace() || "(\"".contains(c)))
+            && self.takes(word)
+    }
 
-fn sequence(&mut self, field: Option<&'a str>, depth: usize) -> Result<Option<Pattern>> {
+    fn sequence(&mut self, field: Option<&'a str>, depth: usize) -> Result<Option<Pattern>> {
         let joined =
             |mut all: Vec<Pattern>, join: fn(_) -> Pattern| if all.len() > 1 { Some(join(all)) } else { all.pop() };
         let mut all = Vec::new();

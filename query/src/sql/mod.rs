@@ -2,6 +2,7 @@
 
 mod catalog;
 mod exact;
+mod few_groups;
 mod json;
 mod names;
 mod output;
@@ -175,6 +176,7 @@ fn new_session() -> Result<SessionContext> {
     config.options_mut().sql_parser.collect_spans = true;
     config.options_mut().execution.time_zone = Some("UTC".parse()?);
     let state = SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
+    let state = state.with_physical_optimizer_rule(Arc::new(few_groups::CacheGroups));
     let session = SessionContext::new_with_state(state.with_analyzer_rule(Arc::new(exact::ExactIntegers)).build());
     json::functions().into_iter().for_each(|function| session.register_udf(function));
     Ok(session)

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use datafusion::arrow::datatypes::Fields;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectNamePart, OrderByKind, visit_expressions, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
+    Expr, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
+    visit_expressions,
 };
 use itertools::Itertools;
 
@@ -49,22 +50,30 @@ pub fn adjust(query: &mut Query, columns: &BTreeSet<String>) {
     let _ = query.visit(&mut Adjuster { columns, computed_in_order: BTreeSet::new() });
 }
 
-struct Adjuster<'a> { columns: &'a BTreeSet<String>,
-/// Names inside the expressions of an `order by`, in lower case. DataFusion would take them for the result's columns.
-computed_in_order: BTreeSet<String> }
+struct Adjuster<'a> {
+    columns: &'a BTreeSet<String>,
+    /// Names inside the expressions of an `order by`, in lower case. DataFusion would take them for the result's columns.
+    computed_in_order: BTreeSet<String>,
+}
 
 impl VisitorMut for Adjuster<'_> {
     type Break = datafusion::error::DataFusionError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
-let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) else { return Flow::Continue(()) };
-keys.iter().filter(|key| !matches!(key.expr, Expr::Identifier(_))).try_for_each(|key| visit_expressions(key, |expr| {
-if let Expr::Identifier(name) = expr { self.computed_in_order.insert(name.value.to_lowercase()); }
-Flow::Continue(())
-}))
-}
+        let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) else {
+            return Flow::Continue(());
+        };
+        keys.iter().filter(|key| !matches!(key.expr, Expr::Identifier(_))).try_for_each(|key| {
+            visit_expressions(key, |expr| {
+                if let Expr::Identifier(name) = expr {
+                    self.computed_in_order.insert(name.value.to_lowercase());
+                }
+                Flow::Continue(())
+            })
+        })
+    }
 
-fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
         match expr {
             // A field `Count` must not rename the function.
             Expr::Function(function) => {
@@ -115,7 +124,9 @@ fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
                 SelectItem::UnnamedExpr(expr)
                     if !has_wildcard
                         && self.loses_name(expr)
-                        && item_name(item).is_some_and(|name| uses[&name] == 1 && !self.computed_in_order.contains(&name.to_lowercase())) =>
+                        && item_name(item).is_some_and(|name| {
+                            uses[&name] == 1 && !self.computed_in_order.contains(&name.to_lowercase())
+                        }) =>
                 {
                     (expr, item_name(item).unwrap_or_default(), true)
                 }
@@ -163,7 +174,8 @@ impl Adjuster<'_> {
 
     /// The column with capital letters that an unquoted word means.
     fn spelling(&self, ident: &Ident) -> Option<&String> {
-        let only_match = || self.columns.iter().filter(|name| name.eq_ignore_ascii_case(&ident.value)).exactly_one().ok();
+        let only_match =
+            || self.columns.iter().filter(|name| name.eq_ignore_ascii_case(&ident.value)).exactly_one().ok();
         self.columns
             .get(&ident.value)
             .or_else(only_match)

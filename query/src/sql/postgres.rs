@@ -25,16 +25,15 @@ impl VisitorMut for Translator<'_> {
     type Break = DataFusionError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
-        let Some(select) = self
-            .without_rows(&query.body)
-            .filter(|_| query.with.is_none())
-        else {
+        let Some(select) = self.without_rows(&query.body).filter(|_| query.with.is_none()) else {
             return Flow::Continue(());
         };
-        if let [only] = &select.projection[..] && only.to_string().to_lowercase().starts_with("count(*)") {
-return flow(syntax::query(&format!("select {only} where false")).map(|zero| *query = zero));
-}
-let name = |item: &SelectItem| match item {
+        if let [only] = &select.projection[..]
+            && only.to_string().to_lowercase().starts_with("count(*)")
+        {
+            return flow(syntax::query(&format!("select {only} where false")).map(|zero| *query = zero));
+        }
+        let name = |item: &SelectItem| match item {
             SelectItem::ExprWithAlias { alias: name, .. } | SelectItem::UnnamedExpr(Expr::Identifier(name)) => {
                 Some(name.clone())
             }

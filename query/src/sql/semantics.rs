@@ -112,7 +112,9 @@ fn align_expression(expr: &mut Expr) -> Result<()> {
             }
         }
         Expr::Value(_) => {
-            if let Some(digits) = digits(expr).filter(|it| it.parse::<u128>().is_ok_and(|it| it > 1 << 63 && it < 10_u128.pow(38))) {
+            if let Some(digits) =
+                digits(expr).filter(|it| it.parse::<u128>().is_ok_and(|it| it > 1 << 63 && it < 10_u128.pow(38)))
+            {
                 *expr = template("$1::numeric(38, 0)", vec![string(&digits)])?;
             }
         }

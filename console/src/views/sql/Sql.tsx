@@ -17,7 +17,7 @@ function ResultTable({ columns, rows }: { columns: Columns; rows: Row[] }) {
     return {
       title: column.name,
       cell: (row) => row[at] ?? NULL,
-      width: 32 + 8 * Math.min(longest, 50),
+      width: 32 + 9 * Math.min(longest, 50),
       right: isNumber(column),
     };
   });
