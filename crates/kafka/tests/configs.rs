@@ -105,7 +105,7 @@ async fn topics_are_described_in_every_version() {
     let events = describe(&mut client, 4, asked(TOPIC, "muster.events", None)).await;
     let writable: Vec<_> = events.configs.iter().filter(|it| !it.read_only).map(|it| it.name.as_str()).collect();
     let throttles = ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
-    assert_eq!(writable, [throttles, ["retention.bytes", "retention.ms"]].concat());
+    assert_eq!(writable, [throttles, ["query.columns", "query.index"], ["retention.bytes", "retention.ms"]].concat());
 
     let request = DescribeConfigsRequest::default().with_resources(vec![asked(TOPIC, "orders", None)]);
     let plain: DescribeConfigsResponse = client.ask(ApiKey::DescribeConfigs, 4, &request).await;

@@ -340,7 +340,7 @@ mod tests {
     }
 
     fn parse(line: &str) -> Result<ArgMatches, String> {
-        let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
+        let words: Vec<_> = shlex::split(line).unwrap().into_iter().map(Into::into).collect();
         super::parse(&operations::registry().unwrap(), &words).map_err(|error| error.to_string())
     }
 
