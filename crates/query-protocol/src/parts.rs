@@ -65,7 +65,7 @@ pub struct Part {
     pub end: i64,
     /// [`Extent::stamp`] of `start` while it was built.
     pub stamp: u64,
-    /// It has reached the size limit, and is not merged with others.
+    /// The part has reached the size limit, and is not merged with others.
     pub is_full: bool,
 }
 

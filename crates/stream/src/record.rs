@@ -203,7 +203,7 @@ impl<'a> RecordRef<'a> {
     /// Takes the first one off `records`.
     ///
     /// # Errors
-    /// It is damaged.
+    /// The record is damaged.
     #[inline]
     pub fn take(header: &BatchHeader, records: &mut &'a [u8]) -> Result<Self, BatchError> {
         let mut body = borrow_nullable(records)?.ok_or(BatchError::Records)?;
