@@ -15,7 +15,8 @@ const MESSAGE_CHARS_MAX: usize = 600;
 
 const UNNEST_HINT: &str = "unnest in a subquery: select item.sku from (select unnest(items) as item from orders)";
 /// For DataFusion's messages that contain the first text.
-const HINTS: [(&str, &str); 5] = [
+const HINTS: [(&str, &str); 6] = [
+    ("an expression, found: from", "a column of that name is written \"from\", and a list ends without a comma"),
     ("OuterReferenceColumn", UNNEST_HINT),
     ("UNNEST(outer_ref", UNNEST_HINT),
     ("automatically convert Struct", "a nested field is written with a dot, as in address.city"),
@@ -47,8 +48,11 @@ pub fn out_of_memory() -> Error {
 }
 
 pub fn overflow() -> Error {
-    Error::new(ErrorCode::InvalidArgument, "a result does not fit into a 64-bit integer")
-        .hint("compute with more digits, as in sum(x::numeric(38, 0))")
+    Error::new(
+        ErrorCode::InvalidArgument,
+        "a result does not fit into its type, such as a 64-bit integer or the 38 digits of a numeric",
+    )
+    .hint("compute with more digits, as in sum(x::numeric(38, 0)), or inexactly with x::float")
 }
 
 pub fn too_deep() -> Error {
@@ -106,8 +110,9 @@ pub fn explain(failure: &DataFusionError, query: &str) -> Error {
                 let is_quoted = valid_fields.is_empty() || query.contains(&format!("= \"{}\"", field.name));
                 wrong(&format!("there is no column {field}")).hint(if is_quoted {
                     "text is written in 'single quotes'"
-                } else {
-                    &hint
+                } else if valid_fields.iter().all(|it| it.name.starts_with('_')) {
+"the topic may be empty, or hold no JSON objects; _value ->> 'NAME', and the fields of a registered schema, work even then"
+} else { &hint
                 })
             }
             other => wrong(&other.to_string()),

@@ -106,7 +106,8 @@ def producers(cluster: SqlCluster, folder: Path) -> None:
             stop.set()
             asking.result()
     print(f"producer beside a query: throughput {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
-    print(f"elections: {len(terms() - before)}")
+    assert not terms() - before, "there was an election"
+    print("no election")
 
 
 def main(records: str = "20000000", only: str = "") -> None:

@@ -10,7 +10,7 @@ import pyarrow.parquet
 import pytest
 from pyarrow.fs import S3FileSystem
 
-from cluster import COMPACTED, FILES
+from cluster import COMPACTED, FILES, started
 from nodes import Refused, free_address, running, wait_until
 
 
@@ -182,6 +182,32 @@ def test_a_limit_keeps_the_best_hit_when_parts_differ_in_length(cluster):
     cluster.await_files("ranks", FILES)
     cluster.produce("ranks", [{"value": "y " * 5000}] * 200)
     assert cluster.sql("select _offset from search(ranks, 'w') limit 1").rows == [[700]]
+
+
+def test_a_limit_keeps_a_long_record_in_the_last_block(cluster):
+    cluster.topic("blocks", ["w " * 87] * 2 + ["w z"] * 300 + ["w " * 151, "null"] + ["z"] * 3000)
+    for word, offset in ("w", 302), ("null", 303):
+        assert cluster.sql(f"select _offset from search(blocks, '{word}') limit 1").rows == [[offset]]
+
+
+def test_a_lost_keeper_is_replaced_and_erases_its_files_when_it_returns(tmp_path):
+    with started(tmp_path, 3, "--node-lost-after", "20s") as cluster:
+        cluster.topic("people", [f"name v{at}" for at in range(10)], config=FILES)
+        keeper = cluster.await_files("people")
+        old = list(keeper.data.glob("query/[0-9]*"))
+        assert len(old) >= 2
+        keeper.kill()
+        cluster.nodes.sort(key=lambda node: node is keeper)
+        query = "select _offset from search(people, 'name') order by 1"
+        assert len(cluster.sql(query).rows) == 10
+        assert cluster.await_files("people") is not keeper
+        assert cluster.sql(query).from_files == 10
+        cluster.delete_records("people", 8)
+        keeper.start()
+        keeper.wait_ready()
+        for node in cluster.nodes:
+            assert cluster.sql(query, node).rows == [[8], [9]]
+        wait_until("the old files go", lambda: not any(path.exists() for path in old))
 
 
 def test_parts_are_built_again_when_their_schema_arrives(own_cluster):

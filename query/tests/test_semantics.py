@@ -1,8 +1,11 @@
 """SQL that DataFusion alone would answer otherwise than PostgreSQL, or refuse."""
 
 from collections import Counter
+from decimal import Decimal
 
 import pytest
+
+from nodes import Refused
 
 ANSWERS = {
     "select 123456789::float, (19.99 * 100)::int, 2.7::numeric::int, round(2.66, 1)::int": [[123456789, 1999, 3, 3]],
@@ -25,6 +28,19 @@ ANSWERS = {
     "select distinct upper(n) from t order by upper(n)": [["100"], ["9"]],
     "select items[1].unitCount from t order by a offset 1 fetch first 1 row only": [[2]],
     "select item.unitCount from (select unnest(items) as item from t) order by 1": [[1], [2]],
+    "select city from (select o.city from t) x order by lower(city) desc": [["y"], ["x"]],
+    "with x as (select o.city, a::double from t) select sum(a) from x group by city order by sum(a) desc": [[2], [1]],
+    "with y as (select a from t order by length(n)) select * from (select n::int from t order by n limit 1) x": [[9]],
+    "select a from t where exists (select 1 from (select a::int from t where a = 1) x where a = 2) order by -a": [],
+    "select n::int from t order by n is null, (n)": [[9], [100]],
+    "select t.n::int from t order by t.n": [[100], [9]],
+    "select o.city, sum(a) as a from t group by 1 order by sum(a) desc": [["y", 2], ["x", 1]],
+    "(select -a as a from t order by a + 0)": [[-1], [-2]],
+    "select a, n from (select -a as a, n, a + 1 from t order by a + 0 limit 1) x": [[-1, "9"]],
+    "select sum(a) as total from t group by n order by -total": [[2], [1]],
+    "select (a + 0.5)::int, 2.5::int, 2.5::float::int from t order by a": [[2, 3, 2]] * 2,
+    "select count(oid), 1 from pg_catalog.pg_trigger": [[0, 1]],
+    "select count(*) from pg_catalog.pg_trigger group by tgname": [],
     "select count(*) from pg_catalog.pg_trigger": [[0]],
     "select to_char(to_timestamp_millis(1700000000000), '%Y-%m-%d')": [["2023-11-14"]],
 }
@@ -46,6 +62,10 @@ def test_the_answer(cluster, query):
     assert cluster.sql(query).rows == ANSWERS[query]
 
 
+def test_explain_analyze_counts_rows(cluster):
+    assert "output_rows=1," in str(cluster.sql("explain analyze select a from t where a > 1").rows)
+
+
 def test_grouping_by_few_and_by_many_texts(cluster):
     """Each of two threads gets more groups than its first step keeps."""
     few = ["", None, "a", "twelve bytes", "twelve bytez"]
@@ -63,3 +83,36 @@ def test_grouping_by_few_and_by_many_texts(cluster):
         query = f"select {name}, count(*) from texts group by 1"
         assert "CachedAggregate" in str(cluster.sql(f"explain {query}").rows)
         assert Counter(map(tuple, cluster.sql(query).rows)) == Counter(Counter(it[name] for it in values).items()), name
+
+
+def test_comparing_with_short_and_long_texts(cluster):
+    texts = ["", "a", "a\0", "failed", "faileD", "éééééé", "twelve bytes", "twelve bytez", "twelve bytes+"]
+    values = [*texts, None] * 7
+    cluster.topic("states", [{"s": it} for it in values])
+    assert "equals" in str(cluster.sql("explain select s from states where s = 'failed'").rows)
+    for has_files in False, True:
+        if has_files:
+            cluster.await_files("states", {"query.columns": "true"})
+        for text in texts:
+            for condition, wanted in [("s = $1", {text}), ("s not in ($1, 'a')", {*texts} - {text, "a"})]:
+                found = cluster.sql(f"select _offset from states where _offset > 2 and {condition}", parameter=[text])
+                assert found.rows == [[at] for at, it in enumerate(values) if at > 2 and it in wanted]
+                assert bool(found.from_files) == has_files
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "select sum(x) from {}",
+        "select sum(x) from {} group by x > 0",
+        "select sum(distinct x), count(distinct -x) from {}",
+        "select sum(x), count(distinct x) from {}",
+        "select sum(x) over (order by x rows 40 preceding) from {} order by 1 desc",
+    ],
+)
+def test_a_sum_of_decimals_is_exact_or_fails(cluster, query):
+    query = query.format("(select (9000000000000000000 + value)::numeric(38, 18) x from generate_series(1, {})) y")
+    for count in 3, 15:
+        assert Decimal(cluster.sql(query.format(count)).rows[0][0]) == 9 * 10**18 * count + sum(range(count + 1))
+    with pytest.raises(Refused, match="38 digits"):
+        cluster.sql(query.format(30))

@@ -76,7 +76,7 @@ impl Indexer {
             match value.json().filter(|json| is_valid(json)).map(|json| words_of(&mut Jiter::new(json), &mut document))
             {
                 Some(Ok(OwnedValue::Object(members))) => fields = members,
-                Some(Ok(other)) => fields.push(("_value".into(), other)),
+                Some(Ok(other)) if other != OwnedValue::Null => fields.push(("_value".into(), other)),
                 _ => fields.push((
                     "_value".into(),
                     leaf(&String::from_utf8_lossy(value.json().or(record.value).unwrap_or_default()), &mut document),

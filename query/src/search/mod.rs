@@ -11,7 +11,7 @@ use query_protocol::limits::RANKED_UNINDEXED_MAX;
 use query_protocol::parts::Kind;
 use query_protocol::{Error, Hit, Output, Summary, Topic};
 use tantivy::directory::RamDirectory;
-use tantivy::query::{Bm25StatisticsProvider, EnableScoring};
+use tantivy::query::{Bm25StatisticsProvider, Bm25Weight, EnableScoring, TermQuery};
 use tantivy::schema::Field;
 use tantivy::{Index, IndexReader, ReloadPolicy, Searcher, Term};
 
@@ -46,10 +46,17 @@ impl Search {
 
     fn collect(&self, indexes: &Indexes) -> tantivy::Result<Vec<Hit>> {
         let Some((first, _)) = indexes.0.first() else { return Ok(Vec::new()) };
-        let weight = self
-            .pattern
-            .query(&|term| indexes.has_prefix(term))
-            .weight(EnableScoring::enabled_from_statistics_provider(indexes, first))?;
+        let query = self.pattern.query(&|term| indexes.has_prefix(term));
+        let weight = query.weight(EnableScoring::enabled_from_statistics_provider(indexes, first))?;
+        // Tantivy skips a word's last block by this bound, which a long record can exceed.
+        let bound = match query
+            .downcast_ref::<TermQuery>()
+            .map(TermQuery::term)
+            .filter(|term| term.field() == indexer::LAYOUT.text)
+        {
+            Some(term) => Some(Bm25Weight::for_terms(indexes, std::slice::from_ref(term))?.max_score()),
+            None => None,
+        };
         let keep_best = |hits: &mut Vec<Hit>| {
             hits.sort_by(|a, b| b.score.total_cmp(&a.score));
             hits.truncate(self.limit);
@@ -63,9 +70,10 @@ impl Search {
                 let offsets = segment.fast_fields().i64(indexer::OFFSET)?.values;
                 // Tantivy skips blocks by the segment's average length. A score differs by at most the ratio of the averages.
                 let ratio = average_length(searcher)? / topic_average;
-                let may_skip = matches!(self.pattern, syntax::Pattern::Phrase { field: None, .. }) && ratio.is_normal();
-                let lowered =
-                    |threshold: f32| if may_skip { 0.999 * threshold / ratio.max(1.0 / ratio) } else { f32::MIN };
+                let bound = bound.filter(|_| ratio.is_normal());
+                let lowered = |threshold: f32| {
+                    bound.map_or(f32::MIN, |bound| 0.999 * bound.min(threshold / ratio.max(1.0 / ratio)))
+                };
                 weight.for_each_pruning(lowered(threshold), segment, &mut |document, score| {
                     if score <= threshold {
                         return lowered(threshold);

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, AsArray, RecordBatch, StringViewArray};
+use datafusion::arrow::array::{Array, AsArray, MAX_INLINE_VIEW_LEN, RecordBatch, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -26,8 +26,6 @@ const CACHED_GROUPS_MAX: usize = 512;
 const SLOT_BITS: u32 = 12;
 /// With more groups, their states are passed on to the final step, which merges them.
 const GROUPS_MAX: usize = 1 << 18;
-/// Arrow's view of a string contains all of it up to this length.
-const INLINE_BYTES_MAX: u32 = 12;
 /// Neither is the view of any string.
 const FREE: u128 = u128::MAX;
 const NULL: u128 = u128::MAX - 1;
@@ -141,7 +139,7 @@ impl Cache {
 
     fn remember(&mut self, texts: &StringViewArray, groups: &[usize]) {
         for (view, group) in
-            views(texts).take_while(|view| *view == NULL || *view as u32 <= INLINE_BYTES_MAX).zip(groups)
+            views(texts).take_while(|view| *view == NULL || *view as u32 <= MAX_INLINE_VIEW_LEN).zip(groups)
         {
             let at = self.slot(view);
             self.0[at] = (view, *group);

@@ -10,6 +10,9 @@ mod parameters;
 mod postgres;
 mod relations;
 mod semantics;
+mod short_texts;
+mod sort_keys;
+mod sum;
 mod syntax;
 mod tables;
 
@@ -149,6 +152,7 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
     postgres::translate(&mut query, user, &tables.names)?;
     tables.register(relations::resolve(&mut query, &tables.names, &session.state(), sql)?).await?;
     names::adjust(&mut query, &tables.column_names);
+    sort_keys::uncover_inputs(&mut query, &tables.column_names)?;
     semantics::align(&mut query)?;
     parameters::insert_typed(&mut query, &sql.parameters)?;
     let statement = datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query))));
@@ -176,6 +180,7 @@ fn new_session() -> Result<SessionContext> {
     config.options_mut().sql_parser.collect_spans = true;
     config.options_mut().execution.time_zone = Some("UTC".parse()?);
     let state = SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
+    let state = state.with_optimizer_rule(Arc::new(short_texts::CompareViews));
     let state = state.with_physical_optimizer_rule(Arc::new(few_groups::CacheGroups));
     let session = SessionContext::new_with_state(state.with_analyzer_rule(Arc::new(exact::ExactIntegers)).build());
     json::functions().into_iter().for_each(|function| session.register_udf(function));

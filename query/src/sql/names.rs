@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 
 use datafusion::arrow::datatypes::Fields;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
-    visit_expressions,
+    Expr, Ident, ObjectNamePart, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
 };
 use itertools::Itertools;
 
 use super::syntax::{Flow, normalized};
 
 /// Sets apart the columns that a query selects twice, which DataFusion refuses.
-const REPEAT_MARK: char = '\u{1f}';
+pub const REPEAT_MARK: char = '\u{1f}';
 
 /// For each selected item, its text, unless it is a column or a `*`.
 pub fn as_spelled(query: &Query) -> Vec<Option<String>> {
@@ -40,38 +39,22 @@ pub fn of_result(mut spelled: Vec<Option<String>>, fields: &Fields) -> Vec<Strin
             .and_then(|it| it.rsplit_once('['))
             .filter(|(path, _)| path.contains('.'))
             .map_or(name, |(_, field)| field)
-            .trim_end_matches(REPEAT_MARK)
+            .trim_matches(REPEAT_MARK)
             .to_owned()
     };
     spelled.into_iter().zip(fields).map(|(spelled, field)| spelled.unwrap_or_else(|| own(field.name()))).collect()
 }
 
 pub fn adjust(query: &mut Query, columns: &BTreeSet<String>) {
-    let _ = query.visit(&mut Adjuster { columns, computed_in_order: BTreeSet::new() });
+    let _ = query.visit(&mut Adjuster { columns });
 }
 
 struct Adjuster<'a> {
     columns: &'a BTreeSet<String>,
-    /// Names inside the expressions of an `order by`, in lower case. DataFusion would take them for the result's columns.
-    computed_in_order: BTreeSet<String>,
 }
 
 impl VisitorMut for Adjuster<'_> {
     type Break = datafusion::error::DataFusionError;
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> Flow {
-        let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) else {
-            return Flow::Continue(());
-        };
-        keys.iter().filter(|key| !matches!(key.expr, Expr::Identifier(_))).try_for_each(|key| {
-            visit_expressions(key, |expr| {
-                if let Expr::Identifier(name) = expr {
-                    self.computed_in_order.insert(name.value.to_lowercase());
-                }
-                Flow::Continue(())
-            })
-        })
-    }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
         match expr {
@@ -124,9 +107,7 @@ impl VisitorMut for Adjuster<'_> {
                 SelectItem::UnnamedExpr(expr)
                     if !has_wildcard
                         && self.loses_name(expr)
-                        && item_name(item).is_some_and(|name| {
-                            uses[&name] == 1 && !self.computed_in_order.contains(&name.to_lowercase())
-                        }) =>
+                        && item_name(item).is_some_and(|name| uses[&name] == 1) =>
                 {
                     (expr, item_name(item).unwrap_or_default(), true)
                 }
@@ -145,7 +126,7 @@ impl VisitorMut for Adjuster<'_> {
     }
 }
 
-fn item_name(item: &SelectItem) -> Option<String> {
+pub fn item_name(item: &SelectItem) -> Option<String> {
     match item {
         SelectItem::UnnamedExpr(expr) => column_name(expr),
         SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
@@ -162,12 +143,15 @@ fn column_name(expr: &Expr) -> Option<String> {
     }
 }
 
+/// Otherwise it is a column with its table.
+pub fn is_nested_field(parts: &[Ident], columns: &BTreeSet<String>) -> bool {
+    parts.iter().nth_back(1).is_some_and(|outer| columns.contains(&normalized(outer)))
+}
+
 impl Adjuster<'_> {
     fn loses_name(&self, expr: &Expr) -> bool {
         match expr {
-            Expr::CompoundIdentifier(parts) => {
-                parts.iter().nth_back(1).is_some_and(|outer| self.columns.contains(&normalized(outer)))
-            }
+            Expr::CompoundIdentifier(parts) => is_nested_field(parts, self.columns),
             other => matches!(other, Expr::Cast { .. }),
         }
     }

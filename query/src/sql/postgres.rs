@@ -2,8 +2,8 @@
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Function, FunctionArguments, Ident, JoinOperator, Query, Select, SelectItem,
-    SetExpr, TableFactor, VisitMut, VisitorMut,
+    BinaryOperator, DataType, Expr, Function, FunctionArguments, GroupByExpr, Ident, JoinOperator, Query, Select,
+    SelectItem, SetExpr, TableFactor, VisitMut, VisitorMut, visit_expressions_mut,
 };
 use itertools::Itertools;
 use query_protocol::SqlType;
@@ -28,10 +28,20 @@ impl VisitorMut for Translator<'_> {
         let Some(select) = self.without_rows(&query.body).filter(|_| query.with.is_none()) else {
             return Flow::Continue(());
         };
-        if let [only] = &select.projection[..]
-            && only.to_string().to_lowercase().starts_with("count(*)")
+        let is_count = |item: &SelectItem| item.to_string().to_lowercase().starts_with("count(");
+        if select.projection.iter().any(is_count)
+            && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty())
         {
-            return flow(syntax::query(&format!("select {only} where false")).map(|zero| *query = zero));
+            let mut items = select.projection.clone();
+            let _ = visit_expressions_mut(&mut items, |expr| {
+                if matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
+                    *expr = syntax::null();
+                }
+                Flow::Continue(())
+            });
+            return flow(
+                syntax::query(&format!("select {} where false", items.iter().join(", "))).map(|zero| *query = zero),
+            );
         }
         let name = |item: &SelectItem| match item {
             SelectItem::ExprWithAlias { alias: name, .. } | SelectItem::UnnamedExpr(Expr::Identifier(name)) => {

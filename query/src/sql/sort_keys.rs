@@ -1,0 +1,136 @@
+//! Lets `order by` reach an input column whose name the result has too, as in `select sum(a) as a ... order by sum(a)`.
+//!
+//! In PostgreSQL, only a bare name means the result's column. DataFusion prefers that column everywhere, so it gets another
+//! name while the rows are sorted.
+
+use std::collections::BTreeSet;
+
+use datafusion::error::{DataFusionError, Result};
+use datafusion::sql::sqlparser::ast::{
+    Distinct, Expr, Ident, OrderByKind, Query, SelectItem, SetExpr, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+};
+use itertools::Itertools;
+
+use super::names::{REPEAT_MARK, is_nested_field, item_name};
+use super::syntax::{self, Flow, flow, normalized, outcome};
+
+pub fn uncover_inputs(query: &mut Query, columns: &BTreeSet<String>) -> Result<()> {
+    rename_outermost(query, columns);
+    outcome(VisitMut::visit(query, &mut Subqueries { columns }))
+}
+
+/// The marks are taken off the names of the statement's own result.
+fn rename_outermost(query: &mut Query, columns: &BTreeSet<String>) {
+    match &mut *query.body {
+        SetExpr::Query(inner) if query.order_by.is_none() => rename_outermost(inner, columns),
+        _ => drop(rename(query, columns)),
+    }
+}
+
+struct Subqueries<'a> {
+    columns: &'a BTreeSet<String>,
+}
+
+impl VisitorMut for Subqueries<'_> {
+    type Break = DataFusionError;
+
+    fn post_visit_query(&mut self, query: &mut Query) -> Flow {
+        flow(rename(query, self.columns).map_or(Ok(()), |names| restore(query, &names)))
+    }
+}
+
+/// Returns the former names of all columns, if it has changed one.
+fn rename(query: &mut Query, columns: &BTreeSet<String>) -> Option<Vec<String>> {
+    let OrderByKind::Expressions(order) = &mut query.order_by.as_mut()?.kind else { return None };
+    let SetExpr::Select(select) = &mut *query.body else { return None };
+    let name_of = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) => item_name(item).or_else(|| Some(expr.to_string())),
+        _ => item_name(item),
+    };
+    let former: Vec<_> = select.projection.iter().map(name_of).collect::<Option<_>>()?;
+    let mut keys = order.iter_mut().map(|key| &mut key.expr).collect_vec();
+    if let Some(Distinct::On(distinct)) = &mut select.distinct {
+        keys.extend(distinct);
+    }
+    let (mut selected, mut sorted) = (Mentions::new(columns), Mentions::new(columns));
+    let _ = Visit::visit(&select.projection, &mut selected);
+    for key in &mut keys {
+        if bare_name(key).is_none() {
+            let _ = Visit::visit(&**key, &mut sorted);
+        }
+    }
+    let is_input = |name: &str| selected.plain.contains(name) || selected.qualified.contains(name);
+    let mut has_renamed = false;
+    for (item, name) in select.projection.iter_mut().zip(&former) {
+        if let SelectItem::ExprWithAlias { alias, .. } = item
+            && (sorted.qualified.contains(name) || sorted.plain.contains(name) && is_input(name))
+        {
+            *alias = Ident::with_quote('"', format!("{REPEAT_MARK}{name}"));
+            keys.iter_mut()
+                .filter_map(|key| bare_name(key))
+                .filter(|key| normalized(key) == *name)
+                .for_each(|key| key.clone_from(alias));
+            has_renamed = true;
+        }
+    }
+    has_renamed.then_some(former)
+}
+
+fn bare_name(key: &mut Expr) -> Option<&mut Ident> {
+    match key {
+        Expr::Identifier(name) => Some(name),
+        Expr::Nested(inner) => bare_name(inner),
+        _ => None,
+    }
+}
+
+fn restore(query: &mut Query, names: &[String]) -> Result<()> {
+    let names = names.iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).join(", ");
+    let inner = std::mem::replace(query, syntax::query(&format!("select * from (select 1) as sorted({names})"))?);
+    if let SetExpr::Select(select) = &mut *query.body
+        && let TableFactor::Derived { subquery, .. } = &mut select.from[0].relation
+    {
+        **subquery = inner;
+    }
+    Ok(())
+}
+
+/// The columns that some expressions name outside of their subqueries.
+struct Mentions<'a> {
+    columns: &'a BTreeSet<String>,
+    depth: usize,
+    plain: BTreeSet<String>,
+    qualified: BTreeSet<String>,
+}
+
+impl Mentions<'_> {
+    fn new(columns: &BTreeSet<String>) -> Mentions<'_> {
+        Mentions { columns, depth: 0, plain: BTreeSet::new(), qualified: BTreeSet::new() }
+    }
+}
+
+impl Visitor for Mentions<'_> {
+    type Break = DataFusionError;
+
+    fn pre_visit_query(&mut self, _: &Query) -> Flow {
+        self.depth += 1;
+        Flow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> Flow {
+        self.depth -= 1;
+        Flow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> Flow {
+        match expr {
+            _ if self.depth > 0 => {}
+            Expr::Identifier(name) => drop(self.plain.insert(normalized(name))),
+            Expr::CompoundIdentifier(parts) if !is_nested_field(parts, self.columns) => {
+                self.qualified.extend(parts.last().map(normalized))
+            }
+            _ => {}
+        }
+        Flow::Continue(())
+    }
+}
