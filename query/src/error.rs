@@ -13,6 +13,7 @@ use query_protocol::text::with_place;
 
 const MESSAGE_CHARS_MAX: usize = 600;
 
+const NO_FIELDS_HINT: &str = "the topic may be empty, or have no JSON objects; _value ->> 'NAME' works even then";
 const UNNEST_HINT: &str = "unnest in a subquery: select item.sku from (select unnest(items) as item from orders)";
 /// For DataFusion's messages that contain the first text.
 const HINTS: [(&str, &str); 6] = [
@@ -111,8 +112,9 @@ pub fn explain(failure: &DataFusionError, query: &str) -> Error {
                 wrong(&format!("there is no column {field}")).hint(if is_quoted {
                     "text is written in 'single quotes'"
                 } else if valid_fields.iter().all(|it| it.name.starts_with('_')) {
-"the topic may be empty, or hold no JSON objects; _value ->> 'NAME', and the fields of a registered schema, work even then"
-} else { &hint
+                    NO_FIELDS_HINT
+                } else {
+                    &hint
                 })
             }
             other => wrong(&other.to_string()),

@@ -1,10 +1,7 @@
 //! Makes integer arithmetic fail where DataFusion's would wrap around, and casts round where its would cut off.
 
-use std::sync::{Arc, LazyLock};
-
-use datafusion::arrow::array::AsArray;
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::datatypes::{DataType, Float64Type};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::config::ConfigOptions;
@@ -13,7 +10,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, TryCast, Volatility, WindowFunctionDefinition, cast, create_udf, lit,
+    ScalarUDFImpl, Signature, TryCast, Volatility, WindowFunctionDefinition, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum;
@@ -75,32 +72,17 @@ fn checked(mut expr: Expr, schema: &DFSchema) -> Expr {
         Expr::Cast(Cast { expr: operand, field }) | Expr::TryCast(TryCast { expr: operand, field })
             if field.data_type().is_integer() =>
         {
-            **operand = rounded(std::mem::take(operand), schema);
+            let has_fraction =
+                operand.get_type(schema).is_ok_and(|it| it.is_floating() || matches!(it, DataType::Decimal128(_, 1..)));
+            let is_rounded =
+                matches!(&**operand, Expr::ScalarFunction(call) if call.name() == "round" && call.args.len() == 1);
+            if has_fraction && !is_rounded {
+                **operand = datafusion::functions::math::round().call(vec![std::mem::take(operand)]);
+            }
         }
         _ => {}
     }
     expr
-}
-
-/// As in PostgreSQL, half of a double goes to the even number, and half of a decimal or a literal away from zero.
-fn rounded(operand: Expr, schema: &DFSchema) -> Expr {
-    static TO_EVEN: LazyLock<ScalarUDF> = LazyLock::new(|| {
-        let run = |arguments: &[ColumnarValue]| {
-            let doubles = arguments[0].to_array(1)?;
-            Ok(ColumnarValue::Array(Arc::new(
-                doubles.as_primitive::<Float64Type>().unary::<_, Float64Type>(f64::round_ties_even),
-            )))
-        };
-        create_udf("rint", vec![DataType::Float64], DataType::Float64, Volatility::Immutable, Arc::new(run))
-    });
-    match (&operand, operand.get_type(schema)) {
-        (Expr::ScalarFunction(call), _) if matches!(call.name(), "round" | "rint") && call.args.len() == 1 => operand,
-        (Expr::Literal(..), Ok(DataType::Float64)) | (_, Ok(DataType::Decimal128(_, 1..))) => {
-            datafusion::functions::math::round().call(vec![operand])
-        }
-        (_, Ok(data_type)) if data_type.is_floating() => TO_EVEN.call(vec![cast(operand, DataType::Float64)]),
-        _ => operand,
-    }
 }
 
 #[derive(PartialEq, Eq, Hash, Debug)]

@@ -3,6 +3,7 @@
 mod catalog;
 mod exact;
 mod few_groups;
+mod guards;
 mod json;
 mod names;
 mod output;
@@ -19,13 +20,15 @@ mod tables;
 use std::sync::Arc;
 
 use base::ErrorCode;
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
-use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::sqlparser::ast::{Query, Statement};
 use futures::TryStreamExt;
@@ -106,7 +109,7 @@ async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: boo
                 Some(most) => rows.limit(0, Some(most.min(1 << 60) as usize + 1))?,
                 None => rows,
             };
-            let mut batches = rows.execute_stream().await?;
+            let mut batches = execute_stream(physical_plan(&session, rows.logical_plan()).await?, session.task_ctx())?;
             loop {
                 match batches.try_next().await? {
                     _ if may_start_over && results.is_unsent() && report::has_outgrown_sample() => return Ok(None),
@@ -152,12 +155,14 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
     postgres::translate(&mut query, user, &tables.names)?;
     tables.register(relations::resolve(&mut query, &tables.names, &session.state(), sql)?).await?;
     names::adjust(&mut query, &tables.column_names);
-    sort_keys::uncover_inputs(&mut query, &tables.column_names)?;
-    semantics::align(&mut query)?;
-    parameters::insert_typed(&mut query, &sql.parameters)?;
-    let statement = datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query))));
+    let uncovered = sort_keys::uncover_inputs(query.clone(), &tables.column_names)?;
+    let is_changed = uncovered != query;
     let state = session.state();
-    let plan = state.statement_to_plan(statement).await?;
+    let plan = match logical_plan(&state, uncovered, sql).await {
+        // Where the input column makes no sense, as in `sum(a) as a ... order by -a`, the name means the result's.
+        Err(failure) if is_changed => logical_plan(&state, query, sql).await.map_err(|_| failure)?,
+        outcome => outcome?,
+    };
     SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false).verify_plan(&plan)?;
     let (plan, parameters) = parameters::bind(plan, sql)?;
     // Only now do the columns have their final types.
@@ -170,6 +175,13 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
     Ok(Planned { session, plan, names, parameters })
 }
 
+async fn logical_plan(state: &SessionState, mut query: Query, sql: &Sql) -> Result<LogicalPlan> {
+    semantics::align(&mut query)?;
+    parameters::insert_typed(&mut query, &sql.parameters)?;
+    let statement = datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query))));
+    state.statement_to_plan(statement).await
+}
+
 /// The session has no object store and no place for temporary files.
 fn new_session() -> Result<SessionContext> {
     let no_disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
@@ -180,19 +192,31 @@ fn new_session() -> Result<SessionContext> {
     config.options_mut().sql_parser.collect_spans = true;
     config.options_mut().execution.time_zone = Some("UTC".parse()?);
     let state = SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
-    let state = state.with_optimizer_rule(Arc::new(short_texts::CompareViews));
     let state = state.with_physical_optimizer_rule(Arc::new(few_groups::CacheGroups));
     let session = SessionContext::new_with_state(state.with_analyzer_rule(Arc::new(exact::ExactIntegers)).build());
     json::functions().into_iter().for_each(|function| session.register_udf(function));
     Ok(session)
 }
 
+/// Filters are rewritten last, because the optimizer draws conclusions from their plain form.
+async fn physical_plan(session: &SessionContext, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+    let state = session.state();
+    let plan = state.optimize(plan)?.transform_up_with_subqueries(|step| {
+        let LogicalPlan::Filter(filter) = &step else { return Ok(Transformed::no(step)) };
+        let schema = filter.input.schema().clone();
+        step.map_expressions(|condition| {
+            short_texts::compare_by_views(guards::guarded(condition, &schema)).map(Transformed::yes)
+        })
+    })?;
+    state.query_planner().create_physical_plan(&plan.data, &state).await
+}
+
 async fn explain(session: &SessionContext, plan: &LogicalPlan, runs: bool) -> Result<String> {
-    let plan = session.state().create_physical_plan(plan).await?;
+    let plan = physical_plan(session, plan).await?;
     if !runs {
         return Ok(DisplayableExecutionPlan::new(&*plan).indent(false).to_string());
     }
-    let mut batches = datafusion::physical_plan::execute_stream(plan.clone(), session.task_ctx())?;
+    let mut batches = execute_stream(plan.clone(), session.task_ctx())?;
     while batches.try_next().await?.is_some() {}
     Ok(DisplayableExecutionPlan::with_metrics(&*plan).indent(false).to_string())
 }

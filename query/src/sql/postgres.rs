@@ -30,6 +30,7 @@ impl VisitorMut for Translator<'_> {
         };
         let is_count = |item: &SelectItem| item.to_string().to_lowercase().starts_with("count(");
         if select.projection.iter().any(is_count)
+            && select.having.is_none()
             && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty())
         {
             let mut items = select.projection.clone();
@@ -40,7 +41,8 @@ impl VisitorMut for Translator<'_> {
                 Flow::Continue(())
             });
             return flow(
-                syntax::query(&format!("select {} where false", items.iter().join(", "))).map(|zero| *query = zero),
+                syntax::query(&format!("select {} where false", items.iter().join(", ")))
+                    .map(|zero| (query.body, query.order_by) = (zero.body, None)),
             );
         }
         let name = |item: &SelectItem| match item {

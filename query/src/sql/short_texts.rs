@@ -9,35 +9,14 @@ use datafusion::arrow::array::{Array, AsArray, BooleanArray, MAX_INLINE_VIEW_LEN
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    BinaryExpr, ColumnarValue, Expr, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
+    BinaryExpr, ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-/// Changes only the filters that have arrived at their table, because other rules draw conclusions from the plain form.
-#[derive(Debug)]
-pub struct CompareViews;
-
-impl OptimizerRule for CompareViews {
-    fn name(&self) -> &str {
-        "compare_views"
-    }
-
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::BottomUp)
-    }
-
-    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        if !matches!(&plan, LogicalPlan::Filter(it) if matches!(*it.input, LogicalPlan::TableScan(_))) {
-            return Ok(Transformed::no(plan));
-        }
-        plan.map_expressions(|condition| {
-            condition.transform_up(|expr| Ok(by_view(&expr).map_or(Transformed::no(expr), Transformed::yes)))
-        })
-    }
+pub fn compare_by_views(condition: Expr) -> Result<Expr> {
+    condition.transform_up(|expr| Ok(by_view(&expr).map_or(Transformed::no(expr), Transformed::yes))).data()
 }
 
 fn by_view(expr: &Expr) -> Option<Expr> {

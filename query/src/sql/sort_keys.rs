@@ -14,9 +14,10 @@ use itertools::Itertools;
 use super::names::{REPEAT_MARK, is_nested_field, item_name};
 use super::syntax::{self, Flow, flow, normalized, outcome};
 
-pub fn uncover_inputs(query: &mut Query, columns: &BTreeSet<String>) -> Result<()> {
-    rename_outermost(query, columns);
-    outcome(VisitMut::visit(query, &mut Subqueries { columns }))
+pub fn uncover_inputs(mut query: Query, columns: &BTreeSet<String>) -> Result<Query> {
+    rename_outermost(&mut query, columns);
+    outcome(VisitMut::visit(&mut query, &mut Subqueries { columns }))?;
+    Ok(query)
 }
 
 /// The marks are taken off the names of the statement's own result.
@@ -35,19 +36,26 @@ impl VisitorMut for Subqueries<'_> {
     type Break = DataFusionError;
 
     fn post_visit_query(&mut self, query: &mut Query) -> Flow {
-        flow(rename(query, self.columns).map_or(Ok(()), |names| restore(query, &names)))
+        match result_names(query) {
+            Some(names) if rename(query, self.columns) => flow(restore(query, &names)),
+            _ => Flow::Continue(()),
+        }
     }
 }
 
-/// Returns the former names of all columns, if it has changed one.
-fn rename(query: &mut Query, columns: &BTreeSet<String>) -> Option<Vec<String>> {
-    let OrderByKind::Expressions(order) = &mut query.order_by.as_mut()?.kind else { return None };
-    let SetExpr::Select(select) = &mut *query.body else { return None };
+/// `None` if it has a `*`.
+fn result_names(query: &Query) -> Option<Vec<String>> {
     let name_of = |item: &SelectItem| match item {
         SelectItem::UnnamedExpr(expr) => item_name(item).or_else(|| Some(expr.to_string())),
         _ => item_name(item),
     };
-    let former: Vec<_> = select.projection.iter().map(name_of).collect::<Option<_>>()?;
+    query.body.as_select()?.projection.iter().map(name_of).collect()
+}
+
+/// Returns whether it has changed a name.
+fn rename(query: &mut Query, columns: &BTreeSet<String>) -> bool {
+    let Some(OrderByKind::Expressions(order)) = query.order_by.as_mut().map(|it| &mut it.kind) else { return false };
+    let SetExpr::Select(select) = &mut *query.body else { return false };
     let mut keys = order.iter_mut().map(|key| &mut key.expr).collect_vec();
     if let Some(Distinct::On(distinct)) = &mut select.distinct {
         keys.extend(distinct);
@@ -61,10 +69,11 @@ fn rename(query: &mut Query, columns: &BTreeSet<String>) -> Option<Vec<String>> 
     }
     let is_input = |name: &str| selected.plain.contains(name) || selected.qualified.contains(name);
     let mut has_renamed = false;
-    for (item, name) in select.projection.iter_mut().zip(&former) {
-        if let SelectItem::ExprWithAlias { alias, .. } = item
-            && (sorted.qualified.contains(name) || sorted.plain.contains(name) && is_input(name))
-        {
+    for item in &mut select.projection {
+        let SelectItem::ExprWithAlias { expr, alias } = item else { continue };
+        let name = &normalized(alias);
+        let is_same_column = matches!(expr, Expr::CompoundIdentifier(parts) if !is_nested_field(parts, columns) && parts.last().map(normalized).as_ref() == Some(name));
+        if !is_same_column && (sorted.qualified.contains(name) || sorted.plain.contains(name) && is_input(name)) {
             *alias = Ident::with_quote('"', format!("{REPEAT_MARK}{name}"));
             keys.iter_mut()
                 .filter_map(|key| bare_name(key))
@@ -73,7 +82,7 @@ fn rename(query: &mut Query, columns: &BTreeSet<String>) -> Option<Vec<String>> 
             has_renamed = true;
         }
     }
-    has_renamed.then_some(former)
+    has_renamed
 }
 
 fn bare_name(key: &mut Expr) -> Option<&mut Ident> {
