@@ -133,7 +133,7 @@ impl Packages {
         ensure!(output.status.success(), "`cargo metadata` failed:\n{}", String::from_utf8_lossy(&output.stderr));
         let answer: Value = serde_json::from_slice(&output.stdout).context("`cargo metadata` gave no JSON")?;
         let packages = Self::from_metadata(&answer).context("`cargo metadata` answered in an unknown shape")?;
-        ensure!(packages.declared.contains_key("base"), "`cargo metadata` does not list the crate `base`");
+        ensure!(packages.resolved.contains_key("base"), "`cargo metadata` does not list the crate `base`");
         Ok(packages)
     }
 

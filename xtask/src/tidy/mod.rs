@@ -68,7 +68,9 @@ fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     findings.extend(tables::check(&sources));
     findings.extend(builds::check(root, &sources, &metadata)?);
     let list = std::fs::read_to_string(root.join("deny.toml")).context("cannot read deny.toml")?;
-    findings.extend(licences::check(&list, metadata.licences()));
+    let mut libraries = layers::Packages::of(&root.join("query"))?.licences().clone();
+    libraries.extend(metadata.licences().clone());
+    findings.extend(licences::check(&list, &libraries));
     findings.extend(documents::check(root, &sources, &metadata)?);
     findings.extend(failures::check(root, &sources)?);
     findings.extend(links::check(root)?);
