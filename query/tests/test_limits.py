@@ -26,6 +26,7 @@ REFUSED = {
     "select to_char(now(), 'YYYY')": "strftime",
     "select 'private'::int": "private",
     f"select -(-x - 1) from {BIG}": "64-bit",
+    f"select -((-2147483647 - g)::int) from {BIG}": "does not fit",
     f"select sum(x) from {BIG}": "64-bit",
     f"select sum(x) from {BIG} group by g": "64-bit",
     f"select sum(x) over () from {BIG}": "64-bit",
@@ -119,6 +120,7 @@ def test_a_caller_sees_only_what_the_roles_allow(own_cluster):
     wait_until(
         "the audit trail", lambda: cluster.sql("select 1 from muster.audit where _value like '%sql.query%'").rows
     )
+    assert not cluster.sql("select reason from muster.audit where reason like '%select%'").rows
     with cluster.post("/v1/sql", {"query": ENDLESS}, token=token) as answer:
         cluster.run("api-token", "revoke", "shop")
         assert b"unauthenticated" in answer.read()

@@ -128,6 +128,32 @@ def test_logins(cluster, login):
             connection.execute("select count(*) from wages")
 
 
+def current_user(**login):
+    with psycopg.connect(**login) as connection:
+        return connection.execute("select current_user").fetchone()[0]
+
+
+def test_a_certificate_counts_only_for_its_user(cluster, login, tmp_path):
+    cluster.call("user.create", name="report", role=["viewer"])
+    (pem := tmp_path / "report.pem").write_text(cluster.run("tls", "issue", "report"))
+    pem.chmod(0o600)
+    login = login | {"sslcert": str(pem), "sslkey": str(pem)}
+    assert current_user(**login | {"user": "report", "password": None}) == "report"
+    assert current_user(**login) == "reader"
+    with pytest.raises(psycopg.OperationalError, match="no password"):
+        current_user(**login | {"password": None})
+
+
+def test_a_trial_admits_local_clients_without_a_login(own_cluster):
+    host, port = own_cluster.nodes[0].postgres.split(":")
+    password = own_cluster.call("access.enable", trial=True)["password"]
+    assert current_user(host=host, port=port, user="cron") == "anonymous"
+    assert current_user(host=host, port=port, user="admin", password=password) == "admin"
+    own_cluster.run("access", "enable")
+    with pytest.raises(psycopg.OperationalError, match="no password"):
+        current_user(host=host, port=port, user="cron")
+
+
 def test_malformed_messages_harm_nobody(own_cluster):
     chance = random.Random(3)
     node = own_cluster.nodes[0]

@@ -98,7 +98,10 @@ fn entry(record: &Record) -> Option<AuditEntry> {
     };
     let ended = record.ended.as_str();
     match record.ended {
-        Ended::Failed(code) if refusal(code) => Some(entry().refused(record.message.as_deref().unwrap_or(ended))),
+        // Further lines quote a query, with its values.
+        Ended::Failed(code) if refusal(code) => {
+            Some(entry().refused(record.message.as_deref().and_then(|it| it.lines().next()).unwrap_or(ended)))
+        }
         _ if !(record.changes || record.always_audited) => None,
         Ended::Ok => Some(entry()),
         Ended::Abandoned

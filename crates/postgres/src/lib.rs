@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::AccessMode;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use query_protocol::limits::POSTGRES_CONNECTIONS_MAX;
@@ -30,7 +31,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The node.
 pub trait Backend: Send + Sync {
-    fn has_logins(&self) -> bool;
+    fn access_mode(&self) -> AccessMode;
+    fn has_user(&self, name: &str) -> bool;
     fn invoke(&self, invocation: Invocation) -> BoxFuture<'_, Result<Output, OpError>>;
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use auth::AccessMode;
 use base::ErrorCode;
 use data_encoding::BASE64;
 use pgwire::messages::response::{GssEncResponse, SslResponse};
@@ -20,6 +21,7 @@ use crate::error::{Error, PROTOCOL_VIOLATION, Result, TOO_MANY_CONNECTIONS};
 use crate::session::Session;
 
 const PROTOCOL_3_0: i32 = 3 << 16;
+const TOKEN_USER: &str = "token";
 
 /// `None` if the client was refused, or only came to cancel a query.
 pub(crate) async fn admit(server: Arc<Server>, stream: TcpStream, peer: IpAddr) -> Result<Option<Session>> {
@@ -61,7 +63,7 @@ pub(crate) async fn admit(server: Arc<Server>, stream: TcpStream, peer: IpAddr) 
 async fn negotiate(server: &Server, stream: TcpStream) -> Result<Connection> {
     let mut connection = Connection::new(tls::Stream::Plain(stream));
     // With logins, a certificate is on its way, and the handshake waits for it.
-    let offers_tls = server.acceptor.has_certificate() || server.backend.has_logins();
+    let offers_tls = server.acceptor.has_certificate() || server.backend.access_mode() != AccessMode::Off;
     loop {
         match connection.receive().await? {
             Frontend::SslNegotiation(Negotiation::PostgresGss(_)) => connection.send(GssEncResponse::Refuse).await?,
@@ -82,39 +84,42 @@ async fn log_in(server: &Server, connection: &mut Connection, startup: &Startup,
     if startup.protocol_number_minor > 0 || !extensions.is_empty() {
         connection.send(NegotiateProtocolVersion::new(PROTOCOL_3_0, extensions)).await?;
     }
+    let user = startup.parameters.get("user").map_or("", String::as_str);
     let mut credentials = Credentials {
         peer: Some(peer),
         tls: connection.stream.is_encrypted(),
-        certificate: connection.stream.client_certificate().map(|certificate| certificate.proof),
+        // Libpq sends the certificate in ~/.postgresql for every user.
+        certificate: connection.stream.client_certificate().filter(|it| it.name == user).map(|it| it.proof),
         user_agent: startup.parameters.get("application_name").cloned(),
         ..Credentials::default()
     };
-    if server.backend.has_logins() && credentials.certificate.is_none() {
+    let needs_login = match server.backend.access_mode() {
+        AccessMode::Off => false,
+        // A client without a password hangs up when it is asked for one.
+        AccessMode::Trial => credentials.is_remote() || user == TOKEN_USER || server.backend.has_user(user),
+        AccessMode::Enforced => true,
+    };
+    if needs_login && credentials.certificate.is_none() {
         credentials.check_encrypted().map_err(|error| error.hint("connect with sslmode=verify-full"))?;
         connection.send(Authentication::CleartextPassword).await?;
         let Frontend::PasswordMessageFamily(answer) = connection.receive().await? else {
             return Err(Error::new(PROTOCOL_VIOLATION, "a password was expected"));
         };
-        let user = startup.parameters.get("user").map_or("", String::as_str);
         credentials.token = Some(authorization(user, &answer.into_password()?.password));
     }
-    let explain = |error: OpError| {
-        if credentials.token.is_some() {
-            error.hint_if(
-                ErrorCode::Unauthenticated,
-                "give a user of muster with the password, or the user `token` with an API token",
-            )
-        } else {
-            error
-        }
+    let hint = match (needs_login, &credentials.certificate) {
+        (false, _) => "other hosts need a login: run `muster access enable` on the node",
+        (true, None) => "give a user of muster with the password, or the user `token` with an API token",
+        (true, Some(_)) => "get a new certificate from `muster tls issue`, or connect without one",
     };
+    let explain = |error: OpError| error.hint_if(ErrorCode::Unauthenticated, hint);
     server.call(&credentials, "access.whoami", serde_json::json!({})).await.map_err(explain)?;
     connection.send(Authentication::Ok).await?;
     Ok(credentials)
 }
 
 fn authorization(user: &str, password: &str) -> String {
-    if user == "token" && password.starts_with(auth::TOKEN_PREFIX) {
+    if user == TOKEN_USER && password.starts_with(auth::TOKEN_PREFIX) {
         format!("Bearer {password}")
     } else {
         format!("Basic {}", BASE64.encode(format!("{user}:{password}").as_bytes()))

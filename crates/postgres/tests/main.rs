@@ -14,8 +14,12 @@ use tokio::net::{TcpListener, TcpStream};
 struct Node;
 
 impl postgres::Backend for Node {
-    fn has_logins(&self) -> bool {
-        true
+    fn access_mode(&self) -> auth::AccessMode {
+        auth::AccessMode::Enforced
+    }
+
+    fn has_user(&self, name: &str) -> bool {
+        name == "a"
     }
 
     fn invoke(&self, call: Invocation) -> BoxFuture<'_, Result<Output, OpError>> {

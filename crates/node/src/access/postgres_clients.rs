@@ -14,8 +14,12 @@ pub(crate) struct Backend {
 }
 
 impl postgres::Backend for Backend {
-    fn has_logins(&self) -> bool {
-        self.handle.metadata().access.mode != AccessMode::Off
+    fn access_mode(&self) -> AccessMode {
+        self.handle.metadata().access.mode
+    }
+
+    fn has_user(&self, name: &str) -> bool {
+        self.handle.metadata().access.users.contains_key(name)
     }
 
     fn invoke(&self, invocation: Invocation) -> BoxFuture<'_, Result<Output, OpError>> {
