@@ -3,9 +3,9 @@
 
 STEPS=(
     installs_on_loopback resolves_names_without_the_hosts_libraries joins_and_keeps_the_old_data runs_a_vm
-    upgrades_one_by_one_under_writes survives_a_reboot follows_the_manual waits_for_a_node_that_is_down
-    stops_at_a_release_that_does_not_start is_examined rejoins_without_its_data removes_and_purges
-    installs_the_tarball runs_the_image ran_every_command
+    upgrades_one_by_one_under_writes answers_queries survives_a_reboot follows_the_manual
+    waits_for_a_node_that_is_down stops_at_a_release_that_does_not_start serves_psql_on_another_host is_examined
+    rejoins_without_its_data removes_and_purges installs_the_tarball runs_the_image ran_every_command
 )
 
 pid() { on "$1" systemctl show -P MainPID muster; }
@@ -15,6 +15,7 @@ is_tolerant() { says 1 'muster status' 'survives the loss of 1 node'; }
 is_waiting() { says "$1" 'journalctl -u muster-upgrade -n 1' "$2"; }
 vm_answers() { says 1 'busybox wget -q -O - 127.0.0.1:8080/etc/hostname' web; }
 records() { kcat -C -b 10.0.0.1 -t orders -e -q | sort -n; }
+rows() { on "$1" 'muster sql "select _value::bigint from orders order by 1" -o csv' | tr -d '\r' | tail -n +2; }
 
 all_are_upgraded() {
     for host in 1 2 3; do eventually is_upgraded $host; done
@@ -24,7 +25,7 @@ all_are_upgraded() {
 installs_on_loopback() {
     everywhere manual 'apt install ./muster_'
     same "listeners beyond loopback" "$(on 1 'ss -Hltun | awk "\$5 !~ /^127/"')" ""
-    says 1 "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/$(pid 1)/status | xargs" '0000000000800000 NoNewPrivs: 1 Seccomp: 2'
+    says 1 "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/$(pid 1)/status | xargs" '0000000000800400 NoNewPrivs: 1 Seccomp: 2'
     same "complaints about the units" "$(on 1 systemd-analyze verify --man=no muster.service muster-upgrade.service)" ""
     on 1 systemd-analyze security --threshold=35 muster | tail -n 1 >&2
     says 1 'zcat /usr/share/man/man1/muster-vm-create.1.gz' EXAMPLES
@@ -111,12 +112,22 @@ upgrades_one_by_one_under_writes() {
     says 1 'muster kv list' 'no keys'
 }
 
+# The engine runs from memory, and writes its files, inside the service's sandbox.
+answers_queries() {
+    on 1 muster topic configure orders --config query.columns=true --config query.index=true
+    eventually says 1 'muster topic files orders -o json | jq -c "[.files[].behind]"' '[0,0]'
+    says 1 'muster sql "explain select * from orders"' from_log=0
+    for host in 1 2 3; do rows $host | cmp - written; done
+    same "the hits" "$(on 2 'muster topic search orders 77 -o json | jq -r .records[].value')" 77
+}
+
 survives_a_reboot() {
     manual 2 'node take-turn'
     for host in 2 3 1; do power_off $host; done
     for host in 1 2 3; do boot $host; done
     eventually is_tolerant
     records | cmp - written
+    rows 2 | cmp - written
     eventually vm_answers
 }
 
@@ -149,6 +160,8 @@ waits_for_a_node_that_is_down() {
     everywhere manual 'apt upgrade'
     for host in 1 2; do eventually is_waiting $host 'node3 does not answer'; done
     on 1 muster kv put still writable
+    # This node's binary has been replaced on disk.
+    rows 1 | cmp - written
     same "the nodes" "$(pid 1) $(pid 2) $(pid 3)" "$before"
     on 3 systemctl start muster
     all_are_upgraded
@@ -169,6 +182,17 @@ stops_at_a_release_that_does_not_start() {
     everywhere manual 'apt upgrade'
     all_are_upgraded
     manual 1 'node end-turn'
+}
+
+serves_psql_on_another_host() {
+    local -x PGHOST=10.0.0.2 PGDATABASE=muster PGUSER=token PGSSLROOTCERT=ca.pem PGPASSWORD
+    same "listeners for PostgreSQL" "$(on 2 ss -Hltn sport 5432)" ""
+    on 2 muster service configure --postgres-listen 10.0.0.2:5432
+    eventually is_tolerant
+    on 2 muster tls export >ca.pem
+    PGPASSWORD=$(on 2 'muster api-token create report --role viewer:orders -o json | jq -r .token')
+    psql -XAt sslmode=verify-full -c 'select _value::bigint from orders order by 1' | cmp - written
+    [[ $(psql -X sslmode=disable -c 'select 1' 2>&1) = *'require TLS'* ]]
 }
 
 # Under the service's sandbox, every check must still be able to look.
@@ -229,6 +253,7 @@ runs_the_image() {
             --setuid $(value user.uid) --setgid $(value user.gid) $(value args[])'
     eventually on 1 chroot bundle/rootfs muster topic create ci
     says 1 'echo hello | kcat -P -b localhost -t ci; kcat -C -b localhost -t ci -e' hello
+    says 1 'chroot bundle/rootfs muster sql "select upper(_value) from ci"' HELLO
 }
 
 ran_every_command() {
