@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use testkit::{Process, wait_until};
 
-const KEPT: [&str; 8] = ["-M", "-accel", "-cpu", "-smp", "-m", "-kernel", "-initrd", "-append"];
+const KEPT: [&str; 9] = ["-M", "-bios", "-accel", "-cpu", "-smp", "-m", "-kernel", "-initrd", "-append"];
 const INIT: &str = r#" rdinit=/bin/sh -- -c "echo it runs; sleep 9999""#;
 
 pub struct ByHand {

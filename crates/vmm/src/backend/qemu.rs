@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(
             line(Accelerator::Tcg),
             "-nodefaults -no-user-config -display none -S -name muster-vm-7 -pidfile hypervisor.pid \
-             -M microvm -no-reboot -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
+             -M microvm -bios qboot.rom -no-reboot -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
              -smp 2 -m 128 -device pvpanic -action panic=exit-failure \
              -chardev socket,id=control,path=control.sock,server=on,wait=off -mon chardev=control,mode=control \
              -chardev socket,id=console,path=console.sock,server=on,wait=off -serial chardev:console \

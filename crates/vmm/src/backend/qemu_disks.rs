@@ -31,7 +31,8 @@ impl Machine {
 
     pub(crate) fn arguments(self) -> Vec<&'static str> {
         let line = match self {
-            Machine::Micro => "-M microvm -no-reboot",
+            // The default is SeaBIOS on some hosts. It puts the ACPI tables at the end of the memory, where QEMU loads the initrd.
+            Machine::Micro => "-M microvm -bios qboot.rom -no-reboot",
             // It reboots in place: some Ubuntu images do so to find a way to boot. Some GRUBs need a display adapter.
             // `graphics=off` sends the messages of the BIOS to the console. Nothing would wake a guest that suspends.
             Machine::System => {
