@@ -36,6 +36,8 @@ fn main() -> ExitCode {
         eprintln!("a node of muster starts this program; run `muster sql`");
         return ExitCode::from(2);
     };
+    // Otherwise `top` would show the number of the file in memory from which it was started.
+    let _ = rustix::thread::set_name(c"muster-query");
     let Ok(start) = node::connect() else { return ExitCode::FAILURE };
     std::panic::set_hook(Box::new(|panic| node::fail(error::of_panic(panic))));
     parts::set_directory(directory);

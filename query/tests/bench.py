@@ -1,19 +1,21 @@
-"""Measures queries and searches beside DuckDB, and what a query costs producers. docs/performance.md has the figures."""
+"""Measures queries and searches beside DuckDB, and what they cost producers. docs/performance.md has the figures."""
 
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from statistics import median
 
 import duckdb
 
-from cluster import SqlCluster, started
+from cluster import FILES, SqlCluster, started
+from nodes import wait_until
 
 ROUNDS = 5
 PARTITIONS = 4
@@ -63,24 +65,52 @@ def compare(cluster: SqlCluster, source: str, theirs: str) -> None:
         )
 
 
+def build(cluster: SqlCluster, setting: str) -> None:
+    took_s = timed(partial(cluster.await_files, "orders", {setting: "true"}, 3600))
+    print(f"{setting}: built in {took_s:.0f} s", flush=True)
+
+
 def queries(cluster: SqlCluster, folder: Path) -> None:
     cluster.topic("orders", partitions=PARTITIONS)
     for part in range(PARTITIONS):
         load(cluster, "orders", folder, part)
     compare(cluster, "log", f"read_json('{folder}/*.jsonl')")
-    [scan_s] = medians(partial(cluster.sql, "select count(*) from orders where _value ilike '%w4711 %'"))
-    for setting in "query.columns", "query.index":
-        print(
-            f"{setting}: built in {timed(partial(cluster.await_files, 'orders', {setting: 'true'}, 3600)):.0f} s",
-            flush=True,
-        )
-    print(cluster.run("topic", "files", "orders"), end="")
-    compare(cluster, "columns", f"read_parquet('{cluster.nodes[0].data}/query/*/*.parquet')")
+    build(cluster, "query.index")
+    scan = partial(cluster.sql, "select count(*) from orders where _value ilike '%w4711 %'")
     for text in "w4711", "w2", '"w100 w200"', "w4711 status:failed":
         search = partial(cluster.call, "topic.search", name="orders", text=text)
         assert search()["records"]
-        [search_s] = medians(search)
+        search_s, scan_s = medians(search, scan)
         print(f"search {text}: {search_s:.3f} s, scan {scan_s:.2f} s, 1/{scan_s / search_s:.0f}", flush=True)
+    build(cluster, "query.columns")
+    compare(cluster, "columns", f"read_parquet('{cluster.nodes[0].data}/query/*/*.parquet')")
+    print(cluster.run("topic", "files", "orders"), end="")
+
+
+@contextmanager
+def a_query(cluster: SqlCluster) -> Iterator[None]:
+    stop = threading.Event()
+
+    def keep_asking() -> None:
+        while not stop.is_set():
+            cluster.sql(QUERIES["sum by country"].format("orders"))
+
+    with ThreadPoolExecutor() as pool:
+        asking = pool.submit(keep_asking)
+        try:
+            yield
+        finally:
+            stop.set()
+        asking.result()
+
+
+@contextmanager
+def a_build(cluster: SqlCluster) -> Iterator[None]:
+    cluster.call("topic.configure", name="orders", config=FILES)
+    wait_until("a build", cluster.engines)
+    yield
+    cluster.call("topic.configure", name="orders", config=dict.fromkeys(FILES, "false"))
+    wait_until("its end", lambda: not cluster.engines() and not any(cluster.folder.glob("*/query/*")))
 
 
 def producers(cluster: SqlCluster, folder: Path) -> None:
@@ -91,21 +121,17 @@ def producers(cluster: SqlCluster, folder: Path) -> None:
     def terms() -> set[tuple[int, int]]:
         return {(it["group"], it["term"]) for node in cluster.call("group.list")["nodes"] for it in node["groups"]}
 
-    def keep_asking(stop: threading.Event) -> None:
-        while not stop.is_set():
-            cluster.sql(QUERIES["sum by country"].format("orders"))
-
     produce = partial(load, cluster, "written", folder, 1)
     produce()
-    before, ratios = terms(), []
-    for _ in range(ROUNDS + 4):
-        alone_s = timed(produce)
-        with ThreadPoolExecutor() as pool:
-            asking = pool.submit(keep_asking, stop := threading.Event())
-            ratios.append(alone_s / timed(produce))
-            stop.set()
-            asking.result()
-    print(f"producer beside a query: throughput {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
+    before = terms()
+    for other in a_query, a_build:
+        ratios = []
+        for _ in range(ROUNDS + 4):
+            alone_s = timed(produce)
+            with other(cluster):
+                ratios.append(alone_s / timed(produce))
+        spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
+        print(f"producer beside {other.__name__}: throughput {median(ratios):.2f} ({spread})", flush=True)
     assert not terms() - before, "there was an election"
     print("no election")
 

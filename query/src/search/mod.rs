@@ -3,6 +3,7 @@
 mod indexer;
 mod syntax;
 
+use std::cell::LazyCell;
 use std::ops::Range;
 
 use base::ErrorCode;
@@ -13,10 +14,11 @@ use query_protocol::{Error, Hit, Output, Summary, Topic};
 use tantivy::directory::RamDirectory;
 use tantivy::query::{Bm25StatisticsProvider, Bm25Weight, EnableScoring, TermQuery};
 use tantivy::schema::Field;
-use tantivy::{Index, IndexReader, ReloadPolicy, Searcher, Term};
+use tantivy::{Index, IndexReader, ReloadPolicy, Searcher, TantivyError, Term};
 
 pub use self::indexer::Indexer;
 use crate::error::{corrupt, external};
+use crate::parts::OpenPart;
 use crate::records::{Decoder, LogReader};
 use crate::table::{OpenPiece, ask_for_topic, open_pieces};
 use crate::{node, report};
@@ -66,8 +68,10 @@ impl Search {
         let topic_average = average_length(indexes)?;
         for (searcher, wanted) in &indexes.0 {
             for segment in searcher.segment_readers().iter().filter(|segment| segment.num_docs() > 0) {
-                let partitions = segment.fast_fields().i64(indexer::PARTITION)?.values;
-                let offsets = segment.fast_fields().i64(indexer::OFFSET)?.values;
+                // Many segments have none of the best hits.
+                let column = |name| segment.fast_fields().i64(name).map(|it| it.values);
+                let places = LazyCell::new(|| Ok((column(indexer::PARTITION)?, column(indexer::OFFSET)?)));
+                let mut damage: Option<TantivyError> = None;
                 // Tantivy skips blocks by the segment's average length. A score differs by at most the ratio of the averages.
                 let ratio = average_length(searcher)? / topic_average;
                 let bound = bound.filter(|_| ratio.is_normal());
@@ -78,6 +82,10 @@ impl Search {
                     if score <= threshold {
                         return lowered(threshold);
                     }
+                    let Ok((partitions, offsets)) = &*places else {
+                        damage = places.as_ref().err().cloned();
+                        return f32::MAX;
+                    };
                     let hit = Hit {
                         partition: partitions.get_val(document) as u32,
                         offset: offsets.get_val(document),
@@ -92,6 +100,7 @@ impl Search {
                     }
                     lowered(threshold)
                 })?;
+                damage.map_or(Ok(()), Err)?;
             }
         }
         keep_best(&mut hits);
@@ -110,15 +119,25 @@ fn searcher(index: Index) -> tantivy::Result<Searcher> {
     index.reader_builder().reload_policy(ReloadPolicy::Manual).try_into().map(|reader: IndexReader| reader.searcher())
 }
 
+/// Also loads the dictionary of words, which tantivy would do later, for one part after the other.
+fn open_part(part: &OpenPart) -> Option<Searcher> {
+    let opened = Index::open_in_dir(part.directory()).and_then(searcher);
+    let loaded = opened.and_then(|searcher| searcher.total_num_tokens(indexer::LAYOUT.text).map(|_| searcher));
+    loaded.inspect_err(|_| part.discard()).ok()
+}
+
 impl Indexes {
     async fn open(topic: &Topic, unindexed_max: u64) -> Result<Indexes> {
         let mut indexes = Indexes(Vec::new());
         let mut gaps = Vec::new();
-        for piece in topic.partitions.iter().flat_map(|partition| open_pieces(topic, partition, Kind::Index)) {
+        let pieces: Vec<_> =
+            topic.partitions.iter().flat_map(|partition| open_pieces(topic, partition, Kind::Index)).collect();
+        let opening =
+            pieces.iter().map(|piece| piece.part.clone()).map(|part| tokio::spawn(async move { open_part(&*part?) }));
+        let opening: Vec<_> = opening.collect();
+        for (piece, opened) in pieces.into_iter().zip(opening) {
             report::advance(|progress| progress.total += piece.length());
-            match piece.part.as_ref().and_then(|part| {
-                Index::open_in_dir(part.directory()).and_then(searcher).inspect_err(|_| part.discard()).ok()
-            }) {
+            match opened.await.map_err(external)? {
                 Some(searcher) => {
                     report::advance(|progress| progress.from_files += piece.length());
                     indexes.0.push((searcher, piece.offsets));
