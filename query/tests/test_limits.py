@@ -20,6 +20,7 @@ REFUSED = {
     "select (1": "syntax error.*line 1, column 10",
     "select 1; select 2": "one statement",
     "select $2": "has 0 parameters",
+    f"select * from (select u.*, -g as g from {BIG}, (select 1) u order by g + 0 limit 1) y": "another name",
     "select 1 / 0": "zero",
     "select 1 except all select 1": "not supported",
     "select * from muster.events tablesample bernoulli(1)": "not supported",

@@ -40,6 +40,7 @@ ANSWERS = {
     "select sum(a) as total from t group by n order by -total": [[2], [1]],
     "select sum(a) as a from t group by n order by -a": [[2], [1]],
     "select x.*, -a as a from t, (select 0 as k) x order by a + 0": [[0, -1], [0, -2]],
+    "select sum(a) as a from (select -a as a from t order by a + 0 limit 1) x order by -a": [[-1]],
     "select avg(a + 1)::int from t": [[3]],
     "select a from t where n = '100' and 10 / (a - 1) > 0": [[2]],
     "select a from (select a, replace(n, '9', 'x')::int v from t where n like '1%') x where v > 1": [[2]],

@@ -1,6 +1,7 @@
 //! Lets the other conditions of a filter protect one that can fail, as in `kind = 'price' and value::int > 20`.
 //!
-//! DataFusion evaluates the second condition for all rows, unless the first has excluded most of a batch.
+//! DataFusion evaluates the second condition for all rows, unless the first has excluded most of a batch. Only the
+//! outermost `and` of a filter is rewritten.
 
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;

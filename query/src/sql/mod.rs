@@ -31,7 +31,7 @@ use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::sqlparser::ast::{Query, Statement};
-use futures::TryStreamExt;
+use futures::{TryFutureExt, TryStreamExt};
 use query_protocol::{Error, Sql, SqlType, Summary};
 
 use self::output::Results;
@@ -155,13 +155,12 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
     postgres::translate(&mut query, user, &tables.names)?;
     tables.register(relations::resolve(&mut query, &tables.names, &session.state(), sql)?).await?;
     names::adjust(&mut query, &tables.column_names);
-    let uncovered = sort_keys::uncover_inputs(query.clone(), &tables.column_names)?;
-    let is_changed = uncovered != query;
+    sort_keys::uncover_in_subqueries(&mut query, &tables.column_names)?;
     let state = session.state();
-    let plan = match logical_plan(&state, uncovered, sql).await {
-        // Where the input column makes no sense, as in `sum(a) as a ... order by -a`, the name means the result's.
-        Err(failure) if is_changed => logical_plan(&state, query, sql).await.map_err(|_| failure)?,
-        outcome => outcome?,
+    let plan = match sort_keys::uncovered(&query, &tables.column_names) {
+        None => logical_plan(&state, query, sql).await?,
+        // Where grouping has taken the input column away, as in `sum(a) as a ... order by -a`, the name means the result's.
+        Some(uncovered) => logical_plan(&state, uncovered, sql).or_else(|_| logical_plan(&state, query, sql)).await?,
     };
     SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false).verify_plan(&plan)?;
     let (plan, parameters) = parameters::bind(plan, sql)?;

@@ -13,33 +13,44 @@ use itertools::Itertools;
 
 use super::names::{REPEAT_MARK, is_nested_field, item_name};
 use super::syntax::{self, Flow, flow, normalized, outcome};
+use crate::error::invalid;
 
-pub fn uncover_inputs(mut query: Query, columns: &BTreeSet<String>) -> Result<Query> {
-    rename_outermost(&mut query, columns);
-    outcome(VisitMut::visit(&mut query, &mut Subqueries { columns }))?;
-    Ok(query)
+/// Returns the query with the input columns in reach of its own keys, if that is another one. The names of its result have marks.
+pub fn uncovered(query: &Query, columns: &BTreeSet<String>) -> Option<Query> {
+    let mut query = query.clone();
+    rename(outermost(&mut query), columns).then_some(query)
 }
 
-/// The marks are taken off the names of the statement's own result.
-fn rename_outermost(query: &mut Query, columns: &BTreeSet<String>) {
-    match &mut *query.body {
-        SetExpr::Query(inner) if query.order_by.is_none() => rename_outermost(inner, columns),
-        _ => drop(rename(query, columns)),
+pub fn uncover_in_subqueries(query: &mut Query, columns: &BTreeSet<String>) -> Result<()> {
+    let outermost = std::ptr::from_mut(outermost(query));
+    outcome(VisitMut::visit(query, &mut Subqueries { columns, outermost }))
+}
+
+/// The query that orders the result, which may be in parentheses.
+fn outermost(query: &mut Query) -> &mut Query {
+    if query.order_by.is_some() || !matches!(*query.body, SetExpr::Query(_)) {
+        return query;
     }
+    let SetExpr::Query(inner) = &mut *query.body else { unreachable!("it was matched above") };
+    outermost(inner)
 }
 
 struct Subqueries<'a> {
     columns: &'a BTreeSet<String>,
+    outermost: *const Query,
 }
 
 impl VisitorMut for Subqueries<'_> {
     type Break = DataFusionError;
 
     fn post_visit_query(&mut self, query: &mut Query) -> Flow {
-        match result_names(query) {
-            Some(names) if rename(query, self.columns) => flow(restore(query, &names)),
-            _ => Flow::Continue(()),
+        let names = result_names(query);
+        if std::ptr::eq(query, self.outermost) || !rename(query, self.columns) {
+            return Flow::Continue(());
         }
+        let refusal =
+            || invalid("a subquery with `*` sorts by a column that an alias hides: give the alias another name");
+        flow(names.ok_or_else(refusal).and_then(|names| restore(query, &names)))
     }
 }
 
