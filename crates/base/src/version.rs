@@ -46,13 +46,15 @@ impl ClusterVersion {
     pub const V3: ClusterVersion = ClusterVersion(3);
     /// The cluster has Kafka's broker settings, and partitions date records that have no timestamp.
     pub const V4: ClusterVersion = ClusterVersion(4);
+    /// Templates name the features of their processor, and guests under KVM have a real-time clock.
+    pub const V5: ClusterVersion = ClusterVersion(5);
 
     /// The highest that this binary can.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V4;
+    pub const NEWEST: ClusterVersion = ClusterVersion::V5;
     /// The lowest that this binary still works at.
     pub const OLDEST: ClusterVersion = ClusterVersion::V1;
     /// The highest that a release supports. The fixtures of it and of everything below never change.
-    pub const RELEASED: ClusterVersion = ClusterVersion::V3;
+    pub const RELEASED: ClusterVersion = ClusterVersion::V4;
 }
 
 impl Default for ClusterVersion {

@@ -99,7 +99,8 @@ impl Command {
     /// The first cluster version at which the command may be proposed.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        if self.has_query_setting() { V4 } else { self.properties().since }
+        let since = self.properties().since;
+        if self.has_query_setting() { since.max(V4) } else { since }
     }
 
     fn has_query_setting(&self) -> bool {
@@ -257,7 +258,9 @@ impl Command {
                 // Cancelled runs get outcomes, and so may their attempts.
                 let cancelling_bytes = 32 * base::limits::VMS_MAX as u64;
                 match change {
-                    JobChange::Put { .. } => row(V4, UNBOUNDED, Refuse, &[CreatesPartitions]),
+                    JobChange::Put { spec, .. } => {
+                        row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[CreatesPartitions])
+                    }
                     JobChange::Run(_) | JobChange::Tick { .. } => row(V4, UNBOUNDED, Refuse, &[]),
                     JobChange::Start { settings_bytes, .. } => row(V4, UNBOUNDED.plus(*settings_bytes), Refuse, &[]),
                     JobChange::Cancel(_) | JobChange::Delete | JobChange::Pause(_) => {
@@ -270,7 +273,7 @@ impl Command {
                 }
             }
             Command::ChangeApp { change, .. } => match change {
-                AppChange::Deploy { .. } => row(V4, UNBOUNDED, Refuse, &[]),
+                AppChange::Deploy { spec, .. } => row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[]),
                 AppChange::Advance { steps, .. } => {
                     // Each step can cause events, and a new replica copies the app's settings.
                     let events_bytes = steps.len() as u64 * 2 * BASE_BYTES;
@@ -386,10 +389,12 @@ impl Command {
                         let cost = UNBOUNDED.plus(partitions_bytes(name, *partitions, *replication_factor));
                         row(V3, cost, Refuse, &[CreatesPartitions])
                     }
-                    RestorePart::Volume { .. } | RestorePart::Image(_) => row(V3, UNBOUNDED, Refuse, &[]),
+                    RestorePart::Volume { .. } => row(V3, UNBOUNDED, Refuse, &[]),
+                    RestorePart::Image(image) => row(image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::ImageName(_, record) => row(record.image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::Vm(_, spec, ..) => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
-                    RestorePart::App(..) | RestorePart::Job(..) => row(V4, UNBOUNDED, Refuse, &[]),
+                    RestorePart::App(_, spec) => row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[]),
+                    RestorePart::Job(_, spec) => row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[]),
                     RestorePart::State(_) => row(V3, UNBOUNDED.with_copies(1), Refuse, &[]),
                 },
                 BackupChange::Publish { objects, .. } => {
@@ -407,7 +412,10 @@ impl Command {
                 }
             },
 
-            Command::Fenced { command, .. } => Properties { since: V4, ..command.properties() },
+            Command::Fenced { command, .. } => {
+                let inner = command.properties();
+                Properties { since: inner.since.max(V4), ..inner }
+            }
             Command::Once { command, .. } => {
                 let inner = command.properties();
                 let since = inner.since.max(V2);

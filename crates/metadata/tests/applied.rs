@@ -13,6 +13,8 @@ use crate::story;
 const VERSION_2: &str = include_str!("../fixtures/v2/applied.txt");
 /// Written by the code of release 0.2.0.
 const VERSION_3: &str = include_str!("../fixtures/v3/applied.txt");
+/// Written by the code of release 0.3.0.
+const VERSION_4: &str = include_str!("../fixtures/v4/applied.txt");
 
 /// Each command with its result and its events.
 #[derive(Default)]
@@ -53,6 +55,18 @@ fn commands_of_version_3_do_what_they_did_in_its_release() {
     let mut transcript = Transcript { text: String::new(), published: before.outbox_next - 1 };
     let state = story::tell_later(&before, |command, result, state| transcript.note(command, result, state));
     transcript.assert_is(&state, VERSION_3);
+}
+
+/// Apps and jobs are gone at the end of this story, so the state is compared after every command.
+#[test]
+fn commands_of_version_4_do_what_they_did_in_its_release() {
+    let before = story::tell(|_, _, _| {});
+    let mut transcript = Transcript { text: String::new(), published: before.outbox_next - 1 };
+    let state = story::version_4::tell(&before, |command, result, state| {
+        transcript.note(command, result, state);
+        writeln!(transcript.text, "    state: {:016x}", digest(&state.encode())).expect("memory");
+    });
+    transcript.assert_is(&state, VERSION_4);
 }
 
 fn digest(bytes: &[u8]) -> u64 {

@@ -8,6 +8,7 @@ mod backups;
 mod beam;
 mod cluster_settings;
 mod encodings;
+mod encodings_of_workloads;
 #[path = "../../wire/tests/fixtures/mod.rs"]
 mod fixtures;
 mod growth;

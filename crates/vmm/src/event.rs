@@ -25,6 +25,8 @@ pub struct StartVm {
     pub options: Option<Box<compute::VmOptions>>,
     /// How long it may run unless [`Vmm::renew`](crate::Vmm::renew) is called.
     pub lease: compute::VmLease,
+    /// The active one. The guest gets no device that a node of the cluster could not restore.
+    pub cluster_version: base::ClusterVersion,
 }
 
 /// One thing that happened to one VM. Events of a VM come in the order in which they happened.

@@ -10,12 +10,12 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use base::limits::{VM_CPUS_EMULATED_MAX, VM_CPUS_MAX};
-use base::{VmEpoch, VmId, VmIncarnation};
+use base::{ClusterVersion, VmEpoch, VmId, VmIncarnation};
 use compute::{ImageRef, VmOptions};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use self::error::HypervisorFailure;
+pub(crate) use self::error::HypervisorFailure;
 pub(crate) use self::error::LaunchError;
 use crate::agent::AgentLink;
 use crate::backend::qemu_disks::Machine;
@@ -34,6 +34,7 @@ use crate::process::Process;
 use crate::record::{self, Record};
 use crate::running::Running;
 use crate::shim::{self, Plan, Shim, ShimRecord};
+use crate::template::SavedState;
 
 /// The hypervisor's output. Its end is quoted when the hypervisor fails.
 pub(crate) const LOG_FILE: &str = "hypervisor.log";
@@ -117,8 +118,20 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
     let (boot, disks) = prepare(host, spec, image.as_deref(), progress).await?;
     let template_file = template.and(image.as_deref());
     template_file.map_or(Ok(()), crate::template::allow_mapping).map_err(LaunchError::io("open the template"))?;
+    let saved = match template.zip(template_file) {
+        Some((template, file)) => {
+            Some(SavedState::read(template, file).await.map_err(LaunchError::io("read the template"))?)
+        }
+        None => None,
+    };
+    // A clone has the devices of its original. Below version 5, older nodes must be able to continue what is saved here.
+    let rtc = match &saved {
+        Some(saved) => saved.has_rtc(),
+        None => spec.cluster_version >= ClusterVersion::V5 || hypervisor.accelerator == Accelerator::Tcg,
+    };
     let guest = Guest {
         directory,
+        rtc,
         token: &token(spec.id, spec.epoch, spec.incarnation),
         boot: boot.as_ref(),
         options: spec.options.as_deref(),
@@ -141,7 +154,7 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
         Some(options) => launch.spawn_under_shim(guest, options, log).await?,
         None => launch.spawn(&guest, log)?,
     };
-    let running = launch.begin(host, process, template.zip(template_file)).await;
+    let running = launch.begin(host, process, saved).await;
     disks::opened(disks);
     running
 }
@@ -237,23 +250,15 @@ impl Launch<'_> {
     }
 
     /// Connects to the hypervisor, and lets the guest begin as soon as it has a lease.
-    async fn begin(
-        mut self,
-        host: &Host,
-        process: Process,
-        template: Option<(&compute::Template, &Path)>,
-    ) -> Result<Running, LaunchError> {
+    async fn begin(mut self, host: &Host, process: Process, saved: Option<SavedState>) -> Result<Running, LaunchError> {
         let directory = self.directory;
         let process = self.process.insert(process);
         self.record.process = Some(process.identity.clone());
         self.record.write(directory).map_err(LaunchError::io("write the record"))?;
         let explain = |failure| explain(&self.hypervisor, failure, directory);
         let connections = connect(directory, process).await.map_err(explain)?;
-        if let Some((template, file)) = template {
-            crate::template::load(directory, template, file)
-                .await
-                .map_err(HypervisorFailure::NotLoaded)
-                .map_err(explain)?;
+        if let Some(saved) = saved {
+            saved.load(directory).await.map_err(explain)?;
         }
         if let Some(shim) = &mut process.shim {
             shim.attach(directory, host.leases.slot(self.spec.id, self.spec.epoch));

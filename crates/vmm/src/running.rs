@@ -83,6 +83,7 @@ pub(crate) struct Cause {
     /// The last line in which the kernel or the agent said why it gave up.
     complaint: Option<String>,
     disk_full: bool,
+    internal_error: bool,
     /// The control connection ended, and why.
     control_closed: Option<String>,
     /// We killed it, because nothing else could be done with it.
@@ -152,7 +153,7 @@ impl Running {
         };
         tokio::select! {
             event = self.control.events.recv(), if self.cause.control_closed.is_none() => {
-                if event == Some(ControlEvent::DiskFull) {
+                if matches!(event, Some(ControlEvent::DiskFull | ControlEvent::InternalError)) {
                     self.process.kill();
                 }
                 self.cause.note(event);
@@ -283,6 +284,7 @@ impl Cause {
             Some(ControlEvent::ShuttingDown { reason }) => self.shutdown = Some(reason),
             Some(ControlEvent::Panicked) => self.panicked = true,
             Some(ControlEvent::DiskFull) => self.disk_full = true,
+            Some(ControlEvent::InternalError) => self.internal_error = true,
             Some(ControlEvent::Closed { reason }) => self.control_closed = Some(reason),
             None => self.control_closed = Some("closed".to_owned()),
         }
@@ -293,6 +295,9 @@ impl Cause {
         let shutdown = self.shutdown.as_deref();
         if self.disk_full {
             return (ExitReason::HostDiskFull, "the host's disk is full".to_owned());
+        }
+        if self.internal_error {
+            return (ExitReason::HypervisorFailed, "halted the guest after an internal error of KVM".to_owned());
         }
         // mm/oom_kill.c panics with "System is deadlocked on memory" or "Out of memory".
         if let Some(panic) = self.complaint.as_ref().filter(|it| it.starts_with(KERNEL_PANIC) && it.contains(" memory"))
@@ -352,5 +357,7 @@ mod tests {
             let (reason, detail) = cause.verdict(status);
             assert_eq!(reason, expect, "{cause:?} {status:?}: {detail}");
         }
+        let halted = Cause { internal_error: true, ..Cause::default() };
+        assert_eq!(halted.verdict(Some(ExitStatus::from_raw(9))).0, ExitReason::HypervisorFailed);
     }
 }

@@ -166,6 +166,7 @@ fn spec(epoch: u64, incarnation: u64) -> StartVm {
         image: IMAGE_MINIMAL.into(),
         options: None,
         lease: compute::VmLease::Unlimited,
+        cluster_version: base::ClusterVersion::NEWEST,
     }
 }
 

@@ -16,6 +16,12 @@ pub struct Exception {
 /// Every exception. Keep it short.
 pub const EXCEPTIONS: &[Exception] = &[
     Exception {
+        rule: "layer-of-tests",
+        path: "crates/transport/Cargo.toml",
+        item: "testkit",
+        reason: "its tests restart nodes on their ports, and testkit, which imports no other crate, gives those out",
+    },
+    Exception {
         rule: "poisoned-lock",
         path: "crates/guest-agent/src/threads.rs",
         item: "",

@@ -22,7 +22,9 @@ impl ImageRef {
     /// The first cluster version at which every node can store it.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        if self.config.health.is_some() || self.kind == ImageKind::Template {
+        if self.config.template.as_ref().is_some_and(|template| template.cpu_features.is_some()) {
+            ClusterVersion::V5
+        } else if self.config.health.is_some() || self.kind == ImageKind::Template {
             ClusterVersion::V4
         } else {
             ClusterVersion::V3
@@ -86,6 +88,10 @@ pub struct Template {
     /// By serial number, in the order of their devices. The root disk is in qcow2, and the others are raw.
     #[n(4)]
     pub disks: Vec<(String, Extent)>,
+    /// The features that the guest's processor had under KVM, as QEMU names them, one a line. The list is in the file,
+    /// because every clone's record has a copy of this struct. Since cluster version 5.
+    #[n(5)]
+    pub cpu_features: Option<Extent>,
 }
 
 /// A part of a file.

@@ -58,15 +58,14 @@ impl crate::VmSpec {
     /// The first cluster version at which every node can store these settings.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        match &self.options {
-            None => ClusterVersion::V1,
-            Some(options) if options.roles.is_some() || options.conventions.is_some() => ClusterVersion::V4,
-            Some(options) if options.program.secrets.iter().flatten().any(|it| it.file.is_some()) => ClusterVersion::V4,
-            Some(options) if options.program.pid_1.is_some() || options.program.hostname.is_some() => {
-                ClusterVersion::V4
-            }
-            Some(options) => options.image.as_ref().map_or(ClusterVersion::V3, ImageRef::since),
-        }
+        let Some(options) = &self.options else { return ClusterVersion::V1 };
+        let needs_version_4 = options.roles.is_some()
+            || options.conventions.is_some()
+            || options.program.secrets.iter().flatten().any(|secret| secret.file.is_some())
+            || options.program.pid_1.is_some()
+            || options.program.hostname.is_some();
+        let own = if needs_version_4 { ClusterVersion::V4 } else { ClusterVersion::V3 };
+        options.image.as_ref().map_or(own, |image| own.max(image.since()))
     }
 }
 

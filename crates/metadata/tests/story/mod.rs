@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "each crate that includes this uses a part of it")]
 
 pub mod beam;
+pub mod version_4;
 
 use std::collections::BTreeSet;
 
@@ -13,8 +14,8 @@ use base::{
 use bytes::Bytes;
 use compute::{VmReport, VmReportEvent, VmSpec};
 use metadata::{
-    AppChange, Command, CommandEnvelope, CommandOrigin, CommandResult, CoordinatorKind, KeyExpect, KeyLife, Metadata,
-    OnceKey, Survival, token_hash,
+    Command, CommandEnvelope, CommandOrigin, CommandResult, CoordinatorKind, KeyExpect, KeyLife, Metadata, OnceKey,
+    Survival, token_hash,
 };
 use wire::{Member, NodeAddress};
 
@@ -105,96 +106,6 @@ pub fn tell_later(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResu
         apply(&mut state, Command::ChangeBackups { change });
     }
     state
-}
-
-/// What comes with version 4: the cluster gets a setting, an Erlang application stops, a guest does not power off, and an
-/// app comes and goes.
-pub fn at_version_4(state: &Metadata) -> Metadata {
-    let mut state = state.clone();
-    state.cluster_version = ClusterVersion::V4;
-    let epoch = state.applied + 1;
-    let [attach, ..] = beam::changes(epoch);
-    let commands = [
-        Command::ChangeBeam { name: "shop".into(), change: attach },
-        Command::ChangeBeam { name: "shop".into(), change: beam::of_applications(epoch) },
-        Command::ConfigureCluster { changes: vec![("log.retention.ms".into(), Some("-1".into()))] },
-    ];
-    let unclean = VmReportEvent::Exited { reason: compute::UNCLEAN_SHUTDOWN.into() };
-    let report = VmReport { vm: VmId(2), epoch: VmEpoch(1), incarnation: VmIncarnation(1), event: unclean };
-    let hanging = [Command::StopVm { name: "idle".into() }, Command::ReportVm { node: NodeId(1), report }];
-    for command in commands.into_iter().chain(of_a_service()).chain(hanging) {
-        let wall = Wall(BEGIN + 1_000 * state.applied as i64);
-        state.apply(state.applied + 1, &CommandEnvelope::new(None, wall, command));
-    }
-    for change in of_an_app() {
-        let change = match change {
-            AppChange::Advance { steps, .. } => AppChange::Advance { version: state.apps["cart"].version, steps },
-            other => other,
-        };
-        let wall = Wall(BEGIN + 1_000 * state.applied as i64);
-        state.apply(
-            state.applied + 1,
-            &CommandEnvelope::new(None, wall, Command::ChangeApp { name: "cart".into(), change }),
-        );
-    }
-    tell_of_a_job(&mut state);
-    state
-}
-
-/// One run succeeds, one is skipped, one fails after a retry, and one is cancelled.
-fn tell_of_a_job(state: &mut Metadata) {
-    use compute::job::{JobSpec, Overlap, Tick};
-    use metadata::JobChange;
-    let apply = |state: &mut Metadata, command| {
-        state
-            .apply(state.applied + 1, &CommandEnvelope::new(None, Wall(BEGIN + 1_000 * state.applied as i64), command));
-    };
-    let change = |state: &mut Metadata, change| apply(state, Command::ChangeJob { name: "tidy".into(), change });
-    let vm = compute::VmSpec {
-        cpus: 1,
-        memory_mib: 128,
-        image: "minimal".into(),
-        node: None,
-        options: Some(Box::default()),
-    };
-    change(
-        state,
-        JobChange::Put {
-            version: None,
-            spec: Box::new(JobSpec { retries: 1, overlap: Some(Overlap::Skip), ..JobSpec::new(vm) }),
-        },
-    );
-    let version = state.applied;
-    let node = *state.nodes.keys().next().expect("a member");
-    for _ in 0..3 {
-        change(state, JobChange::Run(Default::default()));
-    }
-    change(state, JobChange::Tick { version, tick: Tick { due: None, run: Some(Wall(0)), next: Wall(1) } });
-    for (run, code) in [(1, 0), (2, 3), (2, 3)] {
-        change(state, JobChange::EndPause { run, index: 0 });
-        change(state, JobChange::Start { version, run, index: 0, node, placement: String::new(), settings_bytes: 512 });
-        let compute::StartId { vm, epoch, incarnation } = state.vms.get_max().expect("its VM").1.start_id();
-        for event in [VmReportEvent::Finished { code, reason: String::new() }, VmReportEvent::Removed] {
-            apply(state, Command::ReportVm { node, report: compute::VmReport { vm, epoch, incarnation, event } });
-        }
-    }
-    change(state, JobChange::Delete);
-}
-
-fn of_an_app() -> [AppChange; 6] {
-    use compute::app::rollout::Step;
-    use compute::app::{AppSpec, RolloutFailure};
-    let vm = compute::VmSpec {
-        cpus: 1,
-        memory_mib: 128,
-        image: "minimal".into(),
-        node: None,
-        options: Some(Box::default()),
-    };
-    let deploy = |after| AppChange::Deploy { after, spec: Box::new(AppSpec::new(vm.clone())), count: 2 };
-    let take = |step| AppChange::Advance { version: 0, steps: vec![step] };
-    let failure = RolloutFailure { reason: "replica cart-9 failed: exit code 1".into(), replica: None };
-    [deploy(0), take(Step::Complete), deploy(1), take(Step::Fail(failure)), AppChange::Scale(3), AppChange::Delete]
 }
 
 /// Three jobs. Each has the index of its first entry as its id.

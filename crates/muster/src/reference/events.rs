@@ -23,7 +23,7 @@ fn examples() -> BTreeMap<String, Value> {
     note(&state);
     note(&story::recovered(&state));
     note(&story::later(&state));
-    note(&story::at_version_4(&state));
+    note(&story::version_4::tell(&state, |_, _, _| {}));
     found
 }
 

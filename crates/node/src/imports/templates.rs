@@ -39,7 +39,8 @@ impl Imports {
 
     async fn save(&self, vmm: &Vmm, vm: &VmRecord, name: String, stays_halted: bool) -> Result<ImageRef> {
         let scratch = self.store.on_disk(images::Store::scratch).await?;
-        let template = vmm.save(vm.id, &vm.spec, scratch.file(), stays_halted).await?;
+        let version = self.handle.metadata().cluster_version;
+        let template = vmm.save(vm.id, &vm.spec, scratch.file(), stays_halted, version).await?;
         // A guest that was restarted meanwhile may have had other settings.
         self.handle
             .metadata()

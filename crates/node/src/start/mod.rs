@@ -329,7 +329,7 @@ impl Parts {
         crate::access::report::serve(handle, &services, config);
         tasks::start(&tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
         tasks::start(&tree, "vms/host", ended_by_node(host::watch_hypervisor(vmm.clone(), vm_reports.clone())))?;
-        let actions = vms::run_actions(vmm.clone(), vm_action_queue, vm_reports.clone());
+        let actions = vms::run_actions(handle.clone(), vmm.clone(), vm_action_queue, vm_reports.clone());
         tasks::start(&tree, "vms/actions", ended_by_node(actions))?;
         tasks::start(
             &tree,

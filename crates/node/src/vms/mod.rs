@@ -22,6 +22,7 @@ use workers::ConsoleLines;
 use self::host::VmHost;
 use crate::config::Config;
 use crate::error::NodeError;
+use crate::handle::NodeHandle;
 
 /// Pause before a request is repeated that a VM was too busy for.
 const BUSY_RETRY: Duration = Duration::from_millis(50);
@@ -89,9 +90,14 @@ pub(crate) fn end_own_vms(data_dir: &Path) -> std::io::Result<usize> {
 }
 
 /// Carries out the core's actions. Renewals overtake the others, so that one busy VM cannot have all guests paused.
-pub(crate) async fn run_actions(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, reports: mpsc::Sender<Event>) {
+pub(crate) async fn run_actions(
+    handle: NodeHandle,
+    vmm: Arc<Vmm>,
+    mut actions: mpsc::Receiver<VmAction>,
+    reports: mpsc::Sender<Event>,
+) {
     let (others, queue) = mpsc::channel(base::limits::VMS_MAX);
-    let in_order = run_in_order(vmm.clone(), queue, reports.clone());
+    let in_order = run_in_order(handle, vmm.clone(), queue, reports.clone());
     let renewals = async move {
         while let Some(action) = actions.recv().await {
             match action {
@@ -119,7 +125,12 @@ pub(crate) async fn run_actions(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAct
 ///
 /// A refusal is reported only if it says something true about the VM: that a start failed, or that a VM is not on this
 /// host and so does not run here. A node that is stopping reports nothing: after its restart it gets the same actions.
-async fn run_in_order(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, reports: mpsc::Sender<Event>) {
+async fn run_in_order(
+    handle: NodeHandle,
+    vmm: Arc<Vmm>,
+    mut actions: mpsc::Receiver<VmAction>,
+    reports: mpsc::Sender<Event>,
+) {
     while let Some(action) = actions.recv().await {
         let (report, error) = match action {
             VmAction::Start(start) => {
@@ -136,6 +147,7 @@ async fn run_in_order(vmm: Arc<Vmm>, mut actions: mpsc::Receiver<VmAction>, repo
                     image: start.spec.image,
                     options: start.spec.options,
                     lease: start.lease,
+                    cluster_version: handle.metadata().cluster_version,
                 };
                 let Err(error) = unless_busy(|| vmm.start(spec.clone())).await else { continue };
                 let event = VmReportEvent::Failed { reason: runtime::error_chain(&error) };

@@ -4,6 +4,7 @@
 //! the repository: tests that need them look into `../shared/released` beside the checkout, and are skipped without it.
 
 mod stored_0_2;
+mod stored_0_3;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -134,8 +135,9 @@ pub struct Release {
 
 pub const RELEASE_0_1: Release = Release { commit: "57b4f19", cluster_version: 2, bulk_path: "quic" };
 pub const RELEASE_0_2: Release = Release { commit: "106c85a", cluster_version: 3, bulk_path: "tcp" };
+pub const RELEASE_0_3: Release = Release { commit: "214c41d", cluster_version: 4, bulk_path: "tcp" };
 /// The cluster version of the binary under test.
-const NEWEST: u64 = 4;
+pub const NEWEST: u64 = 5;
 
 impl Release {
     /// Unpacks its binary into `folder`.
@@ -156,24 +158,37 @@ fn releases() -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// Runs one of the checks in that folder on the binary under test.
-fn run_check(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+/// Runs the check of a release in that folder on the binary under test.
+fn check_stored(release: Release) -> anyhow::Result<()> {
     let muster = muster_binary()?.display().to_string();
-    let checked = run(releases()?.join(program), &[arguments, &[&muster]].concat(), Stdio::null(), CHECK_LIMIT)?;
+    // The checks use the same ports.
+    let turn = std::fs::File::open(releases()?)?;
+    turn.lock()?;
+    let checked = if release.commit == RELEASE_0_1.commit {
+        run(releases()?.join("check"), &[&muster], Stdio::null(), CHECK_LIMIT)?
+    } else {
+        run(releases()?.join("stored"), &["check", &muster, release.commit], Stdio::null(), CHECK_LIMIT)?
+    };
     ensure!(checked.status.success() && checked.text().contains("ok "), "{}", checked.text());
     Ok(())
 }
 
 #[test]
-#[ignore = "needs ../shared/released"]
+#[ignore = "part of make test-long, needs ../shared/released"]
 fn released_data_kept_beside_the_checkout_is_whole() -> anyhow::Result<()> {
-    run_check("check", &[])
+    check_stored(RELEASE_0_1)
+}
+
+#[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
+fn data_and_backups_of_0_2_beside_the_checkout_are_whole() -> anyhow::Result<()> {
+    check_stored(RELEASE_0_2)
 }
 
 #[test]
 #[ignore = "needs ../shared/released"]
-fn data_and_backups_of_0_2_beside_the_checkout_are_whole() -> anyhow::Result<()> {
-    run_check("stored", &["check"])
+fn data_and_backups_of_0_3_beside_the_checkout_are_whole() -> anyhow::Result<()> {
+    check_stored(RELEASE_0_3)
 }
 
 #[test]
@@ -183,9 +198,15 @@ fn a_rolling_upgrade_from_the_release_can_be_taken_back_and_repeated() {
 }
 
 #[test]
-#[ignore = "needs ../shared/released"]
+#[ignore = "part of make test-long, needs ../shared/released"]
 fn a_rolling_upgrade_from_0_2_can_be_taken_back_and_repeated() {
     upgrade_and_go_back(RELEASE_0_2);
+}
+
+#[test]
+#[ignore = "needs ../shared/released"]
+fn a_rolling_upgrade_from_0_3_can_be_taken_back_and_repeated() {
+    upgrade_and_go_back(RELEASE_0_3);
 }
 
 fn upgrade_and_go_back(release: Release) {

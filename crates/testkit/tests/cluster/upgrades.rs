@@ -7,6 +7,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testkit::{Cluster, Folder, Node, Start, wait_until};
 
+use crate::released::NEWEST;
 use crate::support::{PATIENCE, wait_tolerant};
 
 /// As an older muster, which this binary can act as.
@@ -65,15 +66,15 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
             }
         }
         for node in &cluster.nodes {
-            wait_active(node, 4)?;
+            wait_active(node, NEWEST)?;
         }
         let held = cluster.nodes[1].cli_json(&["cluster", "hold"])?;
-        ensure!(held["held_at"] == 4, "{held}");
+        ensure!(held["held_at"] == NEWEST, "{held}");
         // Whichever node is asked, it knows.
         let told = cluster.nodes[2].cli_json(&["cluster", "version"])?;
-        ensure!(told == json!({ "active": 4, "possible": 4, "held_at": 4, "waits_for": [] }), "{told}");
+        ensure!(told == json!({ "active": NEWEST, "possible": NEWEST, "held_at": NEWEST, "waits_for": [] }), "{told}");
         let told = cluster.nodes[0].cli(&["cluster", "version"])?;
-        ensure!(told.text() == "cluster version: 4 (held at 4)\n", "{:?}", told.text());
+        ensure!(told.text() == format!("cluster version: {NEWEST} (held at {NEWEST})\n"), "{:?}", told.text());
         let released = cluster.nodes[2].cli_json(&["cluster", "release"])?;
         ensure!(released["held_at"].is_null(), "{released}");
 
@@ -82,7 +83,9 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
         set_older(&mut cluster.nodes[2], true);
         let ended = cluster.nodes[2].start_again(&Start::Up)?;
         ensure!(!ended.status.success(), "an older one runs:\n{}", ended.text());
-        for expect in ["at cluster version 4", "upgrade muster on this host again", "Nothing was changed"] {
+        for expect in
+            [&format!("at cluster version {NEWEST}"), "upgrade muster on this host again", "Nothing was changed"]
+        {
             ensure!(ended.text().contains(expect), "it does not say {expect:?}:\n{}", ended.text());
         }
         // ... nor for one that would join, ...
@@ -90,7 +93,11 @@ fn the_cluster_version_rises_after_the_last_node_and_older_ones_are_refused_from
         set_older(&mut stranger, true);
         let refused = stranger.start_again(&Start::Join(cluster.token(1)?))?;
         ensure!(!refused.status.success(), "it joined:\n{}", refused.text());
-        ensure!(refused.text().contains("the cluster is at cluster version 4"), "no reason:\n{}", refused.text());
+        ensure!(
+            refused.text().contains(&format!("the cluster is at cluster version {NEWEST}")),
+            "no reason:\n{}",
+            refused.text()
+        );
         // ... and the member's data is as it was.
         set_older(&mut cluster.nodes[2], false);
         cluster.nodes[2].start(&Start::Up)?;

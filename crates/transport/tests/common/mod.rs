@@ -88,7 +88,8 @@ impl Node {
     }
 
     pub async fn start(n: u64) -> Node {
-        let node = Self::homeless(n, "127.0.0.1:0".parse().unwrap()).await;
+        // Tests restart nodes at their addresses, and the kernel could give a port of its own choice to another socket meanwhile.
+        let node = Self::homeless(n, SocketAddr::from(([127, 0, 0, 1], testkit::free_port().unwrap()))).await;
         node.transport.set_local(local(n, 1));
         node
     }

@@ -39,6 +39,8 @@ pub(crate) struct Guest<'a> {
     pub(crate) options: Option<&'a VmOptions>,
     /// The file of the template of which it is a clone.
     pub(crate) template: Option<&'a Path>,
+    /// Whether a `microvm` has a real-time clock. Without one, the kernel waits over a second for it at every boot.
+    pub(crate) rtc: bool,
     pub(crate) disks: &'a [Disk],
     /// The user and group id to change to before the guest begins.
     pub(crate) user: Option<u32>,
@@ -62,6 +64,8 @@ pub(crate) enum ControlEvent {
     Panicked,
     /// A write found no space on the host, and the machine has halted.
     DiskFull,
+    /// KVM could not continue the guest, and the machine has halted for good.
+    InternalError,
     /// The connection ended: the hypervisor closed it or sent something invalid.
     Closed { reason: String },
 }

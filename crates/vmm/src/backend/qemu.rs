@@ -100,6 +100,10 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
     add(&["-nodefaults", "-no-user-config", "-display", "none", "-S"]);
     add(&["-name", guest.token, "-pidfile", PID_FILE]);
     add(&machine.arguments());
+    if machine == Machine::Micro {
+        // QEMU's default depends on the accelerator.
+        add(&["-M", if guest.rtc { "rtc=on" } else { "rtc=off" }]);
+    }
     add(&["-accel", &accel, "-cpu", cpu]);
     add(&["-smp", &guest.cpus.to_string(), "-m", &guest.memory_mib.to_string()]);
     add(&["-device", "pvpanic", "-action", "panic=exit-failure"]);
@@ -216,6 +220,7 @@ mod tests {
         };
         let guest = Guest {
             template: None,
+            rtc: true,
             directory: Path::new("/vms/7"),
             token: "muster-vm-7",
             boot: Some(&boot),
@@ -235,7 +240,7 @@ mod tests {
         assert_eq!(
             line(Accelerator::Tcg),
             "-nodefaults -no-user-config -display none -S -name muster-vm-7 -pidfile hypervisor.pid \
-             -M microvm -bios qboot.rom -no-reboot -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
+             -M microvm -bios qboot.rom -no-reboot -M rtc=on -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
              -smp 2 -m 128 -device pvpanic -action panic=exit-failure \
              -chardev socket,id=control,path=control.sock,server=on,wait=off -mon chardev=control,mode=control \
              -chardev socket,id=console,path=console.sock,server=on,wait=off -serial chardev:console \

@@ -22,6 +22,8 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 const NEGOTIATED_WITHIN: Duration = Duration::from_secs(5);
 /// Commands without an answer yet.
 const PENDING_MAX: usize = 32;
+/// It has no id, because no caller waits for the answer.
+const QUERY_STATUS: &[u8] = b"{\"execute\":\"query-status\"}\n";
 
 /// One line from QEMU.
 #[derive(Clone, PartialEq, Debug)]
@@ -159,12 +161,20 @@ async fn serve(
         tokio::select! {
             message = lines.next() => match message? {
                 None => return Ok(()),
+                // The event does not say why the machine has halted.
+                Some(Message::Event { name, .. }) if name == "STOP" => writer.write_all(QUERY_STATUS).await?,
                 Some(Message::Event { name, data }) => {
                     if let Some(event) = meaning(&name, &data) && events.send(event).await.is_err() {
                         return Ok(());
                     }
                 }
-                Some(Message::Return { id, value }) => answer(&mut pending, id, Ok(result(&value))),
+                Some(Message::Return { id, value }) => {
+                    // A daemon that takes a guest over asks too, so an error is also noticed if it happened before.
+                    if value["status"] == "internal-error" && events.send(ControlEvent::InternalError).await.is_err() {
+                        return Ok(());
+                    }
+                    answer(&mut pending, id, Ok(result(&value)));
+                }
                 Some(Message::Error { id, description }) => {
                     answer(&mut pending, id, Err(ControlError::Refused(description)));
                 }
@@ -253,6 +263,23 @@ mod tests {
         drop(qemu);
         assert!(matches!(control.events.recv().await, Some(ControlEvent::Closed { .. })));
         assert!(control.call(ControlCommand::Quit).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn only_a_stop_for_an_error_of_kvm_is_reported() {
+        let (mut control, mut qemu) = against(b"").await;
+        let mut negotiation = [0; 38];
+        qemu.read_exact(&mut negotiation).await.unwrap();
+        for status in ["paused", "internal-error"] {
+            qemu.write_all(b"{\"event\":\"STOP\"}\n").await.unwrap();
+            let mut asked = vec![0; QUERY_STATUS.len()];
+            qemu.read_exact(&mut asked).await.unwrap();
+            assert_eq!(asked, QUERY_STATUS);
+            qemu.write_all(format!("{}\n", json!({ "return": { "status": status } })).as_bytes()).await.unwrap();
+        }
+        drop(qemu);
+        assert_eq!(control.events.recv().await, Some(ControlEvent::InternalError));
+        assert!(matches!(control.events.recv().await, Some(ControlEvent::Closed { .. })));
     }
 
     #[tokio::test]

@@ -155,6 +155,7 @@ mod tests {
             image: "box".into(),
             options: None,
             lease: compute::VmLease::Unlimited,
+            cluster_version: base::ClusterVersion::NEWEST,
         };
         for conventions in [None, Some(compute::Conventions::Docker)] {
             let setup = plan(&start, &VmOptions { conventions, ..options.clone() }, "node1").unwrap();

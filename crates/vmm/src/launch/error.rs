@@ -12,12 +12,12 @@ use crate::error::SourceError;
 use crate::event::Hypervisor;
 use crate::image::ImageError;
 
+const SAVE_AGAIN: &str = "create a template again on such a node. A suspended VM keeps its memory until `vm stop`";
+
 /// Why a guest was not started. Show it with [`chain`](crate::error::chain): an [`ImageError`] may have a source.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LaunchError {
-    #[error(
-        "it was saved under {saved}, and this node has {here}; create a template again on such a node. A suspended VM keeps its memory until `vm stop`"
-    )]
+    #[error("it was saved under {saved}, and this node has {here}; {SAVE_AGAIN}")]
     OtherPlatform { saved: String, here: String },
     #[error(transparent)]
     NoHypervisor(#[from] DetectError),
@@ -65,6 +65,8 @@ impl LaunchError {
 pub(crate) enum HypervisorFailure {
     #[error("could not load the template: {0}")]
     NotLoaded(std::io::Error),
+    #[error("cannot continue the saved guest: this host's processor lacks {}, as after an update of its microcode or kernel; {SAVE_AGAIN}", .0.join(", "))]
+    LacksCpuFeatures(Vec<String>),
     #[error("exited immediately{}", .0.map(|status| format!(" ({status})")).unwrap_or_default())]
     Exited(Option<ExitStatus>),
     #[error("did not open its control socket within {limit:?}: {error}")]

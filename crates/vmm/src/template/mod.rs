@@ -1,23 +1,25 @@
 //! Saves a running guest to one file, and continues clones from it. [`Template`] describes the file.
 
+mod cpu_features;
 mod stream;
 
 use std::fs::{File, Permissions};
-use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use base::VmId;
+use base::{ClusterVersion, VmId};
 use compute::{Extent, Template, VmSpec};
 use guest_protocol::Request;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
+use self::cpu_features::CpuFeatures;
 use crate::disks::monitor::Monitor;
 use crate::disks::{check_space, saved};
-use crate::launch::LaunchError;
-use crate::{Hypervisor, Vmm};
+use crate::launch::{HypervisorFailure, LaunchError};
+use crate::{Accelerator, Hypervisor, Vmm};
 
 /// Each part of the file begins at a multiple of this, and is padded to one of a sector.
 const ALIGNMENT: u64 = 64 << 10;
@@ -55,23 +57,70 @@ pub(crate) fn allow_mapping(file: &Path) -> io::Result<()> {
     std::fs::set_permissions(file, Permissions::from_mode(0o600))
 }
 
-/// Gives a waiting hypervisor the state of the template's processors and devices.
-pub(crate) async fn load(directory: &Path, template: &Template, file: &Path) -> io::Result<()> {
-    let mut file = File::open(file)?;
-    file.seek(SeekFrom::Start(template.state.offset))?;
-    let mut state = file.take(template.state.bytes);
-    let mut monitor = Monitor::connect(directory).await?;
-    let mut stream = monitor.begin_migration("migrate-incoming").await?;
-    spawn_blocking(move || io::copy(&mut state, &mut stream)).await??;
-    monitor.finish_migration().await
+/// The parts of a template's file that a clone's start needs in memory.
+pub(crate) struct SavedState {
+    /// The state of the processors and devices.
+    stream: Vec<u8>,
+    /// Unknown for guests that were emulated, or saved below cluster version 5.
+    cpu_features: Option<CpuFeatures>,
+}
+
+impl SavedState {
+    pub(crate) async fn read(template: &Template, file: &Path) -> io::Result<SavedState> {
+        let file = File::open(file)?;
+        let Template { state, cpu_features, .. } = *template;
+        let read = move || {
+            let cpu_features = cpu_features.map(|extent| read_extent(&file, extent)).transpose()?;
+            let cpu_features = cpu_features.as_deref().map(CpuFeatures::decode);
+            Ok(SavedState { stream: read_extent(&file, state)?, cpu_features })
+        };
+        spawn_blocking(read).await?
+    }
+
+    pub(crate) fn has_rtc(&self) -> bool {
+        stream::has_rtc(&self.stream)
+    }
+
+    /// Gives the state to a waiting hypervisor, unless its processor lacks features that the guest may use.
+    pub(crate) async fn load(self, directory: &Path) -> Result<(), HypervisorFailure> {
+        let mut monitor = Monitor::connect(directory).await.map_err(HypervisorFailure::NotLoaded)?;
+        if let Some(saved) = &self.cpu_features {
+            let here = CpuFeatures::of_host(&mut monitor).await.map_err(HypervisorFailure::NotLoaded)?;
+            let missing = here.lacks(saved);
+            if !missing.is_empty() {
+                return Err(HypervisorFailure::LacksCpuFeatures(missing));
+            }
+        }
+        let migrate = async {
+            let mut incoming = monitor.begin_migration("migrate-incoming").await?;
+            spawn_blocking(move || incoming.write_all(&self.stream)).await??;
+            monitor.finish_migration().await
+        };
+        migrate.await.map_err(HypervisorFailure::NotLoaded)
+    }
+}
+
+fn read_extent(mut file: &File, extent: Extent) -> io::Result<Vec<u8>> {
+    file.seek(SeekFrom::Start(extent.offset))?;
+    let mut bytes = Vec::new();
+    file.take(extent.bytes).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 impl Vmm {
-    /// Saves a guest to the empty `file`. If `stays_halted`, its programs then wait for [`Vmm::release`].
+    /// Saves a guest to the empty `file`, in a form that all nodes read at `version`. If `stays_halted`, its programs then
+    /// wait for [`Vmm::release`].
     ///
     /// # Errors
     /// The guest does not run here or does not answer, or the disk is full. Its programs then continue.
-    pub async fn save(&self, vm: VmId, spec: &VmSpec, file: &File, stays_halted: bool) -> io::Result<Template> {
+    pub async fn save(
+        &self,
+        vm: VmId,
+        spec: &VmSpec,
+        file: &File,
+        stays_halted: bool,
+        version: ClusterVersion,
+    ) -> io::Result<Template> {
         let hypervisor = self.host.hypervisor().await.map_err(io::Error::other)?;
         let directory = &self.host.directory(vm);
         check_space(directory, (spec.memory_mib << 20) + 2 * spec.imported_image().map_or(0, |image| image.bytes))?;
@@ -107,7 +156,13 @@ impl Vmm {
                     disks.push((serial.to_owned(), Extent { offset, bytes: bytes.next_multiple_of(SECTOR_BYTES) }));
                 }
             }
-            Ok(Template { cpus: spec.cpus, memory_mib: spec.memory_mib, platform: platform(&hypervisor), state, disks })
+            let mut cpu_features = None;
+            if hypervisor.accelerator == Accelerator::Kvm && version >= ClusterVersion::V5 {
+                let features = CpuFeatures::of_host(&mut monitor).await?;
+                cpu_features = Some(append(file, io::Cursor::new(features.encode())).await?);
+            }
+            let platform = platform(&hypervisor);
+            Ok(Template { cpus: spec.cpus, memory_mib: spec.memory_mib, platform, state, disks, cpu_features })
         };
         let outcome = packed.await;
         if outcome.is_err() {

@@ -15,7 +15,9 @@ const SECTION_START: u64 = 0x01;
 const SECTION_PART: u64 = 0x02;
 const SECTION_END: u64 = 0x03;
 const CONFIGURATION: u64 = 0x07;
+const COMMAND: u64 = 0x08;
 const FOOTER: u64 = 0x7e;
+const RTC_SECTION: &[u8] = b"\x0bmc146818rtc";
 
 /// The flags in the low bits of a page's address.
 const ZERO: u64 = 0x02;
@@ -53,6 +55,11 @@ pub(super) fn split(input: impl Read, memory: &File, memory_bytes: u64) -> io::R
     if rest as u64 == STATE_BYTES_MAX { Err(unknown()) } else { Ok(splitter.state) }
 }
 
+/// Whether the saved machine has a real-time clock. A device's section begins with its name, after the name's length.
+pub(super) fn has_rtc(state: &[u8]) -> bool {
+    state.windows(RTC_SECTION.len()).any(|window| window == RTC_SECTION)
+}
+
 impl<R: Read> Splitter<'_, R> {
     fn bytes(&mut self, count: u64) -> io::Result<&[u8]> {
         let start = self.state.len();
@@ -81,6 +88,12 @@ impl<R: Read> Splitter<'_, R> {
         self.name(4)?;
         loop {
             let kind = self.number(1)?;
+            // QEMU 10 announces its switchover with a command. The clone's QEMU gets it unchanged.
+            if kind == COMMAND {
+                let _command = self.number(2)?;
+                self.name(2)?;
+                continue;
+            }
             let _section_id = self.number(4)?;
             match kind {
                 FOOTER => {}
@@ -155,6 +168,20 @@ mod tests {
     fn stream(pages: &[Vec<u8>]) -> Vec<u8> {
         [&HEADER[..], b"\x07\0\0\0\x01m\x03\0\0\0\x02", &pages.concat(), &END_OF_SECTION.to_be_bytes(), b"devices"]
             .concat()
+    }
+
+    #[test]
+    fn commands_between_sections_stay_in_the_stream() {
+        let with_commands = |pages: &[u8]| {
+            let part = [b"\x02\0\0\0\x02", pages, &END_OF_SECTION.to_be_bytes(), b"\x7e\0\0\0\x02"].concat();
+            let commands = b"\x08\0\x0b\0\0\x08\0\x02\0\x04ping";
+            let end = [&b"\x03\0\0\0\x02"[..], &END_OF_SECTION.to_be_bytes()].concat();
+            [&HEADER[..], b"\x07\0\0\0\x01m", &part, commands, &end, b"devices"].concat()
+        };
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let saved = with_commands(&page(PAGE, MEMORY_BLOCK, &[1; 4_096]));
+        assert_eq!(split(&saved[..], file.as_file(), 4_096).unwrap(), with_commands(&[]));
+        assert_eq!(std::fs::read(&file).unwrap(), [1; 4_096]);
     }
 
     #[test]

@@ -1,0 +1,134 @@
+//! The encodings of apps, jobs, certificates and templates.
+
+use base::{ClusterVersion, NodeId, StartId, VmEpoch, VmId, VmIncarnation, Wall};
+use compute::app::rollout::Step;
+use compute::app::{AppSpec, RolloutFailure, Tls};
+use compute::job::{Each, JobSpec, Missed, Overlap, Schedule, Tick};
+use compute::{Conventions, Extent, ImageRef};
+use metadata::{
+    AppChange, BackupChange, Command, ImageChange, ImageRecord, JobChange, OnceKey, RestorePart, RunRequest,
+    RunSelection,
+};
+
+use crate::fixtures::Fixtures;
+use crate::story::version_4::{acme_changes, template, vm_spec};
+
+const CRATE: &str = env!("CARGO_MANIFEST_DIR");
+const V4: ClusterVersion = ClusterVersion::V4;
+const GUEST: StartId = StartId { vm: VmId(5), epoch: VmEpoch(6), incarnation: VmIncarnation(7) };
+
+#[test]
+fn apps() {
+    let spec = AppSpec {
+        ready_port: Some(81),
+        ready_path: Some("/ready".into()),
+        stop_first: true,
+        routes: vec!["shop.test/api".parse().unwrap()],
+        http_port: Some(80),
+        tls: Some(Tls::Secret("certificate".into())),
+        after: vec!["db".into()],
+        project: Some("shop".into()),
+        aliases: vec!["web".into()],
+        ..AppSpec::new(vm_spec())
+    };
+    let failure = RolloutFailure { reason: "why".into(), replica: Some("web-5".into()) };
+    let vm = GUEST.vm;
+    let steps = [Step::Add, Step::Retire(vm), Step::Stop(vm), Step::Remove(vm), Step::Complete, Step::Fail(failure)];
+    let changes = [
+        AppChange::Deploy { after: 1, spec: Box::new(spec), count: 2 },
+        AppChange::Scale(3),
+        AppChange::Delete,
+        AppChange::Advance { version: 4, steps: steps.to_vec() },
+        AppChange::Checked { start: GUEST, problem: Some("why".into()) },
+        AppChange::Drained(GUEST),
+    ];
+    let mut fixtures = Fixtures::of(CRATE, "apps");
+    fixtures.each(|_| V4, &changes);
+    fixtures.all_covered(&steps);
+    fixtures.each(|_| V4, &acme_changes());
+    fixtures.finish();
+}
+
+#[test]
+fn jobs() {
+    let each = Each {
+        topic: "in".into(),
+        output: Some("out".into()),
+        dead_letters: Some("dead".into()),
+        batch: 8,
+        json: true,
+    };
+    let spec = JobSpec {
+        timeout_ms: Some(9),
+        priority: -1,
+        after: vec!["first".into()],
+        schedule: Some(Schedule { cron: "0 3 * * *".into(), timezone: "UTC".into(), missed: Missed::All }),
+        overlap: Some(Overlap::Replace),
+        each: Some(each),
+        ..JobSpec::new(vm_spec())
+    };
+    let run = RunRequest { env: vec!["A=1".into()], count: Some(2), parallel: Some(1), ..RunRequest::default() };
+    let changes = [
+        JobChange::Put { version: Some(1), spec: Box::new(spec) },
+        JobChange::Pause(true),
+        JobChange::Delete,
+        JobChange::Run(run),
+        JobChange::Cancel(RunSelection::Before(2)),
+        JobChange::Tick { version: 1, tick: Tick { due: Some(Wall(2)), run: Some(Wall(3)), next: Wall(4) } },
+        JobChange::Start { version: 1, run: 2, index: 3, node: NodeId(4), placement: "why".into(), settings_bytes: 5 },
+        JobChange::EndPause { run: 2, index: 3 },
+        JobChange::TimeOut(GUEST.vm),
+        JobChange::Abandon(2),
+        JobChange::Finish { guest: GUEST, code: 3, reason: "why".into() },
+    ];
+    let mut fixtures = Fixtures::of(CRATE, "jobs");
+    fixtures.each(|_| V4, &changes);
+    fixtures.finish();
+}
+
+#[test]
+fn templates() {
+    let mut fixtures = Fixtures::of(CRATE, "templates");
+    fixtures.value(template().since(), "template", &template());
+    fixtures.value(with_cpu_features().since(), "with-cpu-features", &with_cpu_features());
+    fixtures.finish();
+}
+
+fn with_cpu_features() -> ImageRef {
+    let mut image = template();
+    image.config.template.as_mut().expect("it is a template").cpu_features =
+        Some(Extent { offset: 130 << 20, bytes: 9 });
+    image
+}
+
+/// An older node would drop the field, and its state would then differ from the others'.
+#[test]
+fn every_command_with_cpu_features_needs_version_5() {
+    let name = || "name".to_owned();
+    let mut vm = vm_spec();
+    vm.options.as_mut().unwrap().image = Some(with_cpu_features());
+    vm.options.as_mut().unwrap().conventions = Some(Conventions::Docker);
+    let app = Box::new(AppSpec::new(vm.clone()));
+    let job = Box::new(JobSpec::new(vm.clone()));
+    let record =
+        Box::new(ImageRecord { image: with_cpu_features(), source: name(), fingerprint: None, imported: Wall(6) });
+    let restore = |part| Command::ChangeBackups { change: BackupChange::Stage(1, part) };
+    let commands = [
+        Command::ChangeImages { change: ImageChange::Put { name: name(), record: record.clone(), node: NodeId(1) } },
+        Command::CreateVm { name: name(), spec: vm.clone() },
+        Command::UpdateVm { vm: GUEST.vm, revision: 0, spec: vm.clone(), stay_on: None },
+        Command::ChangeApp { name: name(), change: AppChange::Deploy { after: 0, spec: app.clone(), count: 1 } },
+        Command::ChangeJob { name: name(), change: JobChange::Put { version: None, spec: job.clone() } },
+        restore(RestorePart::Image(Box::new(with_cpu_features()))),
+        restore(RestorePart::ImageName(name(), record)),
+        restore(RestorePart::Vm(name(), vm)),
+        restore(RestorePart::App(name(), app)),
+        restore(RestorePart::Job(name(), job)),
+    ];
+    for command in commands {
+        let keyed = Command::Once { key: OnceKey([4; 16]), command: Box::new(command.clone()) };
+        for command in [command.clone().sent_by(Some(GUEST)), keyed, command] {
+            assert_eq!(command.since(), ClusterVersion::V5, "{command:?}");
+        }
+    }
+}
