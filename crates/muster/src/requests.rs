@@ -238,6 +238,9 @@ requests! {
         redirect_uri: Option<&'a str>,
     }
 
+    "sql.query" -> operations::outputs::QueryItem;
+    struct SqlQuery<'a> { query: &'a str, as_text: bool }
+
     "token.create" -> JoinToken;
     struct TokenCreate { uses: usize, expires_in_minutes: u64 }
 

@@ -87,8 +87,10 @@ fn mistakes_end_with_2_and_say_what_was_meant() {
 
 #[test]
 fn where_no_node_answers_it_says_so_and_ends_with_1() {
-    // A port that was free a moment ago, with nobody listening.
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    // The port is bound, so that nobody else takes it, but nobody listens.
+    let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+    reserved.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = reserved.local_addr().unwrap().to_string();
     let output = muster(&["status", "--api", &address]);
     assert_eq!(output.status.code(), Some(1));
     let expect =

@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 
 /// Below the range that the kernel gives to outgoing connections, so that none of those takes a node's port while the
-/// node is down.
-const PORTS: Range<u32> = 12_000..30_000;
+/// node is down. `muster dev` and `muster demo` take spare ports from 26,000 up.
+const PORTS: Range<u32> = 12_000..24_000;
 
 /// A port that no socket of this network uses, TCP or UDP, and that this process did not give out before.
 ///

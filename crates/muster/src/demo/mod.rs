@@ -1,7 +1,8 @@
 //! `muster demo`: what muster does, in one command. Three nodes form a cluster, a VM boots, its console is read out of
-//! Kafka by a stock client, and an app takes orders through an update and the death of a node.
+//! Kafka by a stock client, and an app takes orders through an update and the death of a node. A query counts them.
 
 mod orders;
+mod query;
 mod shop;
 
 use std::io::{BufRead, BufReader};
@@ -19,7 +20,7 @@ use rpc::{OpError, human};
 use serde_json::{Value, json};
 
 use self::shop::APP;
-use crate::dev::{Cluster, Plan, api_flag, ready_fields, starting_fields};
+use crate::dev::{Cluster, Plan, WhenTaken, api_flag, ready_fields, starting_fields};
 use crate::requests::{GetClusterStatus, Request, VmCreate, VmLogsFollow, VmWait};
 use crate::signals::Signals;
 use crate::{remote, terminal};
@@ -71,7 +72,7 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
             (temporary.0.clone(), Some(temporary))
         }
     };
-    let (plan, held) = Plan::open(&dir, None, args, signals)?;
+    let (plan, held) = Plan::open(&dir, None, WhenTaken::Move, args, signals)?;
     let told = Progress { began, format: remote::format(args) };
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     told.step("starting", starting_fields(&plan), &starting)?;
@@ -102,11 +103,12 @@ impl Demo {
         let line = self.read_console()?;
         self.told.step("greeting", json!({ "line": line }), &format!("read from Kafka: {line}"))?;
         let server = self.show_shop()?;
+        let sql = self.show_query()?;
         // Programs get the status as the node sent it.
         let spec = GetClusterStatus::spec();
         let value = self.cluster.client.value(spec, &GetClusterStatus {}.input()).map_err(told)?;
         let shown = spec.text(&value);
-        let text = format!("\n$ muster status\n{shown}\n\n{}", self.suggestions(server));
+        let text = format!("\n$ muster status\n{shown}\n\n{}\n{sql}", self.suggestions(server));
         terminal::tell(self.told.format, "status", json!({ "status": value }), text)
     }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use base::ErrorCode;
 use operations::outputs::ReplicaView;
 use serde_json::json;
@@ -21,16 +21,25 @@ const TOPIC: &str = "shop-orders";
 const ROLE: &str = "operator:shop-";
 /// Required of every host for VMs, and static there.
 const BUSYBOX: &str = "/bin/busybox";
-/// The CGI program. It has no password: its VM's role lets it write.
+/// The CGI program. It has no password: its VM's role lets it write. A write fails if the partition's leader changes meanwhile,
+/// and the key makes it safe to repeat.
 const TAKE_ORDER: &str = r#"#!/bin/sh
 id=${QUERY_STRING//[!0-9-]/}
-wget -qO /dev/null --header Content-Type:application/json --post-data "{\"value\": \"$id\"}" \
-    "$MUSTER_API/v1/topics/$TOPIC/records" || { printf 'Status: 503 Not stored\r\n\r\n'; exit; }
+order='{\"id\": \"'$id'\", \"version\": '$VERSION', \"node\": \"'$MUSTER_NODE'\"}'
+key=$HOSTNAME-$$-$id
+store() {
+    why=$(wget -qO /dev/null --header Content-Type:application/json --header "Idempotency-Key:$key" \
+        --header Muster-Deadline-Ms:12000 --post-data "{\"key\": \"$id\", \"value\": \"$order\"}" \
+        "$MUSTER_API/v1/topics/$TOPIC/records" 2>&1)
+}
+store || store || store || { printf 'Status: 503 Not stored\r\n\r\n%s\n' "$why"; exit; }
 printf 'Content-Type: text/plain\r\n\r\n%s\n' "order $id taken by version $VERSION on $MUSTER_NODE"
 "#;
 /// Each part of the demo ends after so many further confirmations.
 const CONFIRMATIONS: usize = 5;
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
+/// The reasons of so many failed orders are shown for each part.
+const FAILURES_SHOWN: usize = 3;
 
 impl Demo {
     /// Returns the address of the app.
@@ -42,7 +51,7 @@ impl Demo {
         {
             return Err(told(error));
         }
-        let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        let address = crate::dev::free_tcp_address(Ipv4Addr::LOCALHOST.into())?;
         self.deploy(&image, address, 1)?;
 
         let orders = orders::place(address)?;
@@ -117,13 +126,24 @@ impl Demo {
         let mut pages = Vec::new();
         let began = Instant::now();
         while pages.len() < CONFIRMATIONS {
-            ensure!(began.elapsed() < CONFIRMED_WITHIN, "http://{address} takes no orders {when}");
+            if began.elapsed() > CONFIRMED_WITHIN {
+                let failure = seen.iter().rev().find_map(|order| order.outcome.clone().err()).unwrap_or_default();
+                bail!("http://{address} takes too few orders {when}; the last failed {failure}");
+            }
             let order = self.receive(orders)?.context("the orders have ended")?;
-            pages.extend(order.confirmation.clone());
+            pages.extend(order.outcome.clone());
             seen.push(order);
         }
         let requests = seen.len();
-        let confirmed: BTreeSet<_> = seen.into_iter().filter(|it| it.confirmation.is_some()).map(|it| it.id).collect();
+        let failures = seen.iter().filter_map(|order| Some((&order.id, order.outcome.as_ref().err()?)));
+        for (id, reason) in failures.take(FAILURES_SHOWN) {
+            self.told.step(
+                "failure",
+                json!({ "order": id, "reason": reason }),
+                &format!("order {id} failed {reason}"),
+            )?;
+        }
+        let confirmed: BTreeSet<_> = seen.into_iter().filter(|it| it.outcome.is_ok()).map(|it| it.id).collect();
         let failed = requests - confirmed.len();
         let page = pages.pop().unwrap_or_default();
         let fields = json!({ "address": address, "page": page, "requests": requests, "failed": failed });
@@ -134,7 +154,7 @@ impl Demo {
     fn check_topic(&self, confirmed: &BTreeSet<String>) -> anyhow::Result<()> {
         let mut stored = BTreeSet::new();
         for record in self.cluster.client.request_stream(&TopicConsume { name: TOPIC }).map_err(told)? {
-            stored.extend(record.map_err(told)?.value);
+            stored.extend(record.map_err(told)?.key);
         }
         let lost: Vec<_> = confirmed.difference(&stored).collect();
         ensure!(lost.is_empty(), "the topic {TOPIC} lacks the confirmed orders {lost:?}");
@@ -147,7 +167,7 @@ impl Demo {
     }
 
     /// The next item. Fails at Ctrl-C.
-    fn receive<T>(&self, items: &Receiver<T>) -> anyhow::Result<Option<T>> {
+    pub(super) fn receive<T>(&self, items: &Receiver<T>) -> anyhow::Result<Option<T>> {
         loop {
             ensure!(!self.plan.signals.came_within(Duration::ZERO), "interrupted");
             match items.recv_timeout(LOOK_INTERVAL) {

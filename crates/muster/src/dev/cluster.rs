@@ -10,7 +10,7 @@ use operations::outputs::{ClusterStatus, NodeView};
 use rpc::human;
 
 use super::child::NodeProcess;
-use super::layout::{HeldPorts, Layout, NodePlace};
+use super::layout::{HeldPorts, Layout, NodePlace, WhenTaken};
 use crate::client::Client;
 use crate::client::route::Route;
 use crate::requests::{GetClusterStatus, TokenCreate};
@@ -61,10 +61,11 @@ impl Plan {
     pub(crate) fn open(
         dir: &Path,
         nodes: Option<usize>,
+        when_taken: WhenTaken,
         args: &ArgMatches,
         signals: Signals,
     ) -> anyhow::Result<(Plan, HeldPorts)> {
-        let first = super::first_node(args)?;
+        let first = super::first_node(args, when_taken)?;
         std::fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let dir = dir.canonicalize().with_context(|| format!("cannot open {}", dir.display()))?;
         let lock = node::lock_dir(&dir, "dev.lock")?;

@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use node::{API_PORT, KAFKA_PORT, PEER_PORT};
 use serde::{Deserialize, Serialize};
+
+use super::ports::{Bind, bind_tcp, bind_udp, spare_addresses};
 
 /// Nodes, if nothing else is said.
 const NODES_DEFAULT: usize = 3;
@@ -36,6 +38,16 @@ pub(crate) struct FirstNode {
     pub kafka: Option<SocketAddr>,
     pub api: Option<SocketAddr>,
     pub peer: Option<SocketAddr>,
+    pub when_taken: WhenTaken,
+}
+
+/// What the first node does if another program has one of its default ports.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum WhenTaken {
+    /// It says so and ends, because commands without `--api` would otherwise reach that other program.
+    #[default]
+    Fail,
+    Move,
 }
 
 /// Sockets on the ports that were chosen, by node. The second node starts when the first one is ready, which may take
@@ -53,9 +65,6 @@ impl HeldPorts {
         self.sockets.remove(name);
     }
 }
-
-/// Binds an address; the port may be any.
-type Bind = fn(SocketAddr) -> std::io::Result<(SocketAddr, OwnedFd)>;
 
 /// One of the addresses of each node.
 struct Listener {
@@ -95,7 +104,7 @@ impl Layout {
         let mut held = HeldPorts::default();
         let of_first = layout.ports_of_first(&first);
         for listener in &LISTENERS {
-            layout.place(listener, nodes, (listener.told)(&first), &of_first, &mut held)?;
+            layout.place(listener, nodes, &first, &of_first, &mut held)?;
         }
         let bytes = serde_json::to_vec_pretty(&layout)?;
         let fresh: PathBuf = dir.join("dev.json.new");
@@ -133,10 +142,12 @@ impl Layout {
         &mut self,
         listener: &Listener,
         nodes: usize,
-        told: Option<SocketAddr>,
+        first_node: &FirstNode,
         of_first: &[u16],
         held: &mut HeldPorts,
     ) -> anyhow::Result<()> {
+        let told = (listener.told)(first_node);
+        let may_move = told.is_none() && first_node.when_taken == WhenTaken::Move;
         let any = told.is_some_and(|address| address.port() == 0);
         let default = SocketAddr::from((Ipv4Addr::LOCALHOST, listener.default));
         let mut first = told.unwrap_or(default);
@@ -158,7 +169,14 @@ impl Layout {
             let step = u16::try_from(index).context("too many nodes")? * listener.step;
             // Whoever wants any port for the first node wants no fixed ones for the others either.
             let port = if any { 0 } else { first.port().checked_add(step).unwrap_or(0) };
-            let (address, socket) = self.choose(index, SocketAddr::new(first.ip(), port), of_first, listener.bind)?;
+            let wanted = SocketAddr::new(first.ip(), port);
+            // The first node's ports are where people look for it: it takes them or says why it cannot.
+            let (address, socket) = if index == 0 && port != 0 && !may_move {
+                (wanted, None)
+            } else {
+                let reserved = if index == 0 && port != 0 { &[] } else { of_first };
+                self.choose(wanted, reserved, listener.bind).map(|(address, socket)| (address, Some(socket)))?
+            };
             *(listener.of)(&mut self.nodes[index]) = address;
             held.sockets.entry(self.nodes[index].name.clone()).or_default().extend(socket);
         }
@@ -166,38 +184,16 @@ impl Layout {
         Ok(())
     }
 
-    /// This address if it is free, or another port.
-    fn choose(
-        &self,
-        index: usize,
-        wanted: SocketAddr,
-        of_first: &[u16],
-        bind: Bind,
-    ) -> anyhow::Result<(SocketAddr, Option<OwnedFd>)> {
-        // The first node's ports are where people look for it: it takes them or says why it cannot.
-        if index == 0 && wanted.port() != 0 {
-            return Ok((wanted, None));
-        }
-        let taken = |address: SocketAddr| {
-            let all = self.nodes.iter().flat_map(|node| [node.kafka, node.api, node.peer]);
-            of_first.contains(&address.port()) || all.into_iter().any(|other| other.port() == address.port())
+    /// This address if it is free and not `reserved`, or another port.
+    fn choose(&self, wanted: SocketAddr, reserved: &[u16], bind: Bind) -> anyhow::Result<(SocketAddr, OwnedFd)> {
+        let is_unused = |address: &SocketAddr| {
+            let mut all = self.nodes.iter().flat_map(|node| [node.kafka, node.api, node.peer]);
+            address.port() != 0 && !reserved.contains(&address.port()) && all.all(|it| it.port() != address.port())
         };
-        let any = SocketAddr::new(wanted.ip(), 0);
-        let tries = std::iter::once(wanted).chain(std::iter::repeat_n(any, 64));
-        let free = tries.filter_map(|address| bind(address).ok()).find(|(address, _)| !taken(*address));
-        let (address, socket) = free.with_context(|| format!("no port is free on {}", wanted.ip()))?;
-        Ok((address, Some(socket)))
+        let mut tries = std::iter::once(wanted).chain(spare_addresses(wanted.ip())).filter(is_unused);
+        let free = tries.find_map(|address| Some((address, bind(address).ok()?)));
+        free.with_context(|| format!("no port is free on {}", wanted.ip()))
     }
-}
-
-fn bind_tcp(address: SocketAddr) -> std::io::Result<(SocketAddr, OwnedFd)> {
-    let socket = TcpListener::bind(address)?;
-    Ok((socket.local_addr()?, socket.into()))
-}
-
-fn bind_udp(address: SocketAddr) -> std::io::Result<(SocketAddr, OwnedFd)> {
-    let socket = UdpSocket::bind(address)?;
-    Ok((socket.local_addr()?, socket.into()))
 }
 
 #[cfg(test)]
@@ -206,7 +202,7 @@ mod tests {
 
     fn any() -> FirstNode {
         let any = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-        FirstNode { kafka: any, api: any, peer: any }
+        FirstNode { kafka: any, api: any, peer: any, when_taken: WhenTaken::Fail }
     }
 
     #[test]
@@ -229,7 +225,7 @@ mod tests {
         let tcp: Vec<u16> = layout.nodes.iter().flat_map(|node| [node.kafka.port(), node.api.port()]).collect();
         let unique: std::collections::BTreeSet<_> = tcp.iter().collect();
         assert_eq!(unique.len(), tcp.len(), "{layout:?}");
-        assert!(tcp.iter().all(|port| *port != 0));
+        assert!(tcp.iter().all(|port| (1..32_768).contains(port)), "outgoing connections could take one of {tcp:?}");
     }
 
     #[test]
@@ -249,7 +245,7 @@ mod tests {
     /// Ports that are free now, far enough apart for three nodes to follow.
     fn first(port: u16) -> FirstNode {
         let at = |port| Some(SocketAddr::from((Ipv4Addr::new(127, 0, 0, 2), port)));
-        FirstNode { kafka: at(port), api: at(port + 100), peer: at(port + 200) }
+        FirstNode { kafka: at(port), api: at(port + 100), peer: at(port + 200), when_taken: WhenTaken::Fail }
     }
 
     #[test]
@@ -275,7 +271,7 @@ mod tests {
     fn the_other_nodes_take_no_port_of_the_first() {
         let dir = tempfile::tempdir().unwrap();
         let at = |port| Some(SocketAddr::from((Ipv4Addr::new(127, 0, 0, 2), port)));
-        let in_a_row = FirstNode { kafka: at(21_600), api: at(21_601), peer: at(21_602) };
+        let in_a_row = FirstNode { kafka: at(21_600), api: at(21_601), peer: at(21_602), when_taken: WhenTaken::Fail };
         let (layout, _) = Layout::open(dir.path(), Some(3), in_a_row).unwrap();
         let of = |node: &NodePlace| [node.kafka.port(), node.api.port(), node.peer.port()];
         assert_eq!(of(&layout.nodes[0]), [21_600, 21_601, 21_602]);

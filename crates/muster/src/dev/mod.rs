@@ -3,6 +3,7 @@
 mod child;
 mod cluster;
 mod layout;
+mod ports;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,7 +13,9 @@ use clap::ArgMatches;
 use serde_json::{Value, json};
 
 pub(crate) use cluster::{Cluster, Plan};
+pub(crate) use layout::WhenTaken;
 use layout::{FirstNode, NodePlace};
+pub(crate) use ports::free_tcp_address;
 
 use crate::signals::Signals;
 use crate::terminal::misuse;
@@ -24,7 +27,7 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let dir = args.get_one::<PathBuf>("data-dir").cloned().unwrap_or_else(|| "muster-dev".into());
     let nodes = args.get_one::<u16>("nodes").map(|nodes| usize::from(*nodes));
     let signals = Signals::catch()?;
-    let (plan, held) = Plan::open(&dir, nodes, args, signals)?;
+    let (plan, held) = Plan::open(&dir, nodes, WhenTaken::Fail, args, signals)?;
     let format = remote::format(args);
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     terminal::tell(format, "starting", starting_fields(&plan), starting)?;
@@ -39,7 +42,7 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
 }
 
 /// Where the first node is to listen.
-fn first_node(args: &ArgMatches) -> anyhow::Result<FirstNode> {
+fn first_node(args: &ArgMatches, when_taken: WhenTaken) -> anyhow::Result<FirstNode> {
     let address = |flag: &str| -> anyhow::Result<Option<SocketAddr>> {
         let Some(text) = args.get_one::<String>(flag) else { return Ok(None) };
         let address = node::parse_listen(&format!("--{flag}"), text).map_err(misuse)?;
@@ -51,7 +54,12 @@ fn first_node(args: &ArgMatches) -> anyhow::Result<FirstNode> {
         }
         Ok(Some(address))
     };
-    Ok(FirstNode { kafka: address("kafka-listen")?, api: address("api-listen")?, peer: address("peer-listen")? })
+    Ok(FirstNode {
+        kafka: address("kafka-listen")?,
+        api: address("api-listen")?,
+        peer: address("peer-listen")?,
+        when_taken,
+    })
 }
 
 /// What is being started, for programs.

@@ -18,12 +18,26 @@ use tokio::process::{Child, Command};
 use crate::config::Config;
 
 const NAME: &str = "muster-query";
+const NO_ENGINE: &str =
+    "this build of muster has no query engine: install one from `make build`, or run `make sql` in its checkout";
 /// Room for one reply. The kernel may grant less.
 const SEND_BUFFER_BYTES: usize = 2 << 20;
 
 /// The engine's executable. It is empty in builds for development, which look for it beside their own.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct EmbeddedEngine(pub &'static [u8]);
+
+impl EmbeddedEngine {
+    /// Whether nodes of this build can run queries.
+    #[must_use]
+    pub fn is_available(self) -> bool {
+        !self.0.is_empty() || engine_beside().is_some()
+    }
+}
+
+fn engine_beside() -> Option<PathBuf> {
+    Some(std::env::current_exe().ok()?.with_file_name(NAME)).filter(|path| path.exists())
+}
 
 impl std::fmt::Debug for EmbeddedEngine {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -64,8 +78,7 @@ impl Launcher {
 
     fn program(&self) -> io::Result<PathBuf> {
         if self.embedded.0.is_empty() {
-            let beside = Some(std::env::current_exe()?.with_file_name(NAME)).filter(|path| path.exists());
-            return beside.ok_or_else(|| io::Error::other("this build of muster has no query engine: install one from `make build`, or run `make sql` in its checkout"));
+            return engine_beside().ok_or_else(|| io::Error::other(NO_ENGINE));
         }
         let path_of = |file: &File| PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
         let mut executable = self.executable.lock();

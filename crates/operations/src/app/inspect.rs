@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use compute::app::AppRecord;
 use futures::future::join_all;
-use metadata::Metadata;
+use metadata::{Metadata, NodeRecord};
 use minicbor::{Decode, Encode};
 use rpc::{Call, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
@@ -177,17 +177,36 @@ pub(super) async fn port_problems(call: &Call<Ports>, metadata: &Metadata, app: 
     let deadline = fan_out_deadline(call);
     let ask = |node| call.context.hosts.call(node, deadline, GetPortProblems(app.name.clone()));
     let answers = join_all(metadata.nodes.keys().copied().map(ask)).await;
+    let report = |(node, answer): (&NodeRecord, Result<_, _>)| PortReport {
+        node: node.member.name.clone(),
+        shares_machine: node.member.address.direct.iter().all(|address| is_loopback(address)),
+        problems: answer.ok(),
+    };
+    judge_ports(&metadata.nodes.values().zip(answers).map(report).collect::<Vec<_>>())
+}
+
+/// What one node says about an app's ports.
+struct PortReport {
+    node: String,
+    /// Nodes that talk over loopback share a machine, where only one can have a port.
+    shares_machine: bool,
+    /// Why it cannot open each port. `None` if it did not answer.
+    problems: Option<BTreeMap<u16, String>>,
+}
+
+fn judge_ports(reports: &[PortReport]) -> Vec<PortProblem> {
+    // On a shared machine, a node that was too slow to answer may be the one that has the port.
+    let may_have = |report: &PortReport, port| match &report.problems {
+        Some(problems) => !problems.contains_key(port),
+        None => report.shares_machine,
+    };
     let mut problems = Vec::new();
-    for (node, answer) in metadata.nodes.values().zip(&answers) {
-        // Nodes that talk over loopback share a machine, where only one can have the port.
-        let shares_machine = node.member.address.direct.iter().all(|address| is_loopback(address));
-        for (port, reason) in answer.iter().flatten() {
-            let on_every_node = answers.iter().flatten().all(|problems| problems.contains_key(port));
-            if on_every_node || !shares_machine {
-                problems.push(PortProblem {
-                    text: format!("{} cannot open port {port}: {reason}", node.member.name),
-                    on_every_node,
-                });
+    for report in reports {
+        for (port, reason) in report.problems.iter().flatten() {
+            let on_every_node = !reports.iter().any(|report| may_have(report, port));
+            if on_every_node || !report.shares_machine {
+                let text = format!("{} cannot open port {port}: {reason}", report.node);
+                problems.push(PortProblem { text, on_every_node });
             }
         }
     }
@@ -204,4 +223,25 @@ fn text(output: Output) -> String {
         parts.push(human::table_of(CERTIFICATES, &output.certificates));
     }
     parts.join("\n\n") + &notes_text(&output.problems)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For each problem, whether it fails a deployment. `is_taken` has one entry a node, and `None` if that did not answer.
+    fn judged(shares_machine: bool, is_taken: &[Option<bool>]) -> Vec<bool> {
+        let problems = |is_taken: bool| is_taken.then(|| (8080, "in use".to_owned())).into_iter().collect();
+        let report = |it: &Option<bool>| PortReport { node: "node".into(), shares_machine, problems: it.map(problems) };
+        judge_ports(&is_taken.iter().map(report).collect::<Vec<_>>()).iter().map(|it| it.on_every_node).collect()
+    }
+
+    #[test]
+    fn a_silent_node_of_the_same_machine_may_have_the_port() {
+        assert!(judged(true, &[Some(true), None]).is_empty());
+        assert!(judged(true, &[Some(true), Some(false)]).is_empty());
+        assert_eq!(judged(true, &[Some(true), Some(true)]), [true, true]);
+        assert_eq!(judged(false, &[Some(true), None]), [true]);
+        assert_eq!(judged(false, &[Some(true), Some(false)]), [false]);
+    }
 }

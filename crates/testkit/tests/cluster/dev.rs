@@ -1,11 +1,12 @@
 //! The commands that start whole clusters on one machine.
 
+use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use testkit::{Enclave, Folder, Network, Node, Process, muster_binary, wait_until};
 
 use crate::support::PATIENCE;
@@ -13,11 +14,12 @@ use crate::support::PATIENCE;
 /// The default addresses.
 const API: &str = "127.0.0.1:7400";
 const KAFKA: &str = "127.0.0.1:9092";
+const PEERS: &str = "127.0.0.1:7401";
 /// Held by whoever starts nodes on the host's own ports next to the default ones: one that looks for free ports in the moment
 /// in which another's node starts may find that node's.
 static PORTS_OF_THE_HOST: Mutex<()> = Mutex::new(());
-/// From the start of the demo to its last line: the image is made on the way.
-const DEMO_LIMIT: Duration = Duration::from_secs(180);
+/// From the start of the demo to its last line. Five guests boot meanwhile, and the first may have to download its kernel.
+const DEMO_LIMIT: Duration = Duration::from_secs(360);
 
 #[test]
 #[ignore = "part of make test-long"]
@@ -47,29 +49,34 @@ fn dev_starts_three_nodes_on_the_default_ports_and_starts_them_again() {
 fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
     let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo", |folder| {
-        // On the host's network: the image's kernel is downloaded. So not on the default ports, which may be taken.
-        let ports = Node::first_of_dev(folder.path())?;
-        let (kafka, api, peer) = (ports.kafka.to_string(), ports.api.to_string(), ports.peer.to_string());
-        let arguments = ["demo", "--kafka-listen", &kafka, "--api-listen", &api, "--peer-listen", &peer];
-        let mut enclave = Enclave::start(Network::Host, &arguments, "demo", folder.path())?;
-        wait_until(DEMO_LIMIT, "the demo has shown a greeting, the status, and what to try", || {
-            enclave.process().ensure_running()?;
-            let said = enclave.process().output();
-            let shown = [
-                "hello from ",
-                "during the update: 0 of",
-                "after kill -9",
-                "confirmed orders are in",
-                ": 3 nodes, ",
-                "muster vm",
-                "kcat",
-            ]
-            .iter()
-            .all(|part| said.contains(part));
-            ensure!(shown, "it said so far:\n{}", enclave.process().last_words());
-            Ok(())
+        // The demo runs on the host's network, to download the kernel. Where a port is not free here, it is taken already.
+        let _taken = (TcpListener::bind(API), TcpListener::bind(KAFKA), UdpSocket::bind(PEERS));
+        let mut enclave = Enclave::start(Network::Host, &["demo"], "demo", folder.path())?;
+        let said = wait_until(DEMO_LIMIT, "the demo has said its last line, or has ended", || {
+            let demo = enclave.process();
+            let has_ended = demo.try_wait()?.is_some();
+            let said = demo.output() + &demo.log();
+            ensure!(has_ended || said.contains("Ctrl-C stops it"), "it said so far:\n{said}");
+            Ok(said)
         })?;
-        wait_three_ready(&mut enclave, &api, &kafka)?;
+        let has_engine = muster_binary()?.with_file_name("muster-query").exists();
+        let parts = [
+            "hello from ",
+            "during the update: 0 of",
+            "after kill -9",
+            "confirmed orders are in",
+            if has_engine { "version  node   orders\n" } else { " sql 'select version, node" },
+            ": 3 nodes, ",
+            "muster vm",
+            "kcat",
+        ];
+        for part in parts {
+            ensure!(said.contains(part), "it did not say {part:?}:\n{said}");
+        }
+        let word_after = |text| said.split_once(text).and_then(|(_, rest)| rest.split_whitespace().next());
+        let api = word_after("console is at http://").with_context(|| format!("it does not name its API:\n{said}"))?;
+        let kafka = word_after("kcat -b ").with_context(|| format!("it does not name its broker:\n{said}"))?;
+        wait_three_ready(&mut enclave, api, kafka)?;
         enclave.interrupt()?;
         Ok(())
     });
