@@ -36,7 +36,7 @@ timed-setup: begin
 ## make build   build muster for use (a release build, with the query engine)
 .PHONY: build
 build:
-	engine=$$($(QUERY) build) && MUSTER_QUERY_ENGINE=$$engine $(CARGO) build --profile $(BUILD_PROFILE) -p muster
+	engine=$$($(QUERY) build $(BUILD_PROFILE)) && MUSTER_QUERY_ENGINE=$$engine $(CARGO) build --profile $(BUILD_PROFILE) -p muster
 	@touch $(BUILT)
 	@echo "built $(BUILT); \`sudo make install\` installs it"
 
@@ -91,30 +91,47 @@ test-packages: package
 	for suite in $(SUITES); do scripts/clean-system $$suite $(TARGET_DIR)/systems/$$suite && \
 		packaging/tests/run $(TARGET_DIR)/packages $(TARGET_DIR)/systems/$$suite || exit; done
 
+## make test-hosts   VMs, apps, templates and fencing under the packaged service: on Debian 13, and under KVM; needs root
+# The package has the release build without the query engine, which replaces that of `make build`. PACKAGES=... names a folder with another one.
+HOST_PACKAGES := $(or $(PACKAGES),$(TARGET_DIR)/host-packages)
+HOST_SYSTEM := $(TARGET_DIR)/systems/trixie
+HOSTS ?= emulated kvm
+.PHONY: test-hosts
+test-hosts:
+	@scripts/setup --packages
+ifndef PACKAGES
+	$(CARGO) rustc --release -p muster --bin muster -- -C target-feature=+crt-static
+	FAST=1 scripts/package $(call binary,release) $(HOST_PACKAGES)
+endif
+	scripts/clean-system trixie $(HOST_SYSTEM)
+	$(if $(filter emulated,$(HOSTS)),packaging/tests/run $(HOST_PACKAGES) $(HOST_SYSTEM) runs_the_checks_of_a_host)
+	$(if $(filter kvm,$(HOSTS)),packaging/tests/kvm $(HOST_PACKAGES) $(HOST_SYSTEM) $(HOST_STEPS))
+
 ## make run     set up, build, and run the demo: three nodes, a VM's console in Kafka, an app
 # A checkout in which muster was built for development keeps using that build. Any other gets the quickest one.
 DEMO_SETTINGS := $(if $(wildcard $(TARGET_DIR)/debug/incremental/muster-*),,--config .cargo/demo.toml)
 .PHONY: run
 run: timed-setup
 	@$(STEP) "build muster" $(CARGO) build --profile $(DEMO_PROFILE) $(DEMO_SETTINGS) -p muster
+	@$(REFRESH_ENGINE)
 	@$(STEP)
 	$(call binary,$(DEMO_PROFILE)) demo
 
-## make sql     add the query engine to the build of `make run` and `make test`, which leave it out
+## make sql     add the query engine to the build of `make run` and `make test`, unoptimized
+ENGINE := $(dir $(call binary,$(DEMO_PROFILE)))muster-query
+BUILD_ENGINE := $(STEP) "build the query engine" env $(QUERY) install $(DEMO_PROFILE) $(ENGINE)
+# An engine that was added stays as new as the nodes that start it.
+REFRESH_ENGINE := [ ! -e $(ENGINE) ] || $(BUILD_ENGINE)
 .PHONY: sql
-sql:
-	engine=$$($(QUERY) build) && install -D $$engine $(TARGET_DIR)/debug/muster-query
+sql: timed-setup
+	@$(BUILD_ENGINE)
 
-## make test-sql   queries beside DuckDB, columns, search, exports, PostgreSQL's clients, and their console views
+## make test-sql   queries beside DuckDB, columns, search, exports, PostgreSQL's clients; after `make sql`, `make test` has a short form
 .PHONY: test-sql
-test-sql:
+test-sql: sql
 	@scripts/setup --sql --console
 	@scripts/setup --s3 || echo "the test with SeaweedFS will fail; the others do not need it"
-	$(QUERY) check
-	@$(MAKE) --no-print-directory sql
-	$(CARGO) build -p muster
-	MUSTER_BIN=$(call binary,dev) $(QUERY) test
-	MUSTER_BIN=$(call binary,dev) TEST_SQL=1 $(CONSOLE) test tests/test_sql.py
+	@$(RUN_TESTS) --suite sql -p query
 
 ## make stock-clients   install the Kafka clients that the tests use, and a JDK, Maven, Go and Node.js if they are missing
 STOCK_CLIENTS := $(TARGET_DIR)/stock-clients
@@ -154,6 +171,12 @@ INSTALL_TOOLS := $(STEP) "system packages of the tests" scripts/setup --tests --
 test-programs: timed-setup
 	@{ $(INSTALL_TOOLS); } & $(STEP) "build muster and the tests" $(CARGO) build --workspace --tests; \
 		built=$$?; wait $$! && exit $$built
+	@[ ! -e $(ENGINE) ] || { scripts/setup --sql && $(BUILD_ENGINE); }
+
+## make test-all   every suite that CI leaves out, for hours; it continues an interrupted run, unless you add FRESH=1
+.PHONY: test-all
+test-all: setup
+	@$(CARGO) xtask test-all $(if $(FRESH),--fresh) $(if $(FULL),--full) $(ONLY)
 
 ## make test-long   the long tests, and the long forms of those of logins, TLS, Erlang clusters and operations
 .PHONY: test-long
@@ -266,16 +289,18 @@ bench-beam:
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example beam -- $(BEAM)
 
-## make ci      what must pass before a change lands: formatting, `make check-console`, clippy, `make test`
+## make ci      what must pass before a change lands: formatting, `make check-console`, clippy, `make sql`, `make test`
 # Clippy runs as the compiler, and the examples are built so that it sees them. The libraries are those of every other command.
 # Incremental caches would add a third to the time of this build.
 .PHONY: ci
 ci: export CARGO_INCREMENTAL = 0
 ci: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/scripts/clippy
 ci: timed-setup
+	@$(STEP) "system packages of the queries" scripts/setup --sql
 	@$(STEP) "formatting" $(CARGO) fmt --all --check
 	@$(CARGO) fmt --manifest-path query/Cargo.toml --check
-	@{ $(INSTALL_TOOLS) && $(STEP) "check the console" $(CONSOLE) check; } & \
-		$(STEP) "build and lint everything" $(CARGO) build --workspace --all-targets; \
+	@{ $(INSTALL_TOOLS) && $(STEP) "check the console" $(CONSOLE) check && \
+			$(STEP) "check the tests of queries" env $(QUERY) check; } & \
+		$(STEP) "build and lint everything" $(CARGO) build --workspace --all-targets && $(BUILD_ENGINE); \
 		built=$$?; wait $$! && exit $$built
 	@$(MAKE) --no-print-directory test

@@ -1,14 +1,15 @@
 """The SQL view, and ranked search. They need the query engine."""
 
 import json
-import os
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
 
+from nodes import MUSTER
 from tab import ESCAPED, HOSTILE, button, rows
 
-pytestmark = pytest.mark.skipif(not os.environ.get("TEST_SQL"), reason="part of make test-sql")
+pytestmark = pytest.mark.skipif(not Path(MUSTER).with_name("muster-query").exists(), reason="needs make sql")
 
 
 def test_a_table_and_charts(cluster, login):
@@ -44,6 +45,7 @@ def test_a_table_and_charts(cluster, login):
     console.check("sql-error")
 
 
+@pytest.mark.long
 def test_the_best_records_come_first_with_their_words_marked(cluster, console):
     cluster.call("topic.create", name="reviews", config={"query.index": "true"})
     for text in "Cold tea", "a teapot of tea that went cold long ago", "hot tea":

@@ -177,6 +177,7 @@ def kill_during(cluster, victim, query):
         return Result(list(map(json.loads, answer)))
 
 
+@pytest.mark.long
 def test_answers_equal_those_of_duckdb(tmp_path):
     chance = random.Random(44)
     duck = duckdb.connect(config={"autoinstall_known_extensions": False})

@@ -26,6 +26,7 @@ def stored_values(cluster):
     ]
 
 
+@pytest.mark.long
 def test_no_record_is_missed_or_repeated_while_parts_are_built_and_merged(own_cluster):
     cluster = own_cluster
     cluster.topic("flow", partitions=2, config=FILES)
@@ -43,6 +44,7 @@ def test_no_record_is_missed_or_repeated_while_parts_are_built_and_merged(own_cl
     assert mixed > 4 and len(parts(cluster)) < len(names)
 
 
+@pytest.mark.long
 def test_parts_with_older_types(cluster):
     cluster.topic("drift", [{"n": 1, "o": {"a": 1}, "late": None, "id": None}] * 19 + [{"id": 5}], config=FILES)
     cluster.await_files("drift")
@@ -54,6 +56,7 @@ def test_parts_with_older_types(cluster):
     assert (result.rows, result.from_log, len(result.warnings)) == ([["5"], ["u"], [None]], 20, 1)
 
 
+@pytest.mark.long
 def test_files_follow_deletion_compaction_and_their_settings(own_cluster):
     cluster = own_cluster
     cluster.topic("people", config=FILES)
@@ -86,6 +89,7 @@ def test_files_follow_deletion_compaction_and_their_settings(own_cluster):
 
 
 @pytest.mark.parametrize("pattern", ["*/records.parquet", "*/manifest", "*/*.idx"])
+@pytest.mark.long
 def test_damaged_files_are_passed_over_and_built_again(own_cluster, pattern):
     cluster = own_cluster
     cluster.topic("frail", [{"n": at, "w": "word"} for at in range(1000)])
@@ -101,6 +105,7 @@ def test_damaged_files_are_passed_over_and_built_again(own_cluster, pattern):
     wait_until("new files", lambda: cluster.sql(query).from_log == 0)
 
 
+@pytest.mark.long
 def test_files_survive_a_kill_and_are_built_for_a_restored_topic(own_cluster, tmp_path):
     cluster, node = own_cluster, own_cluster.nodes[0]
     cluster.topic("saved", [{"n": at} for at in range(100)], config=FILES)
@@ -190,6 +195,7 @@ def test_a_limit_keeps_a_long_record_in_the_last_block(cluster):
         assert cluster.sql(f"select _offset from search(blocks, '{word}') limit 1").rows == [[offset]]
 
 
+@pytest.mark.long
 def test_a_lost_keeper_is_replaced_and_erases_its_files_when_it_returns(tmp_path):
     with started(tmp_path, 3, "--node-lost-after", "20s") as cluster:
         cluster.topic("people", [f"name v{at}" for at in range(10)], config=FILES)
@@ -210,6 +216,7 @@ def test_a_lost_keeper_is_replaced_and_erases_its_files_when_it_returns(tmp_path
         wait_until("the old files go", lambda: not any(path.exists() for path in old))
 
 
+@pytest.mark.long
 def test_parts_are_built_again_when_their_schema_arrives(own_cluster):
     own_cluster.topic("early", [b"\0\0\0\0\1\2"], config=FILES)
     own_cluster.await_files("early")
@@ -237,6 +244,7 @@ def test_duckdb_and_pyarrow_read_an_export(cluster, exported, tmp_path):
     assert pyarrow.parquet.read_table(tmp_path / "dry").shape == (0, 6)
 
 
+@pytest.mark.long
 def test_an_export_to_s3(cluster, exported, tmp_path):
     address = free_address()
     ports = [

@@ -75,6 +75,7 @@ def test_an_agent_needs_no_permission_to_ask(cluster):
         ]:
             print(json.dumps({"jsonrpc": "2.0", **message}), file=server.stdin, flush=True)
         answer = next(it for it in map(json.loads, server.stdout) if it["id"] == 2)
+        server.stdin.close()
     assert json.loads(answer["result"]["content"][0]["text"])["items"][1] == {"rows": [["node1"]]}
 
 

@@ -127,6 +127,7 @@ def test_a_caller_sees_only_what_the_roles_allow(own_cluster):
         assert b"unauthenticated" in answer.read()
 
 
+@pytest.mark.long
 def test_callers_that_do_not_read_give_way(cluster):
     with contextlib.ExitStack() as stalled:
         for _ in range(4):
@@ -135,6 +136,7 @@ def test_callers_that_do_not_read_give_way(cluster):
         assert wait_until("a turn", lambda: cluster.sql("select 1")).rows == [[1]]
 
 
+@pytest.mark.long
 def test_a_query_fails_without_a_majority_or_before_an_upgrade_is_complete(tmp_path):
     with started(tmp_path / "three", 3) as cluster:
         for node in cluster.nodes[1:]:

@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import fastavro
+import pytest
 
 from cluster import FILES
 
@@ -113,6 +114,7 @@ def test_any_changed_byte_is_judged_as_by_another_parser(cluster):
     assert cluster.sql("select i, s from flipped").rows == list(map(expected, values))
 
 
+@pytest.mark.long
 def test_a_thousand_sparse_fields_fit_into_little_memory(cluster):
     cluster.topic("wide", [{f"f{at % 1000}": "x"} for at in range(20_000)])
     assert len(both_ways(cluster, "wide", "select * from wide limit 1").columns) == 1006

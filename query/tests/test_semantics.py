@@ -71,6 +71,7 @@ def test_explain_analyze_counts_rows(cluster):
     assert "output_rows=1," in str(cluster.sql("explain analyze select a from t where a > 1").rows)
 
 
+@pytest.mark.long
 def test_grouping_by_few_and_by_many_texts(cluster):
     """Each of two threads gets more groups than its first step keeps."""
     few = ["", None, "a", "twelve bytes", "twelve bytez"]
@@ -90,6 +91,7 @@ def test_grouping_by_few_and_by_many_texts(cluster):
         assert Counter(map(tuple, cluster.sql(query).rows)) == Counter(Counter(it[name] for it in values).items()), name
 
 
+@pytest.mark.long
 def test_comparing_with_short_and_long_texts(cluster):
     texts = ["", "a", "a\0", "failed", "faileD", "éééééé", "twelve bytes", "twelve bytez", "twelve bytes+"]
     values = [*texts, None] * 7

@@ -1,6 +1,7 @@
-//! What is done to the repository rather than by muster: `cargo xtask test`, `cargo xtask tidy`.
+//! What is done to the repository rather than by muster: `cargo xtask test`, `test-all` and `tidy`.
 
 mod test;
+mod test_all;
 mod tidy;
 
 use std::path::PathBuf;
@@ -13,6 +14,8 @@ use clap::Parser;
 enum Task {
     /// Build and run tests, each in a process of its own; print the slowest and the skipped ones
     Test(test::Options),
+    /// Run every suite that CI leaves out, and continue where an interrupted run stopped
+    TestAll(test_all::Options),
     /// Check project rules: layers, bans, documentation that matches the code
     Tidy,
 }
@@ -20,6 +23,7 @@ enum Task {
 fn main() -> ExitCode {
     let outcome = match Task::parse() {
         Task::Test(options) => test::run(&root(), &options),
+        Task::TestAll(options) => test_all::run(&root(), &options),
         Task::Tidy => tidy::run(&root()).map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|error| {

@@ -15,6 +15,8 @@ pub enum Suite {
     Long,
     /// Those of `make test-vms`
     Vms,
+    /// Those of `make test-sql`, with TEST_LONG=1
+    Sql,
     /// Those of `make plants`
     Plants,
 }
@@ -28,16 +30,20 @@ pub enum Condition {
     Root,
     RealTime,
     Releases,
+    /// `make sql` has put it beside the binary.
+    QueryEngine,
 }
 
-const REASONS: [(Condition, &str); 7] = [
+const REASONS: [(Condition, &str); 9] = [
     (Condition::Suite(Suite::Long), "part of make test-long"),
     (Condition::Suite(Suite::Vms), "part of make test-vms"),
+    (Condition::Suite(Suite::Sql), "part of make test-sql"),
     (Condition::Suite(Suite::Plants), "part of make plants"),
     (Condition::IdleMachine, "needs an idle machine"),
     (Condition::Root, "needs root"),
     (Condition::RealTime, "needs real-time priority"),
     (Condition::Releases, "needs ../shared/released"),
+    (Condition::QueryEngine, "needs make sql"),
 ];
 
 /// What this machine offers to tests.
@@ -46,16 +52,18 @@ pub struct Machine {
     is_root: bool,
     has_real_time: bool,
     has_releases: bool,
+    has_query_engine: bool,
 }
 
 impl Machine {
-    pub fn detect(root: &Path) -> Machine {
+    pub fn detect(root: &Path, target: &Path) -> Machine {
         let real_time =
             Command::new("chrt").args(["--reset-on-fork", "--rr", "1", "true"]).stderr(Stdio::null()).status();
         Machine {
             is_root: rustix::process::geteuid().is_root(),
             has_real_time: real_time.is_ok_and(|status| status.success()),
             has_releases: root.join("../shared/released").is_dir(),
+            has_query_engine: target.join("debug/muster-query").exists(),
         }
     }
 }
@@ -74,6 +82,7 @@ impl Condition {
             Condition::Root => machine.is_root,
             Condition::RealTime => machine.has_real_time,
             Condition::Releases => machine.has_releases,
+            Condition::QueryEngine => machine.has_query_engine,
         }
     }
 }
@@ -108,7 +117,7 @@ mod tests {
 
     #[test]
     fn each_condition_asks_for_its_own_part() {
-        let bare = Machine { is_root: false, has_real_time: false, has_releases: false };
+        let bare = Machine { is_root: false, has_real_time: false, has_releases: false, has_query_engine: false };
         let holding = |suite, machine: Machine| -> Vec<Condition> {
             let all = REASONS.map(|(condition, _)| condition).into_iter();
             all.filter(|it| *it != Condition::IdleMachine && it.holds(suite, &machine)).collect()
@@ -118,5 +127,6 @@ mod tests {
         assert_eq!(holding(None, Machine { is_root: true, ..bare }), [Condition::Root]);
         assert_eq!(holding(None, Machine { has_real_time: true, ..bare }), [Condition::RealTime]);
         assert_eq!(holding(None, Machine { has_releases: true, ..bare }), [Condition::Releases]);
+        assert_eq!(holding(None, Machine { has_query_engine: true, ..bare }), [Condition::QueryEngine]);
     }
 }

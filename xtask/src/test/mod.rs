@@ -5,10 +5,10 @@
 //! a reason ([`conditions`]).
 
 pub mod conditions;
-mod console;
 mod job;
 mod pool;
 mod programs;
+mod pytest;
 mod report;
 mod schedule;
 
@@ -29,7 +29,7 @@ use schedule::{Lane, Schedule};
 pub struct Options {
     /// Run only tests whose name contains one of these texts
     filters: Vec<String>,
-    /// Run only the tests of this crate, or `console` for the browser tests; may be repeated
+    /// Run only the tests of this crate, or those of `console` or `query`; may be repeated
     #[arg(short, long = "package", value_name = "CRATE")]
     packages: Vec<String>,
     /// Run the tests that belong to this longer suite, and no others
@@ -54,9 +54,9 @@ impl Options {
         self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter))
     }
 
-    fn includes_console(&self) -> bool {
-        let is_named = self.packages.is_empty() || self.packages.iter().any(|package| package == console::NAME);
-        is_named && self.selects(console::NAME) && matches!(self.suite, None | Some(Suite::Long))
+    fn includes(&self, set: &pytest::Set) -> bool {
+        let is_named = self.packages.is_empty() || self.packages.iter().any(|package| package == set.name);
+        is_named && self.selects(set.name) && self.suite.is_none_or(|suite| suite == set.suite)
     }
 }
 
@@ -66,27 +66,26 @@ impl Options {
 /// If the tests cannot be built or listed, or none of them can run.
 pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let target = target_directory()?;
-    let machine = Machine::detect(root);
+    let machine = Machine::detect(root, &target);
     let mut report = Report::default();
     let mut jobs = Vec::new();
-    if options.includes_console() {
-        jobs.push(console::job(root, &target));
+    for set in pytest::SETS.iter().filter(|set| options.includes(set)) {
+        match set.needs.filter(|condition| !condition.holds(options.suite, &machine)) {
+            Some(unmet) => report.skip(set.name.to_owned(), unmet.reason()),
+            None => jobs.push(set.job(root, &target)),
+        }
     }
     for program in programs::build(root, &options.packages)? {
         select(&program, options, &machine, &mut jobs, &mut report)?;
     }
     if jobs.is_empty() {
-        let skipped = report.skipped_lines().join(
-            "
-",
-        );
+        let skipped = report.skipped_lines().join("\n");
         ensure!(!skipped.is_empty(), "no test matches {:?}: check the filters, --package and --suite", options.filters);
         bail!(
-            "{skipped}
-no test ran: all that match are skipped. To run those of a suite, add --suite long, vms or plants"
+            "{skipped}\nno test ran: all that match are skipped. To run those of a suite, add --suite long, vms, sql or plants"
         );
     }
-    if options.suite == Some(Suite::Long) {
+    if matches!(options.suite, Some(Suite::Long | Suite::Sql)) {
         for (_, job) in &mut jobs {
             job.environment.push(("TEST_LONG", "1".into()));
         }
@@ -131,7 +130,7 @@ fn select(
 }
 
 /// Cargo's target directory: this program is `TARGET/PROFILE/xtask`.
-fn target_directory() -> anyhow::Result<PathBuf> {
+pub fn target_directory() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe().context("cannot find xtask itself")?;
     Ok(own.ancestors().nth(2).context("xtask is in no target directory")?.to_owned())
 }

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, ensure};
 use serde::Deserialize;
 
-use super::console;
 use super::job::{Harness, Job};
+use super::pytest;
 
 /// A built test program.
 pub struct Program {
@@ -52,10 +52,11 @@ struct Profile {
 /// # Errors
 /// If the build fails. Cargo has printed why.
 pub fn build(root: &Path, packages: &[String]) -> anyhow::Result<Vec<Program>> {
-    if packages.iter().any(|package| package == "testkit" || package == console::NAME) {
+    let is_python = |package: &String| pytest::SETS.iter().any(|set| set.name == package);
+    if packages.iter().any(|package| package == "testkit" || is_python(package)) {
         ensure!(cargo(root).args(["build", "--package", "muster"]).status()?.success(), "muster does not build");
     }
-    let crates: Vec<_> = packages.iter().filter(|package| *package != console::NAME).collect();
+    let crates: Vec<_> = packages.iter().filter(|package| !is_python(package)).collect();
     let mut command = cargo(root);
     command.args(["test", "--no-run", "--tests", "--message-format=json-render-diagnostics"]);
     if packages.is_empty() {

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::Context;
 
 use super::Finding;
+use super::engine;
 use super::failures::{self, MISTAKES};
 use super::layers::Packages;
 use super::source::Source;
@@ -24,7 +25,9 @@ const SEAMS: &str = "crates/sim/src/mistake.rs";
 /// If one of them cannot be read.
 pub fn check(root: &Path, sources: &BTreeMap<String, Source>, packages: &Packages) -> anyhow::Result<Vec<Finding>> {
     let read = |name: &str| std::fs::read_to_string(root.join(name)).with_context(|| format!("cannot read {name}"));
-    let mut findings = check_dependencies(&read("Cargo.toml")?, &read(DEPENDENCIES)?, &|name| packages.uses(name));
+    let own = external_dependencies(&read("Cargo.toml")?, "[workspace.dependencies]");
+    let of_engine = external_dependencies(&read(engine::MANIFEST)?, "[dependencies]");
+    let mut findings = check_dependencies(&own, &of_engine, &read(DEPENDENCIES)?, &|name| packages.uses(name));
     let functions = sources.values().flat_map(Source::function_names).collect();
     let exists = |path: &str| root.join(path).exists();
     let crates: Vec<&str> = packages.crates().collect();
@@ -33,42 +36,52 @@ pub fn check(root: &Path, sources: &BTreeMap<String, Source>, packages: &Package
     Ok(findings)
 }
 
-/// `manifest` names what the workspace may use; `document` must have one row for each, and no other.
-fn check_dependencies(manifest: &str, document: &str, is_used: &dyn Fn(&str) -> bool) -> Vec<Finding> {
-    let declared = external_dependencies(manifest);
+/// Libraries by name, with the lines of the manifest that declare them.
+pub type Declared = BTreeMap<String, usize>;
+
+/// `document` must have one row for each library of the workspace and of the query engine, and no other.
+fn check_dependencies(
+    declared: &Declared,
+    of_engine: &Declared,
+    document: &str,
+    is_used: &dyn Fn(&str) -> bool,
+) -> Vec<Finding> {
     let described = described(document);
     let mut findings = Vec::new();
-    for (name, line) in &declared {
-        if !described.contains_key(name) {
+    for (manifest, libraries) in [("Cargo.toml", declared), (engine::MANIFEST, of_engine)] {
+        for (name, line) in libraries.iter().filter(|(name, _)| !described.contains_key(*name)) {
             let message =
                 format!("`{name}` has no row in {DEPENDENCIES}: say what it is for, why not its rival, its health");
-            findings.push(finding("Cargo.toml", *line, "dependency", name, message));
+            findings.push(finding(manifest, *line, "dependency", name, message));
         }
+    }
+    for (name, line) in declared {
         if !is_used(name) {
             let message = format!("no crate uses `{name}`: delete the line");
             findings.push(finding("Cargo.toml", *line, "dependency", name, message));
         }
     }
     for (name, line) in &described {
-        if !declared.contains_key(name) {
-            let message = format!("`{name}` is not in [workspace.dependencies]: delete the row");
+        if !declared.contains_key(name) && !of_engine.contains_key(name) {
+            let message = format!("`{name}` is in neither manifest: delete the row");
             findings.push(finding(DEPENDENCIES, *line, "dependency", name, message));
         }
     }
     findings
 }
 
-/// What `[workspace.dependencies]` declares besides the house itself, with lines.
-fn external_dependencies(manifest: &str) -> BTreeMap<String, usize> {
+/// What a section of a manifest declares besides muster's own crates.
+pub fn external_dependencies(manifest: &str, section: &str) -> Declared {
     let mut inside = false;
     let mut found = BTreeMap::new();
     for (number, line) in manifest.lines().enumerate() {
         if line.starts_with('[') {
-            inside = line.trim() == "[workspace.dependencies]";
+            inside = line.trim() == section;
         } else if let Some((name, value)) = line.split_once('=')
             && inside
             && !line.starts_with('#')
             && !value.contains("path =")
+            && !name.trim().ends_with(".path")
         {
             found.insert(name.trim().to_owned(), number + 1);
         }
@@ -160,11 +173,14 @@ mod tests {
     #[test]
     fn dependencies_and_their_rows_match() {
         let both = "| name | for |\n| `bytes` | x |\n| `raft` | y |\n";
-        messages(&check_dependencies(MANIFEST, both, &|_| true), &[]);
-        messages(&check_dependencies(MANIFEST, "| `bytes` | x |", &|_| true), &[("Cargo.toml", 7, "raft")]);
-        let more = format!("{both}| `gone` | z |");
-        messages(&check_dependencies(MANIFEST, &more, &|_| true), &[(DEPENDENCIES, 4, "gone")]);
-        messages(&check_dependencies(MANIFEST, both, &|name| name != "raft"), &[("Cargo.toml", 7, "raft")]);
+        let declared = external_dependencies(MANIFEST, "[workspace.dependencies]");
+        let check = |document: &str| check_dependencies(&declared, &Declared::new(), document, &|_| true);
+        messages(&check(both), &[]);
+        messages(&check("| `bytes` | x |"), &[("Cargo.toml", 7, "raft")]);
+        messages(&check(&format!("{both}| `gone` | z |")), &[(DEPENDENCIES, 4, "gone")]);
+        let of_engine = Declared::from([("bytes".to_owned(), 2), ("tantivy".to_owned(), 3)]);
+        let findings = check_dependencies(&declared, &of_engine, both, &|name| name != "raft");
+        messages(&findings, &[(engine::MANIFEST, 3, "tantivy"), ("Cargo.toml", 7, "raft")]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod allow;
 mod bans;
 mod builds;
 mod documents;
+mod engine;
 mod failures;
 mod layers;
 mod licences;
@@ -72,15 +73,16 @@ fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     libraries.extend(metadata.licences().clone());
     findings.extend(licences::check(&list, &libraries));
     findings.extend(documents::check(root, &sources, &metadata)?);
+    findings.extend(engine::check(root, &sources)?);
     findings.extend(failures::check(root, &sources)?);
     findings.extend(links::check(root)?);
     Ok(allow::without_exceptions(findings, allow::EXCEPTIONS))
 }
 
-/// Every Rust file of the workspace by its path, test modules marked.
+/// Every Rust file of both workspaces by its path, test modules marked.
 fn read_sources(root: &Path) -> anyhow::Result<BTreeMap<String, Source>> {
     let mut texts = BTreeMap::new();
-    for folder in ["crates", "xtask"] {
+    for folder in ["crates", "query", "xtask"] {
         collect(root, &root.join(folder), &mut texts)?;
     }
     if texts.is_empty() {

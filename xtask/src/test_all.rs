@@ -1,0 +1,256 @@
+//! `cargo xtask test-all`: runs every suite that CI leaves out, one after the other.
+//!
+//! That takes hours, so each result is written down at once. The next run repeats only the suites that have not passed, until
+//! all have. The table says at which commit each result was obtained.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, bail, ensure};
+
+/// A target of the Makefile.
+struct Suite {
+    target: &'static str,
+    /// The variables that shorten a suite which could run for any time. `--full` leaves them out.
+    shortened: &'static [&'static str],
+}
+
+const SHORT_SOAK: &str =
+    "SOAK=--cold-starts 10 --load-minutes 1 --kills 5 --handovers 3 --restarts 2 --cuts 1 --starve-minutes 1";
+
+/// Those that share the build of `make test` come first, and those that need `make dist` last.
+const SUITES: &[Suite] = &[
+    Suite { target: "test-sql", shortened: &[] },
+    Suite { target: "test-long", shortened: &[] },
+    Suite { target: "test-vms", shortened: &[] },
+    Suite { target: "interop", shortened: &[] },
+    Suite { target: "test-apache-kafka", shortened: &[] },
+    Suite { target: "plants", shortened: &[] },
+    Suite { target: "test-hosts", shortened: &[] },
+    Suite { target: "fuzz", shortened: &["FUZZ_SECONDS=10"] },
+    Suite { target: "soak-sim", shortened: &["SOAK_SEEDS=500"] },
+    Suite { target: "test-packages", shortened: &[] },
+    Suite { target: "soak-consensus", shortened: &[SHORT_SOAK] },
+];
+
+/// So much of a failed suite's log is shown.
+const LINES_SHOWN: usize = 30;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run only these suites, also if they have passed
+    only: Vec<String>,
+    /// Forget the results of the last run
+    #[arg(long)]
+    fresh: bool,
+    /// Give the fuzzers and the soak tests their full time, which adds three hours
+    #[arg(long)]
+    full: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Outcome {
+    has_passed: bool,
+    is_shortened: bool,
+    seconds: u64,
+    commit: String,
+}
+
+/// By the name of the suite.
+#[derive(Default, PartialEq, Eq, Debug)]
+struct Results(BTreeMap<String, Outcome>);
+
+/// Runs the suites that are due, and prints the table. The exit code says whether all that were asked for have passed.
+///
+/// # Errors
+/// If a suite is unknown, the results cannot be kept, or the run is interrupted.
+pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
+    let names: Vec<_> = SUITES.iter().map(|suite| suite.target).collect();
+    if let Some(unknown) = options.only.iter().find(|name| !names.contains(&name.as_str())) {
+        bail!("there is no suite {unknown}: choose from {}", names.join(", "));
+    }
+    let folder = crate::test::target_directory()?.join("test-all");
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    let file = folder.join("results.tsv");
+    let mut results = Results::parse(&std::fs::read_to_string(&file).unwrap_or_default());
+    let due = results.begin_run(options);
+    results.save(&file)?;
+    for (number, suite) in due.iter().enumerate() {
+        let log = folder.join(format!("{}.log", suite.target));
+        println!("[{}/{}] make {}, with its output in {}", number + 1, due.len(), suite.target, log.display());
+        let outcome = suite.run(root, &log, options.full)?;
+        if !outcome.has_passed {
+            println!("{}\nmake {} has failed; the other suites still run", end_of(&log), suite.target);
+        }
+        results.0.insert(suite.target.to_owned(), outcome);
+        results.save(&file)?;
+    }
+    print!("\n{}", results.table());
+    let all_passed = due.iter().all(|suite| results.has_passed(suite, options.full));
+    Ok(if all_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+impl Suite {
+    fn run(&self, root: &Path, log: &Path, is_full: bool) -> anyhow::Result<Outcome> {
+        let output = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
+        let variables = if is_full { &[] } else { self.shortened };
+        let commit = commit(root);
+        let began = Instant::now();
+        let mut make = Command::new("make");
+        make.arg(self.target).args(variables).current_dir(root);
+        // Each suite reports its own steps. Cargo's variables for this program would make build scripts run again.
+        let is_inherited = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())) {
+            make.env_remove(name);
+        }
+        make.env_remove("MAKELEVEL").stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        let status = make.status().context("cannot run make")?;
+        ensure!(status.signal().is_none(), "make {} was interrupted; `make test-all` continues there", self.target);
+        let seconds = began.elapsed().as_secs();
+        Ok(Outcome { has_passed: status.success(), is_shortened: !variables.is_empty(), seconds, commit })
+    }
+}
+
+fn commit(root: &Path) -> String {
+    let described = Command::new("git").args(["describe", "--always", "--dirty"]).current_dir(root).output();
+    let text = described.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
+    text.ok().filter(|text| !text.is_empty()).unwrap_or_else(|| "unknown".to_owned())
+}
+
+fn end_of(log: &Path) -> String {
+    let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
+    let lines: Vec<_> = text.lines().collect();
+    lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")
+}
+
+impl Results {
+    /// A line that cannot be read counts as no result.
+    fn parse(text: &str) -> Results {
+        let row = |line: &str| {
+            let [name, has_passed, is_shortened, seconds, commit] = line.split('\t').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let outcome = Outcome {
+                has_passed: has_passed.parse().ok()?,
+                is_shortened: is_shortened.parse().ok()?,
+                seconds: seconds.parse().ok()?,
+                commit: commit.to_owned(),
+            };
+            Some((name.to_owned(), outcome))
+        };
+        Results(text.lines().filter_map(row).collect())
+    }
+
+    fn save(&self, file: &Path) -> anyhow::Result<()> {
+        let row = |(name, Outcome { has_passed, is_shortened, seconds, commit }): (&String, &Outcome)| {
+            format!("{name}\t{has_passed}\t{is_shortened}\t{seconds}\t{commit}\n")
+        };
+        let new = file.with_extension("new");
+        std::fs::write(&new, self.0.iter().map(row).collect::<String>())
+            .and_then(|()| std::fs::rename(&new, file))
+            .with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    fn has_passed(&self, suite: &Suite, is_full: bool) -> bool {
+        self.0.get(suite.target).is_some_and(|outcome| outcome.has_passed && !(is_full && outcome.is_shortened))
+    }
+
+    /// Returns the suites to run. After a run in which all have passed, the next one starts over.
+    fn begin_run(&mut self, options: &Options) -> Vec<&'static Suite> {
+        let is_complete = SUITES.iter().all(|suite| self.has_passed(suite, options.full));
+        if options.fresh || (is_complete && options.only.is_empty()) {
+            self.0.clear();
+        }
+        let is_due = |suite: &&Suite| match options.only.as_slice() {
+            [] => !self.has_passed(suite, options.full),
+            only => only.iter().any(|name| name == suite.target),
+        };
+        SUITES.iter().filter(is_due).collect()
+    }
+
+    fn table(&self) -> String {
+        let row = |suite: &str, result: &str, time: &str, commit: &str| {
+            format!("{suite:<20}{result:<20}{time:>9}  {commit}").trim_end().to_owned() + "\n"
+        };
+        let minutes = |seconds: u64| format!("{:.1} min", seconds as f64 / 60.0);
+        let mut table = row("suite", "result", "time", "commit");
+        for suite in SUITES {
+            table += &match self.0.get(suite.target) {
+                None => row(suite.target, "not run", "", ""),
+                Some(outcome) => {
+                    let verdict = if outcome.has_passed { "passed" } else { "FAILED" };
+                    let form = if outcome.is_shortened { ", shortened" } else { "" };
+                    row(suite.target, &format!("{verdict}{form}"), &minutes(outcome.seconds), &outcome.commit)
+                }
+            };
+        }
+        let passed = SUITES.iter().filter(|suite| self.has_passed(suite, false)).count();
+        let seconds = self.0.values().map(|outcome| outcome.seconds).sum();
+        table + &row("all", &format!("{passed} of {} passed", SUITES.len()), &minutes(seconds), "")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: Options = Options { only: Vec::new(), fresh: false, full: false };
+
+    fn results(outcomes: &[bool]) -> Results {
+        let row = |(suite, has_passed): (&Suite, &bool)| {
+            let is_shortened = !suite.shortened.is_empty();
+            (
+                suite.target.to_owned(),
+                Outcome { has_passed: *has_passed, is_shortened, seconds: 90, commit: "abc".into() },
+            )
+        };
+        Results(SUITES.iter().zip(outcomes).map(row).collect())
+    }
+
+    fn due(mut results: Results, options: &Options) -> Vec<&'static str> {
+        results.begin_run(options).iter().map(|suite| suite.target).collect()
+    }
+
+    #[test]
+    fn a_run_continues_with_what_has_not_passed() {
+        let all = due(Results::default(), &PLAIN);
+        assert_eq!(all.len(), SUITES.len());
+        assert_eq!(due(results(&[true, false, true]), &PLAIN), [&all[1..2], &all[3..]].concat());
+        assert_eq!(due(results(&[true, false]), &Options { fresh: true, ..PLAIN }), all);
+        assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
+        let complete = || results(&[true; SUITES.len()]);
+        assert_eq!(due(complete(), &PLAIN), all);
+        assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), ["fuzz", "soak-sim", "soak-consensus"]);
+    }
+
+    #[test]
+    fn results_are_kept_and_shown() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("results.tsv");
+        results(&[true, false]).save(&file).unwrap();
+        let read = Results::parse(&(std::fs::read_to_string(&file).unwrap() + "plants\ttr"));
+        assert_eq!(read, results(&[true, false]));
+        let table = read.table().split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(table.contains("test-sql passed 1.5 min abc test-long FAILED 1.5 min abc test-vms not run"), "{table}");
+        assert!(table.ends_with("all 1 of 11 passed 3.0 min"), "{table}");
+    }
+
+    #[test]
+    fn no_suite_of_the_makefile_is_left_out() {
+        // `make test-long` includes the first, and the second only builds.
+        let others = ["test-console", "test-programs", "test-all"];
+        let makefile = std::fs::read_to_string(crate::root().join("Makefile")).unwrap();
+        let targets: Vec<_> = makefile.lines().filter_map(|line| line.strip_prefix(".PHONY: ")).collect();
+        let is_suite = |name: &&&str| name.starts_with("test-") || name.starts_with("soak-");
+        for target in targets.iter().filter(is_suite).filter(|name| !others.contains(name)) {
+            assert!(SUITES.iter().any(|suite| suite.target == *target), "add {target} to SUITES");
+        }
+        for suite in SUITES {
+            assert!(targets.contains(&suite.target), "the Makefile has no target {}", suite.target);
+        }
+    }
+}
