@@ -36,8 +36,18 @@ use self::terminal::Terminal;
 /// How long a command may take: a VM may boot in it, on a machine that does other things.
 const LIMIT: Duration = Duration::from_secs(90);
 /// Commands that only look. If the output is not yet what the page shows, a reader looks again, and so does the test.
-const LOOKS: &[&str] =
-    &[" status", " list", " inspect", " describe", " -C", "muster doctor", "muster top ", "muster ps", "muster tree"];
+const LOOKS: &[&str] = &[
+    " status",
+    " list",
+    " inspect",
+    " describe",
+    " -C",
+    "muster doctor",
+    "muster top ",
+    "muster ps",
+    "muster tree",
+    "muster sql",
+];
 /// For so long.
 const LOOKED_FOR: Duration = Duration::from_secs(60);
 /// The same with `UPDATE`, where the output often differs for good.
@@ -50,6 +60,7 @@ const HOME: &str = "/home/me";
 const INTERRUPTED: i32 = 130;
 
 #[test]
+#[ignore = "needs make sql"]
 fn readme() -> anyhow::Result<()> {
     try_page("readme", "README.md")
 }
@@ -236,7 +247,7 @@ fn every_guide_has_a_test() -> anyhow::Result<()> {
         let entry = entry?;
         let name = entry.file_name().display().to_string();
         let has_commands = std::fs::read_to_string(entry.path())?.contains("```");
-        // This guide needs the query engine, so `make test-sql` follows it.
+        // This guide needs the query engine, so `query/tests` follows it.
         let is_tested = name == "sql.md" || tests.contains(&format!("\"docs/guides/{name}\")"));
         ensure!(is_tested || !has_commands, "docs/guides/{name} has no test here");
     }
