@@ -70,7 +70,7 @@ fn check_dependencies(
     findings
 }
 
-/// What a section of a manifest declares besides muster's own crates.
+/// The libraries in a section of a manifest, without muster's own crates.
 pub fn external_dependencies(manifest: &str, section: &str) -> Declared {
     let mut inside = false;
     let mut found = BTreeMap::new();

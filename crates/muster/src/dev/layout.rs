@@ -41,7 +41,7 @@ pub(crate) struct FirstNode {
     pub when_taken: WhenTaken,
 }
 
-/// What the first node does if another program has one of its default ports.
+/// Decides whether the first node fails or moves if another program has one of its default ports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum WhenTaken {
     /// It says so and ends, because commands without `--api` would otherwise reach that other program.

@@ -185,7 +185,7 @@ pub(super) async fn port_problems(call: &Call<Ports>, metadata: &Metadata, app: 
     judge_ports(&metadata.nodes.values().zip(answers).map(report).collect::<Vec<_>>())
 }
 
-/// What one node says about an app's ports.
+/// One node's report on an app's ports.
 struct PortReport {
     node: String,
     /// Nodes that talk over loopback share a machine, where only one can have a port.
