@@ -1,5 +1,6 @@
 //! The commands that start whole clusters on one machine.
 
+use std::collections::BTreeSet;
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Command;
@@ -75,11 +76,19 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
         }
         let word_after = |text| said.split_once(text).and_then(|(_, rest)| rest.split_whitespace().next());
         let confirmed = word_after("] all ").context("it does not count the orders")?;
-        let written = said.lines().find_map(|line| line.strip_prefix("shop-orders")?.split_whitespace().nth(2));
-        ensure!(written == Some(confirmed) || said.contains(" failed after"), "the numbers of orders differ:\n{said}");
         let api = word_after("console is at http://").with_context(|| format!("it does not name its API:\n{said}"))?;
         let kafka = word_after("kcat -b ").with_context(|| format!("it does not name its broker:\n{said}"))?;
         wait_three_ready(&mut enclave, api, kafka)?;
+        // An order whose answer was lost with the node may be stored too.
+        if !said.contains(" failed after") {
+            wait_until(PATIENCE, "the topic has as many orders as the demo counted", || {
+                let orders =
+                    enclave.run("kcat", &["-C", "-b", kafka, "-t", "shop-orders", "-e", "-q", "-f", "%k\n"])?;
+                let stored: BTreeSet<_> = std::str::from_utf8(&orders.stdout)?.lines().collect();
+                ensure!(stored.len().to_string() == confirmed, "it has {}, and the demo said:\n{said}", stored.len());
+                Ok(())
+            })?;
+        }
         enclave.interrupt()?;
         Ok(())
     });
@@ -91,12 +100,16 @@ fn ctrl_c_in_the_middle_of_the_demo_is_no_failure() {
     let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo-interrupted", |folder| {
         let mut enclave = Enclave::start(Network::Host, &["demo"], "demo", folder.path())?;
-        wait_until(DEMO_LIMIT, "the demo deploys its app", || {
+        let said = wait_until(DEMO_LIMIT, "the demo deploys its app", || {
             let said = enclave.process().output();
             ensure!(said.contains("deploying version 1"), "it said so far:\n{said}");
-            Ok(())
+            Ok(said)
         })?;
+        let named = said.lines().find_map(|line| line.split_once("starting 3 nodes in "));
+        let directory = Path::new(named.with_context(|| format!("it does not name its directory:\n{said}"))?.1);
+        ensure!(directory.is_dir(), "there is no {}", directory.display());
         enclave.interrupt()?;
+        ensure!(!directory.exists(), "it has left {} behind", directory.display());
         Ok(())
     });
 }
