@@ -30,6 +30,7 @@ pub struct Enclave {
     shell: Process,
     /// The first process inside, by its id outside.
     first: i32,
+    network: Network,
 }
 
 impl Enclave {
@@ -62,7 +63,7 @@ impl Enclave {
             ensure!(program == binary, "it is {} still", program.display());
             Ok(first)
         })?;
-        Ok(Enclave { shell, first })
+        Ok(Enclave { shell, first, network })
     }
 
     /// Runs a program inside to its end.
@@ -75,7 +76,11 @@ impl Enclave {
         if !rustix::process::geteuid().is_root() {
             all.extend(["--user", "--preserve-credentials"]);
         }
-        all.extend(["--net", "--pid", "--mount", "--", program]);
+        // Only root may enter the host's network, even from within it.
+        if self.network == Network::Loopback {
+            all.push("--net");
+        }
+        all.extend(["--pid", "--mount", "--", program]);
         all.extend(arguments);
         run("nsenter", &all, Stdio::null(), Duration::from_secs(60))
     }

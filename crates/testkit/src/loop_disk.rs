@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 
-use crate::process::{Process, as_root, run_as_root};
+use crate::process::{Process, run_as_root};
 use crate::wait::wait_until;
 
 /// Longest time that freezing, or thawing, may take: the first writes out what is dirty.
@@ -23,7 +23,7 @@ echo frozen
 read -r line
 fsfreeze --unfreeze \"$1\"";
 
-/// An ext4 in a file, mounted, gone with this value. Needs root or sudo without a password.
+/// An ext4 in a file, mounted, gone with this value. Needs root.
 #[derive(Debug)]
 pub struct LoopDisk {
     path: PathBuf,
@@ -40,8 +40,7 @@ impl LoopDisk {
         let file = File::create(&image).with_context(|| format!("cannot make {}", image.display()))?;
         file.set_len(mebibytes << 20)?;
         let (image, at) = (image.display().to_string(), path.display().to_string());
-        let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
-        run_as_root(&["mkfs.ext4", "-q", "-F", "-m", "0", "-E", &format!("root_owner={user}:{group}"), &image])?;
+        run_as_root(&["mkfs.ext4", "-q", "-F", "-m", "0", &image])?;
         run_as_root(&["mount", "-o", "loop", &image, &at])?;
         Ok(LoopDisk { path: path.to_owned() })
     }
@@ -61,9 +60,8 @@ impl LoopDisk {
         let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
         let (output, input) = std::io::pipe().context("cannot make a pipe")?;
         let path = self.path.display().to_string();
-        let words = as_root(&["sh", "-c", KEEPER, "sh", &path]);
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]);
+        let mut command = Command::new("sh");
+        command.args(["-c", KEEPER, "sh", &path]);
         let keeper = Process::start_with_input(&mut command, Stdio::from(output), "freeze", folder.path())?;
         let mut frozen = Frozen { disk: self, input: Some(input), keeper, _folder: folder };
         wait_until(LIMIT, &format!("{path} is frozen"), || {
@@ -131,6 +129,7 @@ mod tests {
     use crate::wait::holds_for;
 
     #[test]
+    #[ignore = "needs root"]
     fn who_writes_to_a_frozen_disk_waits_until_it_moves() -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
         let disk = LoopDisk::mount(&folder.path().join("disk"), 32)?;

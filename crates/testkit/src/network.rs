@@ -12,6 +12,8 @@ use crate::process::run;
 /// Set in the environment of a process that has a network of its own.
 const INSIDE: &str = "MUSTER_OWN_NETWORK";
 const TABLE: &[&str] = &["inet", "muster_cuts"];
+/// Only root has this folder in its `PATH`.
+const NFT: &str = "/usr/sbin/nft";
 const NFT_LIMIT: Duration = Duration::from_secs(20);
 
 /// Whether this process has a network of its own, by [`enter_own_network`].
@@ -143,7 +145,7 @@ fn drop_all(matches: impl IntoIterator<Item = String>) -> anyhow::Result<()> {
 fn nft(verb: &[&str], table: &[&str], rest: &[&str]) -> anyhow::Result<()> {
     let arguments = [verb, table, rest].concat();
     let finished =
-        run("nft", &arguments, Stdio::null(), NFT_LIMIT).context("is nftables installed? `scripts/setup --tests`")?;
+        run(NFT, &arguments, Stdio::null(), NFT_LIMIT).context("is nftables installed? `scripts/setup --tests`")?;
     ensure!(finished.status.success(), "`nft {}`: {}", arguments.join(" "), finished.text());
     Ok(())
 }

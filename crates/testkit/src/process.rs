@@ -193,16 +193,9 @@ pub fn run(program: impl AsRef<OsStr>, arguments: &[&str], input: Stdio, limit: 
 /// Longest time that a command as root may take.
 const ROOT_LIMIT: Duration = Duration::from_secs(20);
 
-/// The words that carry out `command` as root: sudo's before them, unless this is root.
-pub(crate) fn as_root<'w>(command: &[&'w str]) -> Vec<&'w str> {
-    let sudo: &[&str] = if rustix::process::geteuid().is_root() { &[] } else { &["sudo", "-n"] };
-    [sudo, command].concat()
-}
-
-/// Runs `command` as root to its end. Needs root, or sudo without a password.
+/// Runs a command that needs root to its end. The test must say so, with `#[ignore = "needs root"]`.
 pub(crate) fn run_as_root(command: &[&str]) -> anyhow::Result<()> {
-    let words = as_root(command);
-    let finished = run(words[0], &words[1..], Stdio::null(), ROOT_LIMIT)?;
+    let finished = run(command[0], &command[1..], Stdio::null(), ROOT_LIMIT)?;
     ensure!(finished.status.success(), "`{}` failed (it needs root): {}", command.join(" "), finished.text());
     Ok(())
 }

@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use crate::process::run_as_root;
 
-/// A file system in memory of a few MiB, gone with this value. Needs root or sudo without a password.
+/// A file system in memory of a few MiB, gone with this value. Needs root.
 #[derive(Debug)]
 pub struct SmallDisk {
     path: PathBuf,
@@ -87,6 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn it_fills_frees_and_vanishes() -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("small");

@@ -14,6 +14,7 @@ const DISK_MIB: u32 = 384;
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_refuses_writes_and_nothing_else() {
     Folder::scenario("full-disk", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), DISK_MIB)?;
@@ -54,6 +55,7 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn everything_can_be_deleted_on_a_full_disk() {
     Folder::scenario("full-delete", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), DISK_MIB)?;
@@ -78,7 +80,7 @@ fn everything_can_be_deleted_on_a_full_disk() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of make test-long, needs root"]
 fn everything_can_be_deleted_with_three_full_disks() {
     Folder::scenario("full-three", |folder| {
         let (mut cluster, disks) = on_small_disks(folder)?;
@@ -189,7 +191,7 @@ fn on_small_disks(folder: &Folder) -> anyhow::Result<(Cluster, Vec<SmallDisk>)> 
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of make test-long, needs root"]
 fn leadership_leaves_a_full_disk_for_one_with_space_and_stays_where_most_are_full() {
     Folder::scenario("full-leader", |folder| {
         let (cluster, disks) = on_small_disks(folder)?;

@@ -74,7 +74,7 @@ fn large_topics_leave_the_log_and_are_read_from_the_archive() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of make test-long, needs root"]
 fn an_old_log_migrates_on_a_nearly_full_disk_and_across_kills() {
     const PARTITIONS: usize = 8;
     Folder::scenario("migration", |folder| {

@@ -27,6 +27,7 @@ const CALM: Duration = Duration::from_secs(6);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "needs root"]
 fn leadership_leaves_a_disk_that_hangs_without_an_election_too_many_and_comes_back_when_it_moves() {
     Folder::scenario("stuck-disk", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

@@ -168,7 +168,7 @@ fn a_kept_root_survives_grows_and_is_throttled() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of make test-vms, needs root"]
 fn a_killed_node_and_a_full_disk_lose_nothing() {
     Folder::scenario("volume-faults", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

@@ -214,7 +214,7 @@ async fn a_full_inbox_is_not_taken_for_a_dead_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_tcp_everything_goes_over_quic() {
-    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let taken = TcpListener::bind(("127.0.0.1", testkit::free_port().unwrap())).await.unwrap();
     let (taken_address, any) = (taken.local_addr().unwrap(), "127.0.0.1:0".parse().unwrap());
     let cases = [
         ((false, true, any), NoTcp::Disabled),

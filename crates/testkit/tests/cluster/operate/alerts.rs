@@ -140,6 +140,7 @@ issue() {
 }"#;
 
 #[test]
+#[ignore = "needs root"]
 fn disk_and_certificate_are_told_once_across_a_restart() {
     Folder::scenario("alert-disk", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("disk"), 2_048)?;

@@ -121,7 +121,7 @@ fn every_node_is_checked_from_every_other() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of make test-long, needs root"]
 fn disks_that_are_full_or_hang_are_errors() {
     Folder::scenario("doctor-disks", |folder| {
         let mut node = Node::new("node1", folder.path())?;

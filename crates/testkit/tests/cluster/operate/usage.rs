@@ -89,7 +89,7 @@ fn history_outlives_its_node_and_allows_a_restore() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of make test-long, needs root"]
 fn a_filling_disk_says_what_fills_it_and_when() {
     Folder::scenario("forecast", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("node1"), 1_024)?;

@@ -32,7 +32,7 @@ fn a_path_is_imported_again_only_if_it_has_changed() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of make test-vms, needs root"]
 fn imports_that_are_too_large_leave_the_node_unharmed() {
     Folder::scenario("image-full", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("small"), 400)?;

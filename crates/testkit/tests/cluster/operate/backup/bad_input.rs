@@ -113,6 +113,7 @@ fn a_restore_that_is_interrupted_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_store_that_fills_up_keeps_its_earlier_backups() {
     Folder::scenario("backup-full", |folder| {
         let _disk = SmallDisk::mount(&folder.path().join("small"), 8)?;
