@@ -257,7 +257,7 @@ fn demo() -> Command {
         .about("Show what muster does: three nodes, a VM's console in Kafka, an app that outlives a node")
         .arg(switch("exit", "Stop everything at the end instead of waiting for Ctrl-C"))
         .after_help(examples(&[
-            ("muster demo", "until Ctrl-C"),
+            ("muster demo", "until Ctrl-C; on other ports if the default ones are taken"),
             ("muster demo --exit", "stop when everything was shown"),
         ]));
     local_cluster(command, "a temporary directory")

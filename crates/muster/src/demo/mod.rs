@@ -20,7 +20,7 @@ use rpc::{OpError, human};
 use serde_json::{Value, json};
 
 use self::shop::APP;
-use crate::dev::{Cluster, Plan, WhenTaken, api_flag, ready_fields, starting_fields};
+use crate::dev::{Cluster, HeldPorts, Plan, WhenTaken, api_flag, ready_fields, starting_fields};
 use crate::requests::{GetClusterStatus, Request, VmCreate, VmLogsFollow, VmWait};
 use crate::signals::Signals;
 use crate::{remote, terminal};
@@ -62,17 +62,20 @@ impl Progress {
 
 /// Runs the demo and stays until Ctrl-C, or leaves at once with `--exit`.
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
-    let began = Instant::now();
     // Catch signals first, so that Ctrl-C cannot leave the temporary directory behind.
     let signals = Signals::catch()?;
-    let (dir, temporary) = match args.get_one::<PathBuf>("data-dir") {
-        Some(dir) => (dir.clone(), None),
-        None => {
-            let temporary = Temporary::make()?;
-            (temporary.0.clone(), Some(temporary))
-        }
-    };
-    let (plan, held) = Plan::open(&dir, None, WhenTaken::Move, args, signals)?;
+    if let Some(dir) = args.get_one::<PathBuf>("data-dir") {
+        let (plan, held) = Plan::open(dir, None, WhenTaken::Move, args, signals)?;
+        return start_and_show(plan, held, args);
+    }
+    let temporary = Temporary::make()?;
+    let (plan, held) = Plan::open(&temporary.0, None, WhenTaken::Move, args, signals)?;
+    start_and_show(plan, held, args)
+        .with_context(|| format!("the demo failed; the logs of the nodes are in {}", temporary.keep().display()))
+}
+
+fn start_and_show(plan: Plan, held: HeldPorts, args: &ArgMatches) -> anyhow::Result<()> {
+    let began = Instant::now();
     let told = Progress { began, format: remote::format(args) };
     let starting = format!("starting {} nodes in {}", plan.layout.nodes.len(), plan.dir.display());
     told.step("starting", starting_fields(&plan), &starting)?;
@@ -89,12 +92,6 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     }
     told.step("stopping", Value::Null, "stopping")?;
     demo.cluster.stop(&demo.plan.signals);
-    if shown.is_err()
-        && let Some(kept) = temporary
-    {
-        let logs = kept.keep();
-        return shown.with_context(|| format!("the demo failed; the logs of the nodes are in {}", logs.display()));
-    }
     shown
 }
 

@@ -39,7 +39,8 @@ printf 'Content-Type: text/plain\r\n\r\n%s\n' "order $id taken by version $VERSI
 "#;
 /// Each part of the demo ends after so many further confirmations.
 const CONFIRMATIONS: usize = 5;
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
+/// After this time in a part, a failed order ends the demo. A slow one does not.
+const FAILURES_TOLERATED_FOR: Duration = Duration::from_secs(60);
 /// The reasons of so many failed orders are shown for each part.
 const FAILURES_SHOWN: usize = 3;
 
@@ -136,11 +137,12 @@ impl Demo {
         let mut pages = Vec::new();
         let began = Instant::now();
         while pages.len() < CONFIRMATIONS {
-            if began.elapsed() > CONFIRMED_WITHIN {
-                let failure = seen.iter().rev().find_map(|order| order.outcome.clone().err()).unwrap_or_default();
+            let order = self.receive(orders)?.context("the orders have ended")?;
+            if let Err(failure) = &order.outcome
+                && began.elapsed() > FAILURES_TOLERATED_FOR
+            {
                 bail!("http://{address} takes too few orders {when}; the last failed {failure}");
             }
-            let order = self.receive(orders)?.context("the orders have ended")?;
             pages.extend(order.outcome.clone());
             seen.push(order);
         }

@@ -13,8 +13,8 @@ use clap::ArgMatches;
 use serde_json::{Value, json};
 
 pub(crate) use cluster::{Cluster, Plan};
-pub(crate) use layout::WhenTaken;
 use layout::{FirstNode, NodePlace};
+pub(crate) use layout::{HeldPorts, WhenTaken};
 pub(crate) use ports::free_tcp_address;
 
 use crate::signals::Signals;

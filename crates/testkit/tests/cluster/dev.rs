@@ -1,10 +1,10 @@
 //! The commands that start whole clusters on one machine.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -16,11 +16,17 @@ use crate::support::PATIENCE;
 const API: &str = "127.0.0.1:7400";
 const KAFKA: &str = "127.0.0.1:9092";
 const PEERS: &str = "127.0.0.1:7401";
-/// Held by whoever starts nodes on the host's own ports next to the default ones: one that looks for free ports in the moment
-/// in which another's node starts may find that node's.
-static PORTS_OF_THE_HOST: Mutex<()> = Mutex::new(());
 /// From the start of the demo to its last line. Five guests boot meanwhile, and the first may have to download its kernel.
 const DEMO_LIMIT: Duration = Duration::from_secs(360);
+
+/// Lets one demo at a time choose ports on the host. A second one could take a port while the first one's node is down.
+///
+/// Each test is a process of its own, so the lock is on the file that they all run from.
+fn lock_ports_of_the_host() -> anyhow::Result<File> {
+    let program = File::open(std::env::current_exe()?)?;
+    program.lock()?;
+    Ok(program)
+}
 
 #[test]
 #[ignore = "part of make test-long"]
@@ -48,8 +54,8 @@ fn dev_starts_three_nodes_on_the_default_ports_and_starts_them_again() {
 
 #[test]
 fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
-    let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo", |folder| {
+        let _ports = lock_ports_of_the_host()?;
         // The demo runs on the host's network, to download the kernel. Where a port is not free here, it is taken already.
         let _taken = (TcpListener::bind(API), TcpListener::bind(KAFKA), UdpSocket::bind(PEERS));
         let mut enclave = Enclave::start(Network::Host, &["demo"], "demo", folder.path())?;
@@ -95,10 +101,26 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
 }
 
 #[test]
+fn a_demo_that_cannot_start_keeps_its_logs() {
+    Folder::scenario("demo-failed", |folder| {
+        let ports = Node::first_of_dev(folder.path())?;
+        let _taken = TcpListener::bind(ports.kafka)?;
+        let mut command = Command::new(muster_binary()?);
+        command.args(["demo", "--kafka-listen", &ports.kafka.to_string(), "--api-listen", &ports.api.to_string()]);
+        command.args(["--peer-listen", &ports.peer.to_string()]).env("TMPDIR", folder.path());
+        let said = Process::start(&mut command, "demo", folder.path())?.wait(PATIENCE)?.text();
+        let named =
+            said.split_once("the logs of the nodes are in ").and_then(|(_, rest)| rest.split([':', '\n']).next());
+        ensure!(named.is_some_and(|logs| Path::new(logs).is_dir()), "its logs are gone:\n{said}");
+        Ok(())
+    });
+}
+
+#[test]
 #[ignore = "part of make test-long"]
 fn ctrl_c_in_the_middle_of_the_demo_is_no_failure() {
-    let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo-interrupted", |folder| {
+        let _ports = lock_ports_of_the_host()?;
         let mut enclave = Enclave::start(Network::Host, &["demo"], "demo", folder.path())?;
         let said = wait_until(DEMO_LIMIT, "the demo deploys its app", || {
             let said = enclave.process().output();
@@ -117,8 +139,8 @@ fn ctrl_c_in_the_middle_of_the_demo_is_no_failure() {
 #[test]
 #[ignore = "part of make test-long"]
 fn the_demo_finds_a_hypervisor_that_was_installed_since_it_ran_last() {
-    let _ports = PORTS_OF_THE_HOST.lock().unwrap_or_else(PoisonError::into_inner);
     Folder::scenario("demo-again", |folder| {
+        let _ports = lock_ports_of_the_host()?;
         let ports = Node::first_of_dev(folder.path())?;
         let data_dir = folder.path().join("data");
         let demo = |path: Option<&Path>| {
