@@ -64,6 +64,8 @@ impl Demo {
         // The demo itself talks to the first node. A cluster of fewer than three cannot lose one.
         let nodes = &self.plan.layout.nodes;
         if let Some(place) = nodes.iter().skip(1).find(|place| nodes.len() >= 3 && hosts.contains(&place.name)) {
+            let text = format!("killing {}; if it has the app's port, another node takes that over", place.name);
+            self.told.step("killing", json!({ "node": place.name }), &text)?;
             self.cluster.kill(&place.name);
             confirmed.extend(self.count(&orders, address, &format!("after kill -9 of {}", place.name))?);
             ensure!(self.cluster.restart(&self.plan, place)?, "interrupted");
