@@ -39,7 +39,9 @@ fn owners_modes_and_capabilities_survive() {
     let bench = Bench::new();
     let image = bench.ext4(&Tar::new().add(b'0', 0o6755, &records, b"x").finish());
     let said = debugfs(&image, "stat tool");
-    for part in ["Mode: 06755", "User: 100000 Group: 70000", " 2040", "capability (20) = 01 00 00 02 0a", "\"hello\""] {
+    // Linux writes these bytes for that time in 2040. The debugfs of e2fsprogs 1.47.2 prints them as the year 2176.
+    let mtime = "mtime: 0x84746b8e:00000001";
+    for part in ["Mode: 06755", "User: 100000 Group: 70000", mtime, "capability (20) = 01 00 00 02 0a", "\"hello\""] {
         assert!(said.contains(part) && !said.contains("trusted"), "{part}: {said}");
     }
 }
