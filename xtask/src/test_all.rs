@@ -79,7 +79,7 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let folder = crate::test::target_directory()?.join("test-all");
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let file = folder.join("results.tsv");
-    let mut results = Results::parse(&std::fs::read_to_string(&file).unwrap_or_default());
+    let mut results = Results::read(&file);
     let due = results.begin_run(options);
     results.save(&file)?;
     for (number, suite) in due.iter().enumerate() {
@@ -96,6 +96,8 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
         if !outcome.has_passed {
             println!("{}\nmake {} has failed; the other suites still run", end_of(&log), suite.target);
         }
+        // A run of other suites may have noted its results meanwhile.
+        results = Results::read(&file);
         results.0.insert(suite.target.to_owned(), outcome);
         results.save(&file)?;
     }
@@ -148,6 +150,10 @@ fn end_of(log: &Path) -> String {
 }
 
 impl Results {
+    fn read(file: &Path) -> Results {
+        Results::parse(&std::fs::read_to_string(file).unwrap_or_default())
+    }
+
     /// A line that cannot be read counts as no result.
     fn parse(text: &str) -> Results {
         let row = |line: &str| {
