@@ -69,12 +69,14 @@ writable:
 uninstall:
 	rm -f $(BIN)/muster
 
-# The program of `make build`, linked as packages need it. It is moved, so that `make install` does not take it.
+# The program of `make build`, linked as packages need it. Cargo gives both the same name, so the other one is put back.
 STATIC := $(TARGET_DIR)/static/muster
 .PHONY: static
 static:
+	@[ ! -e $(BUILT) ] || ! grep -qs /muster-query $(BUILT).d || mv $(BUILT) $(BUILT).dynamic
 	$(WITH_ENGINE) $(CARGO) rustc --profile $(BUILD_PROFILE) -p muster --bin muster -- -C target-feature=+crt-static
 	install -D $(BUILT) $(STATIC) && rm $(BUILT)
+	@[ ! -e $(BUILT).dynamic ] || mv $(BUILT).dynamic $(BUILT)
 
 ## make dist    build the fastest binary, target/optimized/muster: static, and optimized as a whole by a profile
 # With QUICK=1, packages, soak tests and benchmarks take the program of `make build`, which is ready hours earlier.
