@@ -84,7 +84,7 @@ impl NodeProcess {
         let _ = self.child.wait();
     }
 
-    /// What to tell of its end: how, the last lines of its log, and how to start it again.
+    /// Says how it has ended, with the last lines of its log.
     pub(crate) fn obituary(&self, status: ExitStatus) -> String {
         let how = match (status.code(), status.signal()) {
             (Some(code), _) => format!("with exit code {code}"),
@@ -92,12 +92,12 @@ impl NodeProcess {
             (None, None) => "for an unknown reason".into(),
         };
         let tail: String = self.log_tail().unwrap_or_default().lines().map(|line| format!("\n  | {line}")).collect();
-        format!(
-            "{} ended {how}; the end of {}:{tail}\n  start it again with: {}",
-            self.place.name,
-            self.log.display(),
-            self.restart
-        )
+        format!("{} ended {how}; the end of {}:{tail}", self.place.name, self.log.display())
+    }
+
+    /// The command that starts it again, while the other nodes still run.
+    pub(crate) fn restart_command(&self) -> &str {
+        &self.restart
     }
 
     fn log_tail(&self) -> std::io::Result<String> {

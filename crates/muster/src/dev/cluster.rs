@@ -154,7 +154,10 @@ impl Cluster {
     pub(crate) fn bury(&mut self) {
         for mut node in std::mem::take(&mut self.nodes) {
             match node.ended() {
-                Some(status) => terminal::complain(&node.obituary(status)),
+                Some(status) => {
+                    let restart = node.restart_command();
+                    terminal::complain(&format!("{}\n  start it again with: {restart}", node.obituary(status)));
+                }
                 None => self.nodes.push(node),
             }
         }

@@ -112,6 +112,7 @@ fn a_demo_that_cannot_start_keeps_its_logs() {
         let named =
             said.split_once("the logs of the nodes are in ").and_then(|(_, rest)| rest.split([':', '\n']).next());
         ensure!(named.is_some_and(|logs| Path::new(logs).is_dir()), "its logs are gone:\n{said}");
+        ensure!(!said.contains("start it again"), "it advises the taken port:\n{said}");
         Ok(())
     });
 }
