@@ -105,19 +105,21 @@ fn data_directory_without_its_key_file_opens_no_secret() {
     });
 }
 
-/// Takes the next whole request and answers it with `status`; returns its head in lower case, and its body.
+/// Answers a whole request with `status`; returns its head in lower case, and its body.
+fn serve(mut stream: &TcpStream, status: u16) -> anyhow::Result<(String, String)> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let (mut reader, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
+    while reader.read_line(&mut head)? > 2 {}
+    let head = head.to_lowercase();
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).context("no length")?;
+    reader.take(length.parse()?).read_to_string(&mut body)?;
+    write!(stream, "HTTP/1.1 {status} X\r\nLocation: /other\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
+    Ok((head, body))
+}
+
+/// Waits for the next request, and serves it.
 fn receive(listener: &TcpListener, status: u16) -> anyhow::Result<(String, String)> {
-    let serve = |mut stream: &TcpStream| {
-        stream.set_read_timeout(Some(PATIENCE))?;
-        let (mut reader, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
-        while reader.read_line(&mut head)? > 2 {}
-        let head = head.to_lowercase();
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).context("no length")?;
-        reader.take(length.parse()?).read_to_string(&mut body)?;
-        write!(stream, "HTTP/1.1 {status} X\r\nLocation: /other\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
-        Ok((head, body))
-    };
-    wait_until(2 * PATIENCE, "a webhook is called", || serve(&listener.accept()?.0))
+    wait_until(2 * PATIENCE, "a webhook is called", || serve(&listener.accept()?.0, status))
 }
 
 #[test]
@@ -148,6 +150,10 @@ fn webhook_gets_signed_events_in_order_through_failures() {
             ensure!(head.contains(&expected), "no {expected:?} in {head}");
         }
         wait_until(PATIENCE, "the failure is shown", || {
+            // A retry without an answer would replace that failure by a timeout.
+            while let Ok((retry, _)) = listener.accept() {
+                serve(&retry, 307)?;
+            }
             let listed = muster(node, "webhook list")?;
             ensure!(listed.contains("answered 307") && !listed.contains(MARK), "{listed}");
             Ok(())
