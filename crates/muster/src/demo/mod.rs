@@ -83,10 +83,11 @@ fn start_and_show(plan: Plan, held: HeldPorts, args: &ArgMatches) -> anyhow::Res
     let ready = ready_fields(&plan, terminal::seconds_since(began));
     told.step("ready", ready, "the cluster is ready")?;
     let mut demo = Demo { plan, cluster, told };
-    let mut shown = demo.show();
+    let stays = !args.get_flag("exit");
+    let mut shown = demo.show(stays);
     if shown.is_err() && demo.plan.signals.has_come() {
         shown = Ok(());
-    } else if shown.is_ok() && !args.get_flag("exit") {
+    } else if shown.is_ok() && stays {
         terminal::tell(told.format, "running", Value::Null, "\nThe cluster keeps running. Ctrl-C stops it.")?;
         shown = demo.cluster.watch(&demo.plan.signals);
     }
@@ -96,7 +97,8 @@ fn start_and_show(plan: Plan, held: HeldPorts, args: &ArgMatches) -> anyhow::Res
 }
 
 impl Demo {
-    fn show(&mut self) -> anyhow::Result<()> {
+    /// Suggests commands only if the cluster `stays` to answer them.
+    fn show(&mut self, stays: bool) -> anyhow::Result<()> {
         self.create_vm()?;
         self.wait_for_vm(VM)?;
         let line = self.read_console()?;
@@ -107,7 +109,8 @@ impl Demo {
         let spec = GetClusterStatus::spec();
         let value = self.cluster.client.value(spec, &GetClusterStatus {}.input()).map_err(told)?;
         let shown = spec.text(&value);
-        let text = format!("\n$ muster status\n{shown}\n\n{}\n{sql}", self.suggestions(server));
+        let suggestions = if stays { format!("\n{}\n{sql}", self.suggestions(server)) } else { String::new() };
+        let text = format!("\n$ muster status\n{shown}\n{suggestions}");
         terminal::tell(self.told.format, "status", json!({ "status": value }), text)
     }
 

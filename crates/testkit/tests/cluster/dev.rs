@@ -160,6 +160,7 @@ fn the_demo_finds_a_hypervisor_that_was_installed_since_it_ran_last() {
         let with = demo(None)?;
         let said = with.text();
         ensure!(with.status.success() && said.contains("hello from hello on "), "with a hypervisor again: {said}");
+        ensure!(!said.contains("Things to try"), "it suggests commands for a cluster that it stops: {said}");
         Ok(())
     });
 }
