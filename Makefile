@@ -218,10 +218,10 @@ interop: begin stock-clients
 test-apache-kafka: begin stock-clients
 	TEST_APACHE_KAFKA=1 $(RUN_TESTS) --suite long --and-short -p testkit --jobs 1 stock_clients::
 
-## make plants  look for the mistakes planted in the code (docs/contribute/testing.md)
+## make plants  have the simulator find each planted mistake, and note the seeds in crates/sim/tests/fixtures/plants.md
 .PHONY: plants
-plants: begin
-	@$(RUN_TESTS) --suite plants -p sim --show-output
+plants:
+	$(CARGO) run -p sim --bin muster-sim -- plants --page crates/sim/tests/fixtures/plants.md
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
 SOAK_SEED ?= 1

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
-use sim::plants::{hunt, markdown};
+use sim::plants::{Hunt, hunt, markdown, seeds_allowed};
 use sim::{Explorer, FaultSet, Mistake, Only, SimConfig, commit};
 
 /// Between two lines about how far a long run is.
@@ -87,9 +87,9 @@ enum Command {
     },
     /// Plants each mistake in turn and looks for the first seed that shows it; exits with 1 if one stays hidden.
     Plants {
-        /// Seeds tried for each.
-        #[arg(long, default_value_t = 2_000)]
-        seeds_max: u64,
+        /// Seeds tried for each; by default 100, or 2,000 for a rare mistake.
+        #[arg(long)]
+        seeds_max: Option<u64>,
         /// Virtual seconds per seed; what suits the mistake by default.
         #[arg(long)]
         seconds: Option<u64>,
@@ -99,9 +99,9 @@ enum Command {
         /// Threads; as many as there are cores by default.
         #[arg(long)]
         jobs: Option<usize>,
-        /// Write the page of the documentation.
-        #[arg(long)]
-        markdown: bool,
+        /// Write the results into this file, as Markdown.
+        #[arg(long, value_name = "FILE", conflicts_with = "only")]
+        page: Option<PathBuf>,
     },
 }
 
@@ -221,32 +221,32 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Replay { trace, timeline, world } => replay(&world.config(true), trace, timeline),
         Command::Shrink { logs, world } => shrink(&world.config(false), &logs),
         Command::Explore { minutes, seed, jobs, logs } => explore(minutes, seed, jobs.unwrap_or_else(cores), &logs),
-        Command::Plants { seeds_max, seconds, only, jobs, markdown } => {
+        Command::Plants { seeds_max, seconds, only, jobs, page } => {
             // Panics are expected here.
             std::panic::set_hook(Box::new(|_| {}));
-            let of = |mistake| {
+            let mut hunts = Vec::new();
+            for mistake in Mistake::all().filter(|mistake| only.is_empty() || only.contains(mistake)) {
                 let cfg = SimConfig::with_mistake(mistake, 1);
-                SimConfig { seconds: seconds.unwrap_or(cfg.seconds), ..cfg }
-            };
-            let wanted = Mistake::all().filter(|mistake| only.is_empty() || only.contains(mistake));
-            Ok(plants(wanted.map(of), seeds_max, jobs.unwrap_or_else(cores), markdown))
+                let cfg = SimConfig { seconds: seconds.unwrap_or(cfg.seconds), ..cfg };
+                let hunt = hunt(&cfg, seeds_max.unwrap_or_else(|| seeds_allowed(mistake)), jobs.unwrap_or_else(cores));
+                println!("{hunt}");
+                hunts.push(hunt);
+            }
+            conclude_hunts(&hunts, page.as_deref())
         }
     }
 }
 
-fn plants(cfgs: impl Iterator<Item = SimConfig>, seeds_max: u64, jobs: usize, as_markdown: bool) -> ExitCode {
-    let mut hunts = Vec::new();
-    for cfg in cfgs {
-        let hunt = hunt(&cfg, seeds_max, jobs);
-        if !as_markdown {
-            println!("{hunt}");
-        }
-        hunts.push(hunt);
+fn conclude_hunts(hunts: &[Hunt], page: Option<&Path>) -> anyhow::Result<ExitCode> {
+    if let Some(page) = page {
+        std::fs::write(page, markdown(hunts)).with_context(|| format!("cannot write {}", page.display()))?;
     }
-    if as_markdown {
-        print!("{}", markdown(&hunts));
+    let missed: Vec<_> = hunts.iter().filter(|hunt| !hunt.has_succeeded()).collect();
+    println!("\n{} of {} mistakes were caught", hunts.len() - missed.len(), hunts.len());
+    for hunt in &missed {
+        println!("{hunt}");
     }
-    if hunts.iter().all(|hunt| hunt.found.is_some()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn run(

@@ -7,6 +7,9 @@ use std::fmt;
 use base::simulation::Plant;
 
 use crate::check::Violation;
+use crate::check::background::{
+    alerts, apps, backups, cluster_keys, holders, images, jobs, own_topics, queue, webhooks,
+};
 use crate::config::SimConfig;
 use crate::mistake::Mistake;
 use crate::run::{replay_command, run, sweep};
@@ -37,11 +40,23 @@ impl Hunt {
         let (seed, _) = self.found.as_ref()?;
         Some(replay_command(&SimConfig { seed: *seed, ..self.cfg.clone() }))
     }
+
+    /// Whether a seed showed the mistake, and to the checker that was written for it, if it has one.
+    #[must_use]
+    pub fn has_succeeded(&self) -> bool {
+        self.found.is_some() && self.bypassed_checker().is_none()
+    }
+
+    /// The mistake's own checker, if another one objected first.
+    fn bypassed_checker(&self) -> Option<&'static str> {
+        let (_, violation) = self.found.as_ref()?;
+        own_checker(self.mistake).filter(|own| *own != violation.invariant)
+    }
 }
 
 /// Mistakes in the product's code that are hard to find: most show only after more than 100 seeds, some after
 /// fewer as long as runs are drawn as they are.
-pub const RARE: [Plant; 15] = [
+const RARE: [Plant; 15] = [
     Plant::DamagedReadPassed,
     Plant::OnceForgotten,
     Plant::OldCheckpointRemovedEarly,
@@ -59,27 +74,45 @@ pub const RARE: [Plant; 15] = [
     Plant::LateEntryTakenForRetry,
 ];
 
-/// Whether it takes long to find.
+/// Within how many seeds the simulator must find the mistake.
 #[must_use]
-pub fn is_rare(mistake: Mistake) -> bool {
-    matches!(mistake, Mistake::Code(plant) if RARE.contains(&plant))
+pub fn seeds_allowed(mistake: Mistake) -> u64 {
+    match mistake {
+        Mistake::Code(plant) if RARE.contains(&plant) => 2_000,
+        _ => 100,
+    }
 }
 
-/// Hunts some of the mistakes on all cores, and prints what came of it: how many, and which were not found in so many
-/// seeds.
-#[must_use]
-pub fn hunt_all(seeds_max: u64, which: impl Fn(Mistake) -> bool) -> (usize, Vec<&'static str>) {
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let (mut hunted, mut hidden) = (0, Vec::new());
-    for mistake in Mistake::all().filter(|mistake| which(*mistake)) {
-        let hunt = hunt(&SimConfig::with_mistake(mistake, 1), seeds_max, jobs);
-        println!("{hunt}");
-        hunted += 1;
-        if hunt.found.is_none() {
-            hidden.push(mistake.name());
+/// The invariant that a mistake in background work must break. This shows that each of those checkers can fail.
+fn own_checker(mistake: Mistake) -> Option<&'static str> {
+    let Mistake::Code(plant) = mistake else { return None };
+    Some(match plant {
+        Plant::BackupSkipsBatchAtEnd
+        | Plant::BackupEndsAtOpenTransaction
+        | Plant::BackupTakesOffsetsLast
+        | Plant::BackupReusesOldSnapshot
+        | Plant::RestoreForgetsKeys => backups::EQUAL,
+        Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
+        Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
+        Plant::ReplicaNotDrained => apps::DRAINED,
+        Plant::FailedRevisionKept => apps::CONVERGES,
+        Plant::ChallengeNotReplicated => apps::CERTIFIED,
+        Plant::TickRepeated => jobs::TICKS,
+        Plant::StaleAttemptAccepted => jobs::CURRENT,
+        Plant::JobOffsetOutsideTransaction => jobs::ONCE,
+        Plant::ShareAcknowledgedEarly => queue::FINAL,
+        Plant::ShareLockIgnored => queue::EXCLUSIVE,
+        Plant::AlertRaisedAgain | Plant::SilentNodeClearsAlert => alerts::ONCE,
+        Plant::ImagesCollectedByOldState | Plant::ImageCollectedDuringImport | Plant::ImagesOfVmsNotNeeded => {
+            images::KEPT
         }
-    }
-    (hunted, hidden)
+        Plant::HolderNotFenced | Plant::FormerHolderStaysConnected => holders::ONE_HOLDER,
+        Plant::AuditRetriesUnderNewId => own_topics::AUDITED,
+        Plant::ConsoleSequenceSkipped => own_topics::CONSOLE,
+        Plant::OffsetsWithoutTombstones => own_topics::OFFSETS,
+        Plant::OnlyNewestKeyShared => cluster_keys::SHARED,
+        _ => return None,
+    })
 }
 
 /// Runs seeds from `cfg.seed` on with the mistake that `cfg` plants, until one fails or `seeds_max` did not.
@@ -100,6 +133,9 @@ impl fmt::Display for Hunt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, meaning) = (self.mistake.name(), self.mistake.meaning());
         match (&self.found, self.seeds()) {
+            (Some((seed, violation)), _) if let Some(own) = self.bypassed_checker() => {
+                write!(f, "{name:32} SEED {seed} BREAKS ANOTHER CHECK THAN \"{own}\": {violation}")
+            }
             (Some((_, violation)), Some(seeds)) => {
                 write!(f, "{name:32} {seeds:5}  {:45} {meaning}", violation.invariant)
             }
@@ -134,11 +170,9 @@ fn introduction(usual: &str) -> String {
          Mistakes are planted one at a time, to show that the simulator would find them. The tables say after how many \
          seeds\n(counted from 1) a check failed, and which one. docs/contribute/testing.md explains \
          how it works.\n\n\
-         `make plants` looks for those in the code, and `make test` for those in the simulator's seams.\n\n\
+         `make plants` looks for all of them and writes this page. `make test` looks for those in the simulator's seams.\n\n\
          To see one again, set the faults that most of them need, and pass the last column to `muster-sim replay`:\n\n\
-         ```\nUSUAL={usual}\n```\n\n\
-         This page is generated:\n\n\
-         ```\nmuster-sim plants --markdown > crates/sim/tests/fixtures/plants.md\n```\n\n"
+         ```\nUSUAL={usual}\n```\n\n"
     )
 }
 
@@ -168,7 +202,23 @@ mod tests {
 
     const PAGE: &str = include_str!("../tests/fixtures/plants.md");
 
-    /// The tables take hours to make; what can be compared at once is.
+    #[test]
+    fn a_hunt_fails_if_another_checker_objects_first() {
+        let mistake = Mistake::Code(Plant::TickRepeated);
+        let ended_by = |invariant: Option<&'static str>| Hunt {
+            mistake,
+            cfg: SimConfig::with_mistake(mistake, 1),
+            seeds_max: 100,
+            found: invariant.map(|invariant| (7, Violation { invariant, at: 0, detail: String::new() })),
+            real: None,
+        };
+        assert!(ended_by(Some(jobs::TICKS)).has_succeeded());
+        assert!(!ended_by(None).has_succeeded());
+        let bypassed = ended_by(Some(alerts::ONCE));
+        assert!(!bypassed.has_succeeded() && bypassed.to_string().contains(jobs::TICKS), "{bypassed}");
+    }
+
+    /// Only `make plants` knows the seeds, so this test compares the rest.
     #[test]
     fn the_page_says_what_this_version_would_write() {
         let usual = PAGE.lines().find_map(|line| line.strip_prefix("USUAL=")).expect("the page names the usual faults");

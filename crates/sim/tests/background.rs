@@ -1,8 +1,6 @@
 //! All workers, with every fault.
 
-use base::simulation::Plant;
-use sim::check::background::{alerts, apps, backups, cluster_keys, holders, images, jobs, own_topics, queue, webhooks};
-use sim::{COMMANDS, FaultSet, Mistake, SimConfig, Stats, commit, plants, replay_command, run, sweep};
+use sim::{COMMANDS, FaultSet, SimConfig, Stats, commit, replay_command, run, sweep};
 
 fn config(seed: u64) -> SimConfig {
     SimConfig { seconds: 8, background: true, clients: Some(1), ..SimConfig::new(seed) }
@@ -131,43 +129,4 @@ fn background_work_runs_the_same_for_the_same_seed() {
     let again = trace();
     assert!(one.contains("ChangeBackups"), "nobody made a backup");
     assert!(one == again, "the traces differ: {:?}", one.lines().zip(again.lines()).find(|(a, b)| a != b));
-}
-
-/// Release 0.2.0 had the first two mistakes.
-#[test]
-#[ignore = "part of make plants"]
-fn each_mistake_is_caught_by_its_own_checker() {
-    use Plant::*;
-    let backup_mistakes = [
-        BackupSkipsBatchAtEnd,
-        BackupEndsAtOpenTransaction,
-        BackupTakesOffsetsLast,
-        BackupReusesOldSnapshot,
-        RestoreForgetsKeys,
-    ];
-    for (invariant, mistakes) in [
-        (backups::EQUAL, &backup_mistakes[..]),
-        (webhooks::IN_ORDER, &[WebhookResumesAtEnd, WebhookTimeoutCounts]),
-        (apps::AVAILABLE, &[OldReplicaRetiredEarly, ReplicaEvicted]),
-        (apps::DRAINED, &[ReplicaNotDrained]),
-        (apps::CONVERGES, &[FailedRevisionKept]),
-        (apps::CERTIFIED, &[ChallengeNotReplicated]),
-        (jobs::TICKS, &[TickRepeated]),
-        (jobs::CURRENT, &[StaleAttemptAccepted]),
-        (jobs::ONCE, &[JobOffsetOutsideTransaction]),
-        (queue::FINAL, &[ShareAcknowledgedEarly]),
-        (queue::EXCLUSIVE, &[ShareLockIgnored]),
-        (alerts::ONCE, &[AlertRaisedAgain, SilentNodeClearsAlert]),
-        (images::KEPT, &[ImagesCollectedByOldState, ImageCollectedDuringImport, ImagesOfVmsNotNeeded]),
-        (holders::ONE_HOLDER, &[HolderNotFenced, FormerHolderStaysConnected]),
-        (own_topics::AUDITED, &[AuditRetriesUnderNewId]),
-        (own_topics::CONSOLE, &[ConsoleSequenceSkipped]),
-        (own_topics::OFFSETS, &[OffsetsWithoutTombstones]),
-        (cluster_keys::SHARED, &[OnlyNewestKeyShared]),
-    ] {
-        for mistake in mistakes {
-            let hunt = plants::hunt(&SimConfig::with_mistake(Mistake::Code(*mistake), 1), 300, jobs());
-            assert_eq!(hunt.found.as_ref().map(|(_, violation)| violation.invariant), Some(invariant), "{hunt}");
-        }
-    }
 }

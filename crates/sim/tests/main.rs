@@ -10,7 +10,6 @@ mod failover;
 mod founder;
 mod joiner;
 mod locks;
-mod rare;
 mod reassignments;
 mod recover;
 mod rest;

@@ -17,8 +17,6 @@ pub enum Suite {
     Vms,
     /// Those of `make test-sql`, with TEST_LONG=1
     Sql,
-    /// Those of `make plants`
-    Plants,
 }
 
 /// What a test needs in order to run.
@@ -34,11 +32,10 @@ pub enum Condition {
     QueryEngine,
 }
 
-const REASONS: [(Condition, &str); 9] = [
+const REASONS: [(Condition, &str); 8] = [
     (Condition::Suite(Suite::Long), "part of make test-long"),
     (Condition::Suite(Suite::Vms), "part of make test-vms"),
     (Condition::Suite(Suite::Sql), "part of make test-sql"),
-    (Condition::Suite(Suite::Plants), "part of make plants"),
     (Condition::IdleMachine, "needs an idle machine"),
     (Condition::Root, "needs root"),
     (Condition::RealTime, "needs real-time priority"),

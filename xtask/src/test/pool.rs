@@ -13,7 +13,7 @@ use super::report::Report;
 use super::schedule::{Lane, Schedule};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
-/// A job that takes longer is taken to hang, and is ended. The longest ones, of `make plants`, need a quarter of an hour.
+/// A job that takes longer is taken to hang, and is ended.
 const JOB_TIME_MAX: Duration = Duration::from_secs(45 * 60);
 
 /// Runs every job, with its output in the folder `logs`, and records the outcomes. The output of a failed job is
