@@ -174,15 +174,19 @@ impl NodeCore {
             Stage::Running if !self.is_first() => return (true, String::new()),
             Stage::Running => {}
         }
-        let me = self.me();
-        if !self.replicas.metadata.nodes.contains_key(&me) {
+        let Some(record) = self.replicas.metadata.nodes.get(&self.me()) else {
             return (false, "joining: waiting for the cluster's state".into());
-        }
+        };
         if self.present_leader(GroupId::META).is_none() {
             return (false, self.no_leader_yet(GroupId::META));
         }
         if !self.local.session.is_open() {
             return (false, "waiting for the leader to register this node".into());
+        }
+        // Until the record has changed, this node itself would send its clients to where it listened before.
+        let (recorded, own) = (&record.member.address, &self.config.me.address);
+        if recorded.kafka != own.kafka || recorded.api != own.api {
+            return (false, "waiting for the leader to record this node's new addresses".into());
         }
         (true, String::new())
     }
@@ -266,12 +270,31 @@ impl NodeCore {
 #[cfg(test)]
 mod tests {
     use base::limits::NODE_UNREACHABLE_AFTER;
-    use base::{ClusterId, Wall};
+    use base::{ClusterId, SessionId, Wall};
     use metadata::Metadata;
     use wire::Member;
 
     use super::*;
     use crate::requests::tests::{at, core};
+
+    #[test]
+    fn a_moved_node_is_ready_once_its_addresses_are_recorded() {
+        let mut core = core();
+        core.config.me.address.kafka = "new:9092".into();
+        core.config.me.address.api = "new:7400".into();
+        core.leaders.learn(GroupId::META, 2, Some(core.me()));
+        core.local.session.adopt(Some(SessionId(1)));
+        let mut is_ready_with = |kafka: &str, api: &str| {
+            let mut recorded = core.config.me.clone();
+            recorded.address.kafka = kafka.into();
+            recorded.address.api = api.into();
+            core.replicas.metadata.replace(Metadata::bootstrap(ClusterId([1; 16]), recorded, Wall(0)));
+            core.readiness().0
+        };
+        assert!(!is_ready_with("old:9092", "new:7400"));
+        assert!(!is_ready_with("new:9092", "old:7400"));
+        assert!(is_ready_with("new:9092", "new:7400"));
+    }
 
     #[test]
     fn a_node_whose_leader_fell_silent_is_not_ready() {
