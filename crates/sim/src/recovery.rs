@@ -19,7 +19,7 @@ use crate::node::{SimNode, Stage, segment_bytes};
 use crate::pipelined::Pipelined;
 use crate::queue::NodeIx;
 use crate::stats::Stats;
-use crate::time::ms;
+use crate::time::{Nanos, ms};
 use crate::workload::Client;
 use crate::world::World;
 
@@ -119,13 +119,14 @@ fn revive(mut before: World, ix: NodeIx, lost: Option<NodeIx>) -> Result<(End, L
         before.end_process(ended, seed.is_multiple_of(2));
     }
     let compacted = before.compacted_group();
+    let lasted = before.queue.now;
     let World { cfg, nodes, checks, clients, .. } = before;
     let mut nodes: Vec<Option<SimNode>> = nodes.into_iter().map(Some).collect();
     let count = nodes.len();
     let mut survivor = nodes[ix].take().ok_or("it is gone")?;
     let (found, state, disk) = rewrite(&mut survivor, seed, cfg.engines_of(ix))?;
     check_state(&found, &state, &checks, applied)?;
-    let mut fresh = checks_after(count, &checks, &found, &state)?;
+    let mut fresh = checks_after(count, &checks, lasted, &found, &state)?;
     if let Some(remains) = compacted.and_then(|group| found.partitions.get(&group)) {
         fresh.compaction = checks.compaction.until(remains.log_offset);
     }
@@ -190,9 +191,16 @@ fn recovery_of(seed: u64) -> RecoveryId {
 }
 
 /// What the second half is judged by: what was given out before, and what it begins with.
-fn checks_after(nodes: usize, before: &Checks, found: &Survivor, state: &Metadata) -> Result<Checks, String> {
+fn checks_after(
+    nodes: usize,
+    before: &Checks,
+    lasted: Nanos,
+    found: &Survivor,
+    state: &Metadata,
+) -> Result<Checks, String> {
     let watchers = (0..nodes).map(|node| (node, Watcher::from(state))).collect();
-    let mut fresh = Checks { members: before.members.given_out(), watchers, ..Checks::default() };
+    let partitions = before.partitions.next_life(lasted);
+    let mut fresh = Checks { members: before.members.given_out(), watchers, partitions, ..Checks::default() };
     fresh.commands.recovered(state);
     for (group, remains) in &found.partitions {
         fresh.members.begins(*group, &remains.begins);

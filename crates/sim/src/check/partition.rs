@@ -102,9 +102,18 @@ impl Partitions {
         self.logs.entry(group).or_default().unique = true;
     }
 
+    /// The checker of the cluster's next life, whose virtual time begins at 0 again after this one has `lasted`.
+    #[must_use]
+    pub fn next_life(&self, lasted: Nanos) -> Partitions {
+        Partitions { start: self.wall_at(lasted), ..Partitions::default() }
+    }
+
+    fn wall_at(&self, elapsed: Nanos) -> Wall {
+        Wall(self.start.0 + (elapsed / ms(1)) as i64)
+    }
+
     /// The cluster's next life has a partition of the last one, with the records from an offset on.
     pub fn go_on(&mut self, before: &Partitions, group: GroupId, first: i64) {
-        self.start = before.start;
         let known = before.logs.get(&group);
         let (start, asked) = known.map_or((0, 0), |log| (log.start, log.asked));
         self.logs.insert(group, Log { start, asked, first, end: first, ..Log::default() });
@@ -127,7 +136,7 @@ impl Partitions {
     pub fn published(&mut self, node: NodeIx, group: GroupId, update: &Update, rules: &Rules) -> Result<(), String> {
         let place = |what: String| format!("n{node}, group {group}: {what}");
         self.clock_said(rules.wall, rules.elapsed);
-        let wall = Wall(self.start.0 + (rules.elapsed / ms(1)) as i64);
+        let wall = self.wall_at(rules.elapsed);
         let log = self.logs.entry(group).or_default();
         // What has left the log is not handed out again.
         if let Some(start) = update.reset {
@@ -526,6 +535,15 @@ mod tests {
         let mut partitions = partitions();
         partitions.clock_said(Wall(1_001), 0);
         assert_eq!(partitions.published(0, GROUP, &deleted, &RULES), Ok(()));
+    }
+
+    #[test]
+    fn time_runs_on_from_a_lost_clock_also_in_the_next_life() {
+        let mut partitions = Partitions::default();
+        partitions.clock_said(Wall(1_000), ms(100));
+        partitions.clock_said(Wall(0), ms(200));
+        assert_eq!(partitions.wall_at(ms(300)), Wall(1_200));
+        assert_eq!(partitions.next_life(ms(300)).wall_at(ms(50)), Wall(1_250));
     }
 
     fn ack(base_offset: i64, values: &[u64], floor: i64) -> Ack {
