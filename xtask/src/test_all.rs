@@ -8,8 +8,9 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
-use std::time::Instant;
+use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 
@@ -42,6 +43,8 @@ const SUITES: &[Suite] = &[
 
 /// So much of a failed suite's log is shown.
 const LINES_SHOWN: usize = 30;
+/// How often the time of the running suite is saved. An interruption loses at most this much of it.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -88,18 +91,20 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
         if !results.is_unfinished(suite) {
             suite.forget_tests(&folder)?;
         }
-        let mut outcome = results.begin_suite(suite, options.full, commit(root));
-        results.save(&file)?;
+        let earlier = results.begin_suite(suite, options.full, commit(root));
         let began = Instant::now();
-        outcome.has_passed = suite.run(root, &folder, &log, options.full)?;
-        outcome.seconds += began.elapsed().as_secs();
-        if !outcome.has_passed {
+        let note = |has_passed| {
+            let seconds = earlier.seconds + began.elapsed().as_secs();
+            Results::note(&file, suite, Outcome { has_passed, seconds, ..earlier.clone() })
+        };
+        note(false)?;
+        let make = suite.command(root, &folder, &log, options.full)?;
+        let status = run_with_ticks(make, SAVE_INTERVAL, || note(false).map(drop))?;
+        results = note(status.success())?;
+        ensure!(status.signal().is_none(), "make {} was interrupted; `make test-all` continues there", suite.target);
+        if !status.success() {
             println!("{}\nmake {} has failed; the other suites still run", end_of(&log), suite.target);
         }
-        // A run of other suites may have noted its results meanwhile.
-        results = Results::read(&file);
-        results.0.insert(suite.target.to_owned(), outcome);
-        results.save(&file)?;
     }
     print!("\n{}", results.table());
     let all_passed = due.iter().all(|suite| results.has_passed(suite, options.full));
@@ -119,8 +124,7 @@ impl Suite {
         }
     }
 
-    /// Returns whether it has passed.
-    fn run(&self, root: &Path, folder: &Path, log: &Path, is_full: bool) -> anyhow::Result<bool> {
+    fn command(&self, root: &Path, folder: &Path, log: &Path, is_full: bool) -> anyhow::Result<Command> {
         let output = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         let variables = if is_full { &[] } else { self.shortened };
         let mut make = Command::new("make");
@@ -131,9 +135,24 @@ impl Suite {
             make.env_remove(name);
         }
         make.env_remove("MAKELEVEL").stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        let status = make.status().context("cannot run make")?;
-        ensure!(status.signal().is_none(), "make {} was interrupted; `make test-all` continues there", self.target);
-        Ok(status.success())
+        Ok(make)
+    }
+}
+
+/// Runs `command` to its end, and calls `tick` after each `interval` until then.
+fn run_with_ticks(
+    mut command: Command,
+    interval: Duration,
+    mut tick: impl FnMut() -> anyhow::Result<()>,
+) -> anyhow::Result<ExitStatus> {
+    let mut child = command.spawn().with_context(|| format!("cannot run {}", command.get_program().display()))?;
+    let (sender, exit) = mpsc::sync_channel(1);
+    std::thread::spawn(move || sender.send(child.wait()));
+    loop {
+        match exit.recv_timeout(interval) {
+            Err(mpsc::RecvTimeoutError::Timeout) => tick()?,
+            ended => return Ok(ended??),
+        }
     }
 }
 
@@ -175,10 +194,18 @@ impl Results {
         let row = |(name, Outcome { has_passed, is_shortened, seconds, commit }): (&String, &Outcome)| {
             format!("{name}\t{has_passed}\t{is_shortened}\t{seconds}\t{commit}\n")
         };
-        let new = file.with_extension("new");
+        let new = file.with_extension(format!("new-{}", std::process::id()));
         std::fs::write(&new, self.0.iter().map(row).collect::<String>())
             .and_then(|()| std::fs::rename(&new, file))
             .with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    /// Changes one row of the file and returns all, because a run of other suites may have noted its results meanwhile.
+    fn note(file: &Path, suite: &Suite, outcome: Outcome) -> anyhow::Result<Results> {
+        let mut results = Results::read(file);
+        results.0.insert(suite.target.to_owned(), outcome);
+        results.save(file)?;
+        Ok(results)
     }
 
     fn has_passed(&self, suite: &Suite, is_full: bool) -> bool {
@@ -252,6 +279,16 @@ mod tests {
 
     fn due(mut results: Results, options: &Options) -> Vec<&'static str> {
         results.begin_run(options).iter().map(|suite| suite.target).collect()
+    }
+
+    #[test]
+    fn progress_is_saved_while_a_suite_runs() {
+        let folder = tempfile::tempdir().unwrap();
+        let saved = folder.path().join("saved");
+        let mut suite = Command::new("timeout");
+        suite.args(["60", "sh", "-c", "until [ -e saved ]; do :; done; exit 3"]).current_dir(folder.path());
+        let status = run_with_ticks(suite, Duration::from_millis(1), || Ok(std::fs::write(&saved, "")?));
+        assert_eq!(status.unwrap().code(), Some(3));
     }
 
     #[test]
