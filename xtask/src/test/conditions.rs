@@ -32,10 +32,9 @@ pub enum Condition {
     QueryEngine,
 }
 
-const REASONS: [(Condition, &str); 8] = [
+const REASONS: [(Condition, &str); 7] = [
     (Condition::Suite(Suite::Long), "part of make test-long"),
     (Condition::Suite(Suite::Vms), "part of make test-vms"),
-    (Condition::Suite(Suite::Sql), "part of make test-sql"),
     (Condition::IdleMachine, "needs an idle machine"),
     (Condition::Root, "needs root"),
     (Condition::RealTime, "needs real-time priority"),
