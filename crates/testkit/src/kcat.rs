@@ -14,6 +14,8 @@ use crate::wait::wait_until;
 
 /// Longest time that one run may take.
 const RUN_LIMIT: Duration = Duration::from_secs(60);
+/// A producer gets a second more for this much input. Beside other tests and a busy core, kcat has sent only 4 MB/s.
+const INPUT_BYTES_PER_SECOND_MIN: u64 = 1_000_000;
 
 /// Separates key, value and headers in what kcat prints; the tests use no record that contains it.
 const FIELD: u8 = 0x1f;
@@ -68,7 +70,7 @@ impl Kcat {
         Kcat { brokers: brokers.join(","), limit: RUN_LIMIT }
     }
 
-    /// The same client, giving up after `limit`.
+    /// The same client, giving up after `limit`. A producer's limit also grows with its input.
     #[must_use]
     pub fn with_limit(self, limit: Duration) -> Self {
         Kcat { limit, ..self }
@@ -115,7 +117,8 @@ impl Kcat {
         let mut arguments = vec!["-P", "-b", &self.brokers, "-t", topic, "-K", "\x1f", "-D", "\x1e", "-X", "acks=all"];
         headers.iter().for_each(|header| arguments.extend(["-H", *header]));
         arguments.extend(extra);
-        run("kcat", &arguments, file_of(&input)?, self.limit)
+        let sending = Duration::from_secs(input.len() as u64 / INPUT_BYTES_PER_SECOND_MIN);
+        run("kcat", &arguments, file_of(&input)?, self.limit + sending)
     }
 
     /// The command that produces each line that it reads to a partition, acks=all, and says so of each that was

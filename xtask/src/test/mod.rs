@@ -6,6 +6,7 @@
 
 pub mod conditions;
 mod job;
+mod load;
 pub mod passed;
 mod pool;
 mod programs;
@@ -21,6 +22,7 @@ use std::time::Instant;
 use anyhow::{Context, bail, ensure};
 use conditions::{Condition, Machine, Suite};
 use job::Job;
+use load::Load;
 use passed::Passed;
 use programs::Program;
 use report::Report;
@@ -40,7 +42,7 @@ pub struct Options {
     /// With --suite: also run the tests that belong to no suite
     #[arg(long, requires = "suite")]
     and_short: bool,
-    /// How many tests with real processes run at once [default: 2 for each core]
+    /// How many tests with real processes run at once [default: 2 for each core that other programs leave free]
     #[arg(short, long)]
     jobs: Option<NonZero<usize>>,
     /// Print the output of tests that pass, too
@@ -98,10 +100,11 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     }
 
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let schedule = Schedule::new(jobs, options.jobs.map_or(2 * cores, NonZero::get), cores);
+    let schedule = Schedule::new(jobs, options.jobs.map_or(load::tests_beside(cores, 0.0), NonZero::get), cores);
+    let load = options.jobs.is_none().then(|| Load::watch(cores));
     let logs = target.join("test-logs");
     let began = Instant::now();
-    pool::run(schedule, &logs, options.show_output, &passed, &mut report)?;
+    pool::run(schedule, load, &logs, options.show_output, &passed, &mut report)?;
 
     let times = report.write_times(&logs)?;
     let steps = options.steps.as_ref().and_then(|path| std::fs::read_to_string(path).ok());

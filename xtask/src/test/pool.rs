@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 
 use super::job::{Job, SLOTS_MAX, Started};
+use super::load::Load;
 use super::passed::Passed;
 use super::report::Report;
 use super::schedule::{Lane, Schedule};
@@ -17,12 +18,14 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 const JOB_TIME_MAX: Duration = Duration::from_secs(45 * 60);
 
 /// Runs every job, with its output in the folder `logs`, and records the outcomes. The output of a failed job is
-/// printed at once, and with `show_output` that of every job.
+/// printed at once, and with `show_output` that of every job. With `load`, the schedule follows what other programs
+/// leave of the machine.
 ///
 /// # Errors
 /// If a job cannot be started, or its outcome cannot be read.
 pub fn run(
     mut schedule: Schedule<Job>,
+    mut load: Option<Load>,
     logs: &Path,
     show_output: bool,
     passed: &Passed,
@@ -34,6 +37,9 @@ pub fn run(
     let mut running: BTreeMap<usize, Started> = BTreeMap::new();
     let mut next_progress = Instant::now() + PROGRESS_INTERVAL;
     loop {
+        if let Some(tests_max) = load.as_mut().and_then(Load::tests_max) {
+            schedule.limit_processes(tests_max);
+        }
         while let Some((slot, lane, job)) = schedule.start_next() {
             let log = logs.join(format!("{}-{slot}.log", std::process::id()));
             let started = job.start(slot, lane == Lane::Pure, log)?;
@@ -93,7 +99,7 @@ mod tests {
         let logs = tempfile::tempdir().unwrap();
         let mut report = Report::default();
         let passed = || Passed::read(Some(logs.path().join("passed")));
-        run(Schedule::new(jobs, 1, 1), logs.path(), false, &passed(), &mut report).unwrap();
+        run(Schedule::new(jobs, 1, 1), None, logs.path(), false, &passed(), &mut report).unwrap();
         assert_eq!(["bad", "one", "two", "three"].map(|name| passed().contains(name)), [false, true, true, true]);
         let summary = report.summary("", Duration::ZERO, logs.path());
         assert!(report.has_failures() && summary.contains("FAILED. 3 passed; 1 failed;"), "{summary}");

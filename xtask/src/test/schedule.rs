@@ -58,6 +58,11 @@ impl<T> Schedule<T> {
         }
     }
 
+    /// Changes how many jobs with I/O run at once. Those that run already are left alone.
+    pub fn limit_processes(&mut self, processes_max: usize) {
+        self.processes_max = processes_max.min(SLOTS_MAX / 2);
+    }
+
     /// How many jobs have not started.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
@@ -111,6 +116,17 @@ mod tests {
         schedule.release(1);
         assert_eq!(start_all(&mut schedule), [(1, 'i')]);
         assert_eq!(schedule.waiting(), 0);
+    }
+
+    #[test]
+    fn a_lowered_limit_holds_back_the_next_jobs() {
+        let mut schedule = Schedule::new("abcd".chars().map(|job| (Lane::Clusters, job)).collect(), 2, 1);
+        assert_eq!(start_all(&mut schedule).len(), 2);
+        schedule.limit_processes(1);
+        schedule.release(0);
+        assert_eq!(start_all(&mut schedule), []);
+        schedule.limit_processes(3);
+        assert_eq!(start_all(&mut schedule), [(0, 'c'), (2, 'd')]);
     }
 
     #[test]
