@@ -111,7 +111,10 @@ fn a_demo_that_cannot_start_keeps_its_logs() {
         let said = Process::start(&mut command, "demo", folder.path())?.wait(PATIENCE)?.text();
         let named =
             said.split_once("the logs of the nodes are in ").and_then(|(_, rest)| rest.split([':', '\n']).next());
-        ensure!(named.is_some_and(|logs| Path::new(logs).is_dir()), "its logs are gone:\n{said}");
+        let logs = Path::new(named.with_context(|| format!("it does not name its logs:\n{said}"))?);
+        let log =
+            std::fs::read_to_string(logs.join("node1.log")).with_context(|| format!("no log of node1:\n{said}"))?;
+        ensure!(log.contains("the port is in use"), "the log does not have the cause:\n{log}");
         ensure!(!said.contains("start it again"), "it advises the taken port:\n{said}");
         Ok(())
     });
