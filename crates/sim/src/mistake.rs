@@ -261,10 +261,12 @@ impl SimConfig {
                 Plant::ImagesCollectedByOldState => vec![Fault::Kill, Fault::StuckDisk, Fault::SlowDisk],
                 // An answer must be later than a whole attempt, because the core repeats lost requests by itself.
                 Plant::AuditRetriesUnderNewId => vec![Fault::Pause, Fault::StuckDisk],
+                // A node must fall silent after its alert was raised, and answer again while its disk is still full.
+                Plant::SilentNodeClearsAlert => vec![Fault::Partition, Fault::Pause],
                 _ => vec![Fault::Kill, Fault::Partition, Fault::Transfer],
             };
             return SimConfig {
-                seconds: 10,
+                seconds: if plant == Plant::SilentNodeClearsAlert { 20 } else { 10 },
                 faults: FaultSet(faults.into_iter().collect()),
                 clients: Some(0),
                 background: true,
