@@ -286,6 +286,7 @@ fn a_drained_node_gives_up_leaderships_and_vms_and_takes_nothing_until_it_resume
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_new_node_takes_the_place_of_a_dead_one() {
     Folder::scenario("replace", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

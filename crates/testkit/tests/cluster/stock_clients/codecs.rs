@@ -79,6 +79,7 @@ fn each_client_reads_what_each_client_writes() {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_topic_can_have_a_codec_of_its_own() {
     Folder::scenario("topic-codec", |folder| {
         let brokers = Brokers::start(folder, &[])?;

@@ -13,15 +13,6 @@ const CONSUMER: &str = "consumer.ConsoleConsumer";
 const GROUPS: &str = "consumer.group.ConsumerGroupCommand";
 
 #[test]
-fn the_console_consumer_reads_what_the_producer_wrote() {
-    Folder::scenario("console-tools", |folder| {
-        let brokers = Brokers::start(folder, &[])?;
-        brokers.tool("TopicCommand", "--create --topic notes --replication-factor 3")?;
-        write_and_read(&brokers, folder)
-    });
-}
-
-#[test]
 #[ignore = "part of make test-long"]
 fn a_topic_and_a_group_from_creation_to_deletion() {
     Folder::scenario("everyday-tools", |folder| {

@@ -19,18 +19,8 @@ const WATCHER: usize = 1;
 const MEMBERS: usize = 2;
 
 #[test]
-fn a_group_changes_its_protocol_on_healthy_nodes() {
-    migrate(|_, _| Ok(()));
-}
-
-#[test]
 #[ignore = "part of make test-long"]
 fn a_group_changes_its_protocol_both_ways() {
-    migrate(|brokers, all| brokers.without_each_node(|| wait_reading(all, "Consumer Stable 2")));
-}
-
-/// Calls `while_mixed` when the group has a member of each protocol.
-fn migrate(while_mixed: fn(&mut Brokers, &mut [Client]) -> anyhow::Result<()>) {
     Folder::scenario("migration", |folder| {
         let mut brokers = Brokers::start(folder, &[TOPIC])?;
         let mut clients = Clients::new(Library::Java, &brokers, folder);
@@ -43,7 +33,7 @@ fn migrate(while_mixed: fn(&mut Brokers, &mut [Client]) -> anyhow::Result<()>) {
         if let Some(node) = brokers.muster() {
             wait_until(LIMIT, "muster shows the group", || ensure_shown(node))?;
         }
-        while_mixed(&mut brokers, &mut all)?;
+        brokers.without_each_node(|| wait_reading(&mut all, "Consumer Stable 2"))?;
 
         let mut newer = all.remove(MEMBERS + 1);
         newer.stop()?;
