@@ -224,24 +224,26 @@ plants:
 	$(CARGO) run -p sim --bin muster-sim -- plants --page crates/sim/tests/fixtures/plants.md
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
+# With QUICK=1 it takes the simulator of `make test`, which saves a build that short runs do not earn back.
 SOAK_SEED ?= 1
+SOAK_PROFILE := $(if $(QUICK),dev,soak)
+BUILD_SIMULATOR := $(if $(QUICK),$(CARGO) build -p sim,MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) \
+	$(CARGO) build --profile soak -p sim --no-default-features)
+# Runs one in $(1) of the seeds, with the flags $(2).
+simulate = $(call binary,$(SOAK_PROFILE))-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / $(1))) --nodes $$nodes \
+	--keep-going $(2) || failed=1
 .PHONY: soak-sim
 soak-sim:
-	MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) $(CARGO) build --profile soak -p sim --no-default-features
-	failed=0; for nodes in 3 5; do $(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 2)) \
-		--nodes $$nodes --seconds 60 --locks --marks --keep-going || failed=1; \
-		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
-		--nodes $$nodes --seconds 60 --compaction --transactions --keep-going || failed=1; \
-		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
-		--nodes $$nodes --engines 3 --seconds 60 --compaction --transactions --keep-going || failed=1; \
-		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 10)) \
-		--nodes $$nodes --seconds 90 --clients 1 --failover --keep-going || failed=1; \
-		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
-		--nodes $$nodes --seconds 30 --background --batch --keep-going || failed=1; \
-		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 20)) \
-		--nodes $$nodes --seconds 30 --background --transactions --keep-going || failed=1; \
-		$(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / 50)) \
-		--nodes $$nodes --seconds 30 --background --queries --compaction --transactions --keep-going || failed=1; done; exit $$failed
+	$(BUILD_SIMULATOR)
+	failed=0; for nodes in 3 5; do \
+		$(call simulate,2,--seconds 60 --locks --marks); \
+		$(call simulate,10,--seconds 60 --compaction --transactions); \
+		$(call simulate,10,--seconds 60 --compaction --transactions --engines 3); \
+		$(call simulate,10,--seconds 90 --clients 1 --failover); \
+		$(call simulate,20,--seconds 30 --background --batch); \
+		$(call simulate,20,--seconds 30 --background --transactions); \
+		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
+	done; exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some
 FUZZ_SECONDS ?= 60
