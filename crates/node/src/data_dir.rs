@@ -30,7 +30,7 @@ use rustix::io::Errno;
 use wire::JoinAccepted;
 
 use crate::error::NodeError;
-use crate::limits::DATA_DIR_RESERVE_BYTES;
+use crate::limits::{DATA_DIR_RESERVE_BYTES, LATE_WRITE_WAIT};
 use crate::log_ends::LogEndRecorder;
 
 /// Between attempts to write the record.
@@ -266,7 +266,7 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Makes the directory if need be and locks it.
+    /// Makes the directory if need be, locks it, and waits for the last writes of the process that had it before.
     pub fn open(path: &Path) -> Result<DataDir, NodeError> {
         std::fs::create_dir_all(path).map_err(NodeError::file("make the directory", path))?;
         let path = path.canonicalize().map_err(NodeError::file("open", path))?;
@@ -279,6 +279,7 @@ impl DataDir {
         if let Ok(Some(record)) = data.load() {
             data.journal = data.journal_after(record.recoveries());
         }
+        crate::disk::wait_for_late_writes(&data.journal, Duration::from_millis(LATE_WRITE_WAIT.0))?;
         Ok(data)
     }
 

@@ -9,6 +9,13 @@ pub enum NodeError {
     /// A second start of one data directory.
     #[error("{} is in use by the muster process {pid}: stop that one first, or choose another data directory", path.display())]
     InUse { path: PathBuf, pid: String },
+    /// The previous process has ended, but the kernel still has one of its writes.
+    #[error(
+        "after {waited_s} s, the disk has still not finished a write of the previous muster process to {}: look for disk errors with \
+         `dmesg`, and start the node again when the disk answers",
+        path.display()
+    )]
+    LateWrite { path: PathBuf, waited_s: u64 },
     /// It cannot be known whether another process uses it.
     #[error("cannot lock {}: put the data directory on a local file system that supports flock", path.display())]
     Lock { path: PathBuf, source: std::io::Error },

@@ -21,3 +21,5 @@ pub const METRICS_LAGS_MAX: usize = 2_000;
 pub const LOG_END_INTERVAL: Millis = Millis(5_000);
 /// Topics, volumes, images and VMs of one node whose sizes are metrics, of each kind; the largest count.
 pub const METRICS_OBJECTS_MAX: usize = 1_000;
+/// How long a start waits for the disk to finish the writes of a killed process. Linux gives a command to a disk 30 s.
+pub const LATE_WRITE_WAIT: Millis = Millis(60_000);

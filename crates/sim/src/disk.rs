@@ -7,7 +7,7 @@
 //! `fdatasync` and an `fsync` of the directory.
 //!
 //! Where only the process ends, the operating system goes on, and shows the next process what was written, synced or not.
-//! A later crash can still take what was not.
+//! A later crash can still take what was not. A write to the WAL can also outlive its process, as with io_uring, and land later.
 
 use std::collections::BTreeMap;
 
@@ -57,6 +57,8 @@ pub struct VirtualDisk {
     /// Pairs of names of one file. Both have a copy, and a write goes to both.
     links: Vec<[FileId; 2]>,
     under_way: BTreeMap<OpId, DiskOpKind>,
+    /// Writes of a killed process that have not landed yet.
+    late: Vec<DiskOpKind>,
     random: SplitMix64,
     /// How it behaves now.
     pub mood: DiskMood,
@@ -119,6 +121,7 @@ impl VirtualDisk {
             files: BTreeMap::new(),
             links: Vec::new(),
             under_way: BTreeMap::new(),
+            late: Vec::new(),
             random: SplitMix64::new(seed),
             mood: DiskMood::default(),
             lies_about_sync: false,
@@ -261,19 +264,39 @@ impl VirtualDisk {
         Ok(file.read(start, start.saturating_add(len).min(file.len())))
     }
 
-    /// The process ends: what was not synced is kept, and remains unsynced.
-    pub fn lose_process(&mut self) {
+    /// The process ends: what was not synced is kept, and remains unsynced. With `holds_back`, its writes to the WAL stay under way
+    /// until [`VirtualDisk::land_late_writes`].
+    pub fn lose_process(&mut self, holds_back: bool) {
         for kind in std::mem::take(&mut self.under_way).into_values() {
             // The operating system may not have been asked yet.
-            if self.random.chance(500_000) {
-                self.crash_under_way(kind);
+            if !self.random.chance(500_000) {
+                continue;
             }
+            match kind {
+                DiskOpKind::Write { file: FileId::Wal(_), sync: true, .. } if holds_back => self.late.push(kind),
+                kind => self.crash_under_way(kind),
+            }
+        }
+    }
+
+    /// Whether a write of a killed process is still under way.
+    #[must_use]
+    pub fn has_late_writes(&self) -> bool {
+        !self.late.is_empty()
+    }
+
+    /// The writes of a killed process arrive, over whatever was written since.
+    pub fn land_late_writes(&mut self) {
+        for kind in std::mem::take(&mut self.late) {
+            // No process is left to hear the result.
+            let _ = self.carry_out(kind);
         }
     }
 
     /// The power goes: whatever was not synced is kept, lost or torn.
     pub fn crash(&mut self) {
-        for kind in std::mem::take(&mut self.under_way).into_values() {
+        for kind in std::mem::take(&mut self.late).into_iter().chain(std::mem::take(&mut self.under_way).into_values())
+        {
             self.crash_under_way(kind);
         }
         for file in self.files.values_mut() {
@@ -415,6 +438,7 @@ impl VirtualDisk {
         self.files.clear();
         self.links.clear();
         self.under_way.clear();
+        self.late.clear();
     }
 }
 

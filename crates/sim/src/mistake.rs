@@ -30,11 +30,13 @@ pub enum Seam {
     LostReplies,
     /// The network flips a bit in the payload of some entries.
     FlippedEntries,
+    /// A node starts while a write of its killed predecessor is still under way.
+    LateWriteNotAwaited,
 }
 
 impl Seam {
     /// All of them, with name and meaning.
-    const ALL: [(Seam, &'static str, &'static str); 8] = [
+    const ALL: [(Seam, &'static str, &'static str); 9] = [
         (Seam::LyingDisk, "lying-disk", "Disks report writes as durable that are not."),
         (Seam::RestoredDisk, "restored-disk", "After a crash, a disk has an earlier state."),
         (Seam::AmnesiacNode, "amnesiac-node", "After a crash, a node has an empty disk and its old identity."),
@@ -47,6 +49,11 @@ impl Seam {
         ),
         (Seam::LostReplies, "lost-replies", "The driver drops the answers of every fifth request."),
         (Seam::FlippedEntries, "flipped-entries", "The network flips a bit in the payload of some entries."),
+        (
+            Seam::LateWriteNotAwaited,
+            "late-write-not-awaited",
+            "A node starts while a write of its killed predecessor is still under way.",
+        ),
     ];
 
     fn row(self) -> (&'static str, &'static str) {
@@ -332,6 +339,8 @@ fn faults_that_show(mistake: Mistake) -> FaultSet {
         Mistake::Code(Plant::ReadsShareAnOlderForward) => some(&[Fault::Delay]),
         // Nothing is lost: that answers do not fit each other is all that shows it.
         Mistake::Code(Plant::CommandsAnsweredBeforeCommit | Plant::ReadsNotShown) => FaultSet::none(),
+        // A write must be under way at the kill, and what it overwrites must be read after the next one.
+        Mistake::Seam(Seam::LateWriteNotAwaited) => some(&[Fault::Kill, Fault::SlowDisk]),
         Mistake::Seam(Seam::ForgedVotes) => some(&[Fault::Delay, Fault::Crash]),
         // Stale only while a leader that lost the others does not know it yet.
         Mistake::Code(Plant::ReadsTrustLease) => some(&[Fault::Partition, Fault::Flap, Fault::Moment]),

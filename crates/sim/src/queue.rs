@@ -46,6 +46,8 @@ pub enum Ev {
     Crash { node: NodeIx, boot: u64, end: End },
     /// A crashed node starts again.
     Restart { node: NodeIx },
+    /// The disk finishes the writes of a killed process.
+    LateWrites { node: NodeIx },
     /// A paused node goes on.
     Resume { node: NodeIx },
     /// A partition, a slow disk and the like end.

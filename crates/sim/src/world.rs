@@ -38,6 +38,16 @@ const TICK: Nanos = ms(10);
 /// Numbers of clients in a world that has a past begin here. The habits of clients repeat after six.
 const CLIENTS_OF_ANOTHER_LIFE: usize = 120;
 
+/// A killed process's write lands at most this long after the next process has been started.
+const LATE_WRITE_MS_MAX: u64 = 1_000;
+
+/// How a process ends.
+#[derive(Clone, Copy)]
+enum Ending {
+    Kill { holds_writes_back: bool },
+    PowerLoss,
+}
+
 /// Everything of one run.
 pub struct World {
     pub cfg: SimConfig,
@@ -233,6 +243,7 @@ impl World {
                 }
             }
             Ev::Restart { node } => self.start_node(node),
+            Ev::LateWrites { node } => self.nodes[node].disk.land_late_writes(),
             Ev::Resume { node } => self.resume(node),
             Ev::Mend(mend) => self.mend(mend),
             Ev::Inject { place } => self.inject(place),
@@ -296,6 +307,9 @@ impl World {
         let it = &self.nodes[node];
         if it.core.is_some() || it.stage == Stage::Stranger || it.retired {
             return;
+        }
+        if it.disk.has_late_writes() && !self.cfg.breaks(Seam::LateWriteNotAwaited) {
+            return self.queue.after(ms(20), Ev::Restart { node });
         }
         self.move_node(node);
         let it = &mut self.nodes[node];
@@ -373,7 +387,16 @@ impl World {
         }
         self.mark_crash(node);
         self.trace.node(self.queue.now, node, || if end.killed { "is killed" } else { "crashes" }.into());
-        self.end_process(node, end.killed);
+        let draw = hash64(&[self.cfg.seed, node as u64, self.nodes[node].boot]);
+        let is_slow = draw.is_multiple_of(2);
+        self.stop_process(
+            node,
+            if end.killed { Ending::Kill { holds_writes_back: is_slow } } else { Ending::PowerLoss },
+        );
+        if self.nodes[node].disk.has_late_writes() {
+            self.stats.fault("late-write");
+            self.queue.after(end.back_in + ms(1 + (draw >> 8) % LATE_WRITE_MS_MAX), Ev::LateWrites { node });
+        }
         let it = &mut self.nodes[node];
         if self.cfg.breaks(Seam::AmnesiacNode) {
             it.disk.wipe();
@@ -395,13 +418,19 @@ impl World {
     }
 
     pub fn end_process(&mut self, node: NodeIx, killed: bool) {
+        self.stop_process(node, if killed { Ending::Kill { holds_writes_back: false } } else { Ending::PowerLoss });
+        self.nodes[node].disk.land_late_writes();
+    }
+
+    fn stop_process(&mut self, node: NodeIx, ending: Ending) {
         let it = &mut self.nodes[node];
         it.stop();
-        if killed {
-            it.disk.lose_process();
-        } else {
-            it.disk.crash();
-            it.host.crash();
+        match ending {
+            Ending::Kill { holds_writes_back } => it.disk.lose_process(holds_writes_back),
+            Ending::PowerLoss => {
+                it.disk.crash();
+                it.host.crash();
+            }
         }
         self.checks.logs.restarted(node);
         self.checks.partitions.restarted(node);

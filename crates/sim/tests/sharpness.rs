@@ -31,6 +31,11 @@ fn a_disk_that_lies_about_syncs_is_caught() {
 }
 
 #[test]
+fn a_late_write_that_is_not_awaited_is_caught() {
+    assert!(caught(Seam::LateWriteNotAwaited, &[Fault::Kill, Fault::SlowDisk], 100).is_some());
+}
+
+#[test]
 fn a_disk_restored_from_a_backup_is_caught() {
     let expected = [
         "terms survive a restart",

@@ -31,7 +31,7 @@ const DIRECT_READ_BYTES_MIN: usize = 64 << 10;
 pub(super) enum Access {
     Cached,
     Direct,
-    /// Direct, and each write is durable when it returns.
+    /// Direct, and each write is durable when it returns. Only WAL segments are opened so, and only this way is used with io_uring.
     Durable,
 }
 
@@ -114,6 +114,9 @@ impl Files {
             Access::Durable => libc::O_DIRECT | libc::O_DSYNC,
         };
         let open = OpenOptions::new().read(true).write(true).custom_flags(flags).open(self.path(file))?;
+        if access == Access::Durable {
+            super::late_writes::announce(&open)?;
+        }
         let advice = match file {
             // This doubles the kernel's read-ahead, so that a consumer's next fetch is read while it works on this one.
             FileId::Archive { .. } | FileId::Compacted { .. } => Advice::Sequential,

@@ -2,6 +2,7 @@
 
 mod direct;
 mod files;
+mod late_writes;
 mod ring;
 mod space;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
 use tokio::sync::mpsc;
 
 pub(crate) use self::files::Files;
+pub(crate) use self::late_writes::wait_for_late_writes;
 use crate::error::NodeError;
 
 /// Threads for the log: a spare that is being made, one that is being removed, checkpoints and reads.
