@@ -127,7 +127,8 @@ impl LiveGroup {
         member.rack = rack.or(member.rack);
         member.topics = topics.unwrap_or(member.topics);
         member.assigned = member.topics.iter().filter_map(|name| step.topics.topic(name)).collect();
-        if known != Some(&member) {
+        if self.members.get(&id).is_none_or(|(known, _)| *known != member) {
+            self.start_added_partitions(step, &member.topics);
             member.epoch = self.epoch.unwrap_or(0).saturating_add(1);
             self.epoch = Some(member.epoch);
             self.changes.members.insert(id.clone());
@@ -138,6 +139,26 @@ impl LiveGroup {
         };
         self.members.insert(id, (member, step.now));
         Ok(reply)
+    }
+
+    /// Partitions that were added to a topic which the group already reads start at offset 0, whatever `share.auto.offset.reset`
+    /// says. Producers may have written to them before any member has heard of them (KAFKA-20742).
+    fn start_added_partitions(&mut self, step: &Step<'_>, topics: &BTreeSet<String>) {
+        for topic in topics {
+            let Some((topic_id, count)) = step.topics.topic(topic) else { continue };
+            let key = |index: u32| SharePartition { topic_id, index: index.cast_signed() };
+            let assigned =
+                self.members.values().filter_map(|(member, _)| member.assigned.get(&topic_id).copied()).max();
+            let read =
+                self.partitions.range(key(0)..key(count)).next_back().map(|(last, _)| last.index.cast_unsigned() + 1);
+            let Some(known) = assigned.max(read) else { continue };
+            let room = SHARE_PARTITIONS_MAX.saturating_sub(self.partitions.len());
+            for added in (known..count).take(room).map(key) {
+                let progress = Progress { topic: topic.clone(), next: 0, pending: Vec::new() };
+                self.partitions.insert(added, Deliveries::new(progress));
+                self.changes.partitions.insert(added);
+            }
+        }
     }
 
     pub fn exchange(&mut self, step: &Step<'_>, exchange: &Exchange) -> Exchanged {

@@ -1,8 +1,11 @@
 //! Deliveries against a model with one state for each record, and the settings.
 
+use std::collections::BTreeMap;
+
 use base::{Millis, Mono, SplitMix64, TopicId};
 
 use super::deliveries::{Allowance, Deliveries};
+use super::group::{LiveGroup, Step};
 use super::*;
 
 const RECORDS: usize = 60;
@@ -132,4 +135,29 @@ fn a_late_dead_letter_finishes_no_record_after_a_reset() {
         Mono(0)
     ));
     assert_eq!(deliveries.progress().lag(5), 5);
+}
+
+/// Has a member join or report while the topic has so many partitions, and returns the first offsets that it then gets of 5 in each.
+fn first_offsets(group: &mut LiveGroup, epoch: i32, partitions: u32) -> Vec<Option<i64>> {
+    let topics = BTreeMap::from([("t".to_owned(), (TopicId([1; 16]), partitions))]);
+    let step = Step { topics: &topics, settings: ShareSettings::default(), now: Mono(0), may_grow: true };
+    let heartbeat =
+        ShareHeartbeat { member: "a".into(), epoch, topics: Some(["t".into()].into()), ..Default::default() };
+    group.heartbeat(&step, heartbeat).unwrap();
+    let first_of = |index| {
+        let latest = Offer { partition: SharePartition { index, ..offer(5).partition }, initial: 5, ..offer(5) };
+        let exchange = Exchange { member: "a".into(), offers: vec![latest], records_max: 9, ..Exchange::default() };
+        group.exchange(&step, &exchange).acquired.into_values().next().map(|records| records[0].first)
+    };
+    (0..partitions.cast_signed()).map(first_of).collect()
+}
+
+#[test]
+fn only_added_partitions_start_at_their_beginning() {
+    let mut group = LiveGroup::default();
+    assert_eq!(first_offsets(&mut group, 0, 2), [None, None]);
+    assert_eq!(first_offsets(&mut group, 1, 3), [None, None, Some(0)]);
+    // The topic also grows while the group has no member.
+    group.members.clear();
+    assert_eq!(first_offsets(&mut group, 0, 5), [None, None, None, Some(0), Some(0)]);
 }

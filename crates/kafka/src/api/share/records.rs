@@ -1,5 +1,7 @@
 //! Reads the records at the offsets that a member has acquired.
 
+use std::ops::Range;
+
 use base::GroupId;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use bytes::Bytes;
@@ -26,7 +28,8 @@ pub(super) struct Source {
 /// A stretch of the log. Markers, aborted batches and the gaps of compaction have nothing to deliver.
 struct Stretch {
     end: i64,
-    batch: Option<Bytes>,
+    /// The batch with a record for each of its offsets, and the end of that batch.
+    batch: Option<(Bytes, i64)>,
 }
 
 impl Source {
@@ -60,10 +63,10 @@ impl Source {
                         verdicts.push(Acknowledgement { first: offset, end, verdict: Verdict::Skip });
                         offset = end;
                     }
-                    Some(&Stretch { end, batch: Some(ref batch) }) => {
-                        if end > sent_end {
-                            sent_end = end;
-                            record_bytes = batch.len() / (end - offset) as usize;
+                    Some(&Stretch { end, batch: Some((ref batch, batch_end)) }) => {
+                        if batch_end > sent_end {
+                            sent_end = batch_end;
+                            record_bytes = batch.len() / (batch_end - offset) as usize;
                             *budget = budget.saturating_sub(batch.len());
                             response.batches.push(batch.clone());
                         }
@@ -110,8 +113,12 @@ impl Source {
             let header = BatchHeader::read(&batch).map_err(|_| ResponseError::CorruptMessage)?;
             let is_hidden =
                 header.is_control() || header.record_count == 0 || aborted.iter().any(|it| it.includes(&header));
-            stretches.push(Stretch { end: header.base_offset, batch: None });
-            stretches.push(Stretch { end: header.last_offset() + 1, batch: (!is_hidden).then_some(batch) });
+            let batch_end = header.last_offset() + 1;
+            for run in if is_hidden { Vec::new() } else { runs_of_records(&header, &batch) } {
+                stretches.push(Stretch { end: run.start, batch: None });
+                stretches.push(Stretch { end: run.end, batch: Some((batch.clone(), batch_end)) });
+            }
+            stretches.push(Stretch { end: batch_end, batch: None });
         }
         if stretches.last().is_some_and(|last| last.end > offset) {
             Ok(stretches)
@@ -119,6 +126,16 @@ impl Source {
             Err(ResponseError::KafkaStorageError)
         }
     }
+}
+
+/// The offsets at which a batch has records. Compaction leaves gaps, and some clients never give a verdict on those.
+fn runs_of_records(header: &BatchHeader, batch: &Bytes) -> Vec<Range<i64>> {
+    let all = header.base_offset..header.last_offset() + 1;
+    let has_gaps = i64::from(header.record_count) < all.end - all.start;
+    // A batch that cannot be decoded is delivered whole, so that its consumer reports it.
+    let Some(Ok(records)) = has_gaps.then(|| stream::record::decode_batch(batch)) else { return vec![all] };
+    let runs = records.chunk_by(|(one, _), (next, _)| one + 1 == *next);
+    runs.map(|run| run[0].0..run[run.len() - 1].0 + 1).collect()
 }
 
 /// Adds records to those that are delivered, and returns their end.

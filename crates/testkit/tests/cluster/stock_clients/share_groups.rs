@@ -205,3 +205,90 @@ fn a_declared_group_skips_aborted_records_and_continues_after_a_restore() {
         Ok(())
     });
 }
+
+/// Runs a member of each library until it has accepted exactly these values, and nothing is left for its group.
+fn each_library_gets(brokers: &Brokers, folder: &Folder, expected: &[String]) -> anyhow::Result<()> {
+    let mut clients = Clients::new(Library::Java, brokers, folder);
+    for (group, library) in ["java", "python", "go"].into_iter().zip(LIBRARIES) {
+        configure(brokers, group, "")?;
+        let mut member = [clients.of(library).start("work", "tasks", group, "")?];
+        wait_for(&format!("{group} has the records"), &mut member, |member| {
+            let lines = member[0].lines();
+            ensure!(
+                lines.iter().map(|line| line.replace(" 1 confirmed", "")).eq(expected.iter().cloned()),
+                "{lines:?}"
+            );
+            Ok(())
+        })?;
+        // Kafka counts the gaps of a compacted topic as lag until it next writes the group's state.
+        if let Some(node) = brokers.muster() {
+            wait_until(LIMIT, "nothing is left", || {
+                let group = node.cli_json(&["group", "describe", group])?;
+                ensure!(group["lag"] == 0, "{group}");
+                Ok(())
+            })?;
+        }
+        member[0].stop()?;
+    }
+    Ok(())
+}
+
+fn accepts(numbers: impl IntoIterator<Item = usize>) -> Vec<String> {
+    numbers.into_iter().map(|number| format!("accept-{number}")).collect()
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn gaps_inside_of_compacted_batches_are_finished() {
+    Folder::scenario("share-compacted", |folder| {
+        let brokers = Brokers::start(folder, &["tasks"])?;
+        produce(&brokers.kcat(), "0", &accepts([7].into_iter().chain((0..300).map(|number| number % 3))))?;
+        brokers.compact_soon("tasks")?;
+        // Kafka compacts only the segments that a later record has closed.
+        wait_until(LIMIT, "the topic is compacted", || {
+            produce(&brokers.kcat(), "0", &accepts([9]))?;
+            let records = brokers.kcat().consume("tasks")?;
+            ensure!(records.len() < 100, "{} records", records.len());
+            Ok(())
+        })?;
+        brokers.tool("ConfigCommand", "--alter --topic tasks --add-config cleanup.policy=delete")?;
+        let left: Vec<_> = brokers.kcat().consume("tasks")?.iter().map(Record::text).collect();
+        each_library_gets(&brokers, folder, &left)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_trimmed_partition_is_read_from_its_first_record() {
+    Folder::scenario("share-trimmed", |folder| {
+        let brokers = Brokers::start(folder, &["tasks"])?;
+        produce(&brokers.kcat(), "0", &accepts(0..10))?;
+        let offsets = folder.path().join("offsets.json");
+        std::fs::write(&offsets, r#"{"version": 1, "partitions": [{"topic": "tasks", "partition": 0, "offset": 4}]}"#)?;
+        brokers.tool("DeleteRecordsCommand", &format!("--offset-json-file {}", offsets.display()))?;
+        each_library_gets(&brokers, folder, &accepts(4..10))
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn added_partitions_are_read_from_their_start() {
+    Folder::scenario("share-grown", |folder| {
+        let brokers = Brokers::start(folder, &["tasks"])?;
+        let mut member = [Clients::new(Library::ConfluentKafka, &brokers, folder).start("work", "tasks", "pool", "")?];
+        wait_for("the member gets records", &mut member, |member| {
+            produce(&brokers.kcat(), "0", &accepts([0]))?;
+            ensure!(!member[0].lines().is_empty(), "{}", member[0].log());
+            Ok(())
+        })?;
+        // The member must not hear of the partition before that has records.
+        member[0].stop()?;
+        brokers.tool("TopicCommand", "--alter --topic tasks --partitions 4")?;
+        wait_until(LIMIT, "the partition takes records", || produce(&brokers.kcat(), "3", &accepts([1])))?;
+        let mut member = [Clients::new(Library::ConfluentKafka, &brokers, folder).start("work", "tasks", "pool", "")?];
+        wait_for("the first record of the new partition arrives", &mut member, |member| {
+            ensure!(member[0].lines().contains(&"accept-1 1 confirmed".to_owned()), "{:?}", member[0].lines());
+            Ok(())
+        })
+    });
+}
