@@ -58,6 +58,15 @@ pub trait Topics {
         crate::share::ShareSettings::default()
     }
 
+    /// Whether a job that is not paused keeps its offsets in this group. Such a job is no member, but counts as one.
+    fn has_running_job(&self, _group: &str) -> bool {
+        false
+    }
+
+    fn cluster_version(&self) -> base::ClusterVersion {
+        base::ClusterVersion::NEWEST
+    }
+
     /// The names of all topics.
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_>;
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::deliveries::Deliveries;
 use super::group::{LiveGroup, Step};
 use super::{Progress, ShareGroup, ShareGroups, SharePartition};
 use crate::limits::SHARE_PARTITIONS_MAX;
@@ -90,14 +89,18 @@ impl LiveGroup {
         let mut starts = BTreeMap::new();
         for TopicCommit { topic, topic_id, partitions } in topics {
             for (&index, start) in partitions {
-                let progress = Progress { topic: topic.clone(), next: start.offset.max(0), pending: Vec::new() };
-                starts.insert(SharePartition { topic_id: *topic_id, index }, Deliveries::new(progress));
+                let count = step.topics.topic(topic).map(|(_, count)| count);
+                starts.insert(
+                    SharePartition { topic_id: *topic_id, index },
+                    step.start(topic, start.offset.max(0), count),
+                );
             }
         }
         let added = starts.keys().filter(|key| !self.partitions.contains_key(key)).count();
         if !step.may_grow || self.partitions.len() + added > SHARE_PARTITIONS_MAX {
             return Err(GroupError::GroupMaxSizeReached);
         }
+        self.start_added_partitions(step, topics.iter().map(|it| &it.topic));
         self.epoch.get_or_insert(0);
         self.changes.existence = true;
         self.changes.partitions.extend(starts.keys());

@@ -33,6 +33,8 @@ struct Span {
 #[derive(Debug)]
 pub(super) struct Deliveries {
     pub topic: String,
+    /// As in [`Progress`].
+    pub topic_partitions: Option<u32>,
     /// The time since which this leader has not seen the topic.
     pub orphaned: Option<Mono>,
     next: i64,
@@ -77,9 +79,10 @@ impl Span {
 }
 
 impl Deliveries {
-    pub fn new(Progress { topic, next, pending }: Progress) -> Deliveries {
+    pub fn new(Progress { topic, next, pending, topic_partitions }: Progress) -> Deliveries {
         Deliveries {
             topic,
+            topic_partitions,
             orphaned: None,
             next,
             spans: pending.into_iter().map(|records| (records.first, Span { records, lock: None })).collect(),
@@ -89,6 +92,7 @@ impl Deliveries {
     pub fn progress(&self) -> Progress {
         Progress {
             topic: self.topic.clone(),
+            topic_partitions: self.topic_partitions,
             next: self.next,
             pending: self.spans.values().map(|span| span.records).collect(),
         }

@@ -53,6 +53,14 @@ pub(super) struct Step<'a> {
     pub may_grow: bool,
 }
 
+impl Step<'_> {
+    /// A new place at offset `next`, in a topic of which the group knows so many partitions.
+    pub fn start(&self, topic: &str, next: i64, partitions: Option<u32>) -> Deliveries {
+        let topic_partitions = partitions.filter(|_| self.topics.cluster_version() >= base::ClusterVersion::V5);
+        Deliveries::new(Progress { topic: topic.to_owned(), next, pending: Vec::new(), topic_partitions })
+    }
+}
+
 impl Changes {
     pub fn is_empty(&self) -> bool {
         !self.existence && self.members.is_empty() && self.partitions.is_empty()
@@ -143,19 +151,18 @@ impl LiveGroup {
 
     /// Partitions that were added to a topic which the group already reads start at offset 0, whatever `share.auto.offset.reset`
     /// says. Producers may have written to them before any member has heard of them (KAFKA-20742).
-    fn start_added_partitions(&mut self, step: &Step<'_>, topics: &BTreeSet<String>) {
+    pub fn start_added_partitions<'t>(&mut self, step: &Step<'_>, topics: impl IntoIterator<Item = &'t String>) {
         for topic in topics {
             let Some((topic_id, count)) = step.topics.topic(topic) else { continue };
             let key = |index: u32| SharePartition { topic_id, index: index.cast_signed() };
             let assigned =
                 self.members.values().filter_map(|(member, _)| member.assigned.get(&topic_id).copied()).max();
-            let read =
-                self.partitions.range(key(0)..key(count)).next_back().map(|(last, _)| last.index.cast_unsigned() + 1);
+            let places = self.partitions.range(key(0)..key(count));
+            let read = places.map(|(at, it)| it.topic_partitions.unwrap_or(0).max(at.index.cast_unsigned() + 1)).max();
             let Some(known) = assigned.max(read) else { continue };
             let room = SHARE_PARTITIONS_MAX.saturating_sub(self.partitions.len());
             for added in (known..count).take(room).map(key) {
-                let progress = Progress { topic: topic.clone(), next: 0, pending: Vec::new() };
-                self.partitions.insert(added, Deliveries::new(progress));
+                self.partitions.insert(added, step.start(topic, 0, None));
                 self.changes.partitions.insert(added);
             }
         }
@@ -181,8 +188,8 @@ impl LiveGroup {
                 && step.may_grow
                 && self.partitions.len() < SHARE_PARTITIONS_MAX
             {
-                let progress = Progress { topic: offer.topic.clone(), next: offer.initial, pending: Vec::new() };
-                self.partitions.insert(offer.partition, Deliveries::new(progress));
+                let assigned = self.members[member].0.assigned.get(&offer.partition.topic_id).copied();
+                self.partitions.insert(offer.partition, step.start(&offer.topic, offer.initial, assigned));
                 self.changes.partitions.insert(offer.partition);
             }
             let Some(deliveries) = self.partitions.get_mut(&offer.partition) else { continue };

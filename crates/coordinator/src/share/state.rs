@@ -49,6 +49,9 @@ pub struct Progress {
     pub next: i64,
     #[n(2)]
     pub pending: Vec<Pending>,
+    /// How many partitions the topic had when the group got this place. Since cluster version 5.
+    #[n(3)]
+    pub topic_partitions: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]

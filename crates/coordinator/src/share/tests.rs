@@ -161,3 +161,18 @@ fn only_added_partitions_start_at_their_beginning() {
     group.members.clear();
     assert_eq!(first_offsets(&mut group, 0, 5), [None, None, None, Some(0), Some(0)]);
 }
+
+#[test]
+fn a_place_in_one_partition_does_not_make_the_others_new() {
+    let topics = BTreeMap::from([("t".to_owned(), (TopicId([1; 16]), 3))]);
+    let step = Step { topics: &topics, settings: ShareSettings::default(), now: Mono(0), may_grow: true };
+    let mut group = LiveGroup::default();
+    let partitions = vec![(
+        0,
+        crate::CommittedOffset { offset: 4, leader_epoch: -1, metadata: String::new(), committed: 0, expires: None },
+    )]
+    .into_iter()
+    .collect();
+    group.reset(&step, &[crate::TopicCommit { topic: "t".into(), topic_id: TopicId([1; 16]), partitions }]).unwrap();
+    assert_eq!(first_offsets(&mut group, 0, 4), [Some(4), None, None, Some(0)]);
+}

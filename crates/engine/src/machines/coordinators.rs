@@ -101,6 +101,14 @@ impl Topics for KnownTopics<'_> {
         self.0.share_settings(group)
     }
 
+    fn cluster_version(&self) -> base::ClusterVersion {
+        self.0.cluster_version
+    }
+
+    fn has_running_job(&self, group: &str) -> bool {
+        self.0.running_job_of_group(group).is_some()
+    }
+
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {
         Box::new(self.0.topics.keys().map(String::as_str))
     }
