@@ -133,7 +133,17 @@ def test_callers_that_do_not_read_give_way(cluster):
         for _ in range(4):
             query = "select repeat('x', 1000) from generate_series(1, 100000000)"
             stalled.enter_context(cluster.post("/v1/sql", {"query": query}))
-        assert wait_until("a turn", lambda: cluster.sql("select 1")).rows == [[1]]
+        large = "select repeat('x', 1000) from generate_series(1, 50000)"
+        assert len(wait_until("a turn", lambda: cluster.sql(large)).rows) == 50_000
+
+
+@pytest.mark.long
+def test_a_short_query_does_not_wait_for_long_ones(cluster):
+    with contextlib.ExitStack() as running:
+        for _ in range(4):
+            running.enter_context(cluster.post("/v1/sql", {"query": ENDLESS}))
+        assert cluster.sql("select 1").rows == [[1]]
+        assert len(cluster.engines()) >= 4
 
 
 @pytest.mark.long

@@ -94,6 +94,28 @@ def test_psycopg(login, binary):
         assert len(run("select * from generate_series(1, 50000)").fetchall()) == 50_000
 
 
+def test_lists_savepoints_copy_and_settings(login):
+    with psycopg.connect(**login) as connection:
+        notices = []
+        connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        run = connection.execute
+        for style in "%t", "%b":
+            query = f"select id from orders where name = any({style}) and id <> all({style})"
+            assert run(query, [["b", 'a"\\', None], [1, 3]]).fetchall() == [(2,)]
+        assert run("select %s::int[] is null", [None]).fetchall() == [(True,)]
+        with pytest.raises(errors.InsufficientPrivilege), connection.transaction():
+            run("select * from wages")
+        for option, expected in ("", b"2\tb\n"), ("(format csv, header)", b"id,name\n2,b\n"):
+            with connection.cursor().copy(
+                f"copy (select id, name from orders where id = 2) to stdout {option}"
+            ) as copy:
+                assert b"".join(copy) == expected
+        assert run("select tablename from pg_tables where schemaname = 'public'").fetchall() == [("orders",)]
+        run("set local statement_timeout = 2000")
+        assert run("show statement_timeout").fetchall() == [("2s",)] and "whole session" in notices[-1]
+        assert run("select count(*) from orders").description[0].name == "count(*)"
+
+
 def test_jdbc(login):
     url = "jdbc:postgresql://{host}:{port}/muster?sslmode={sslmode}&sslrootcert={sslrootcert}".format(**login)
     jar = os.environ.get("JDBC_JAR", "/usr/share/java/postgresql.jar")

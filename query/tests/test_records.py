@@ -223,3 +223,60 @@ def test_the_time_of_the_broker_counts_if_the_topic_says_so(cluster):
     assert cluster.sql("select _timestamp::bigint from stamped where _timestamp > now() - interval '1 hour'").rows == [
         [ms]
     ]
+
+
+def avro_topic(cluster, topic, types, rows):
+    schema = {"type": "record", "name": "Row", "fields": [{"name": name, "type": it} for name, it in types.items()]}
+    head = cluster.register(f"{topic}-value", "AVRO", schema)
+    cluster.topic(topic, [head + avro(schema, dict(zip(types, row, strict=True))) for row in rows])
+
+
+def test_a_union_of_numbers_and_the_end_of_time(cluster):
+    types = {"v": ["null", "int", "double"], "until": {"type": "long", "logicalType": "timestamp-millis"}}
+    avro_topic(cluster, "rates", types, [(9, 253_402_300_799_000), (100, 0), (10.5, 0)])
+    result = both_ways(cluster, "rates", "select v, v > 20, until > now() from rates order by v")
+    assert (result.rows, result.warnings) == ([["9", False, True], ["10.5", False, False], ["100", True, False]], [])
+    assert cluster.sql("select min(v), max(v), max(until) from rates").rows == [["9", "100", "9999-12-31T23:59:59Z"]]
+    avro_topic(cluster, "large", {"v": ["long", "double"]}, [(2**53 + 1,), (2**53,), (99.5,)])
+    query = f"select max(v), count(*) filter (where v = '{2**53}'), count(*) filter (where v <> ''), max(v::text) from large"
+    assert cluster.sql(query).rows == [[str(2**53 + 1), 1, 3, "99.5"]]
+
+
+def test_a_field_that_was_renamed_twice_gets_a_warning(cluster):
+    records = []
+    for name, aliases in ("a", []), ("b", ["a"]), ("c", ["b"]):
+        schema = {"type": "record", "name": "Row", "fields": [{"name": name, "type": "long", "aliases": aliases}]}
+        records.append(cluster.register("twice-value", "AVRO", schema) + avro(schema, {name: 1}))
+    cluster.topic("twice", records)
+    result = both_ways(cluster, "twice", "select sum(c) from twice")
+    assert result.rows == [[2]] and "in 1 record, a field of the latest schema is missing" in result.warnings[0]
+
+
+def test_the_rows_of_kafka_connect_get_their_types(cluster):
+    logical = "org.apache.kafka.connect.data."
+    fields = [
+        {"field": "price", "type": "bytes", "name": f"{logical}Decimal", "parameters": {"scale": "2"}},
+        {"field": "day", "type": "int32", "name": f"{logical}Date"},
+    ]
+    schema = {"type": "struct", "fields": fields}
+    cluster.topic("tickets", [{"schema": schema, "payload": {"price": it, "day": 1}} for it in ("Dzw=", "/w==")])
+    assert both_ways(cluster, "tickets", "select price, day, payload.price from tickets").rows == [
+        ["39.00", "1970-01-02", "Dzw="],
+        ["-0.01", "1970-01-02", "/w=="],
+    ]
+
+
+def test_only_a_nan_is_null_in_its_record(cluster):
+    cluster.topic("readings", [{"c": it, "n": 1} for it in (1.5, float("nan"), float("-inf"))])
+    result = both_ways(cluster, "readings", "select sum(c), sum(n) from readings")
+    assert result.rows == [[1.5, 3]] and "in 2 records, `c` is NaN" in result.warnings[0]
+
+
+def test_the_sample_does_not_decide_what_a_name_means(cluster):
+    cluster.topic("steps", [{"id": at, **({"state": "x"} if at == 15_000 else {})} for at in range(30_000)])
+    cluster.topic("changes", [{"before": None, "after": {"id": 1}, "id": 1, "state": "x"}])
+    query = "select count(*) from changes c where exists (select 1 from steps s where s.id = c.id and state = 'x')"
+    assert cluster.sql(query).rows == [[0]]
+    assert both_ways(
+        cluster, "changes", "select max(coalesce(before.id, after.id)), sum(before.id) from changes"
+    ).rows == [[1, None]]

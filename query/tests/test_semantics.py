@@ -48,6 +48,40 @@ ANSWERS = {
     "select count(*) from pg_catalog.pg_trigger group by tgname": [],
     "select count(*) from pg_catalog.pg_trigger": [[0]],
     "select to_char(to_timestamp_millis(1700000000000), '%Y-%m-%d')": [["2023-11-14"]],
+    "select date '2026-01-01' + interval '12 hours', date '2026-01-01' + interval '1 day'": [
+        ["2026-01-01T12:00:00Z", "2026-01-02"]
+    ],
+    "select timestamp '2026-03-15' - timestamp '2026-01-01' > interval '2 days', interval '25 hours' > interval '1 day'": [
+        [True, True]
+    ],
+    "select timestamptz '9999-12-31 23:59:59Z' > now(), date '9999-12-31' > now()": [[True, True]],
+    "select date '2026-01-31' + max(x) from (values (interval '1 month'), (2 * interval '14 days')) v(x)": [
+        ["2026-02-28T00:00:00Z"]
+    ],
+    "select date '2026-01-31' + -interval '1 year 2 days', extract(hour from timestamp '2026-01-03 05:00' - date '2026-01-01')": [
+        ["2025-01-29", 5]
+    ],
+    "select (a + 1700000000)::timestamp, '1970-01-01 00:00:01'::timestamp::bigint from t where a = 1": [
+        ["2023-11-14T22:13:21Z", 10**9]
+    ],
+    "select x between '2020-01-01' and '9999-12-31 23:59', now() between date '2020-01-01' and x::date, least(x, now()) < x from (select '9999-12-31'::timestamptz x) y": [
+        [True] * 3
+    ],
+    "select t.n, (select count(*) from t o cross join unnest(o.items) t(n)) from t where a = 1": [["9", 2]],
+    "select a from t join unnest((select array_agg(a + 1) from t)) u(x) on x = a": [[2]],
+    "select o ->> 'city', items -> 0 ->> 'unitCount' from t order by a": [["x", "1"], ["y", "2"]],
+    "select a, i.item.unitCount from t cross join unnest(items) as i(item) order by a": [[1, 1], [2, 2]],
+    "select a, item.unitCount from t, unnest(t.items) item where a = 2": [[2, 2]],
+    "select a from t where n = any('{100,\"x y\"}') and a <> all('{1}')": [[2]],
+    "select tablename from pg_tables where tablename = 't'": [["t"]],
+}
+WARNINGS = {
+    "select a * 0.1 + 0.2 from t": "rounding error",
+    "select round(x) from (select a + 1.5 as x from t) y": "even neighbour",
+    "select extract(second from timestamp '2026-01-01 00:00:01.5')": "cut off a fraction",
+    "select round(2.5::float8)": "even neighbour",
+    "select distinct x from (values (interval '1 day'), (interval '24 hours')) v(x)": "count as different",
+    "select * from pg_catalog.pg_locks": "has no table pg_locks",
 }
 
 
@@ -65,6 +99,15 @@ def table(cluster):
 @pytest.mark.parametrize("query", ANSWERS, ids=lambda it: it[:40])
 def test_the_answer(cluster, query):
     assert cluster.sql(query).rows == ANSWERS[query]
+
+
+@pytest.mark.parametrize("query", WARNINGS, ids=lambda it: it[:40])
+def test_the_warning(cluster, query):
+    assert WARNINGS[query] in str(cluster.sql(query).warnings)
+
+
+def test_a_usual_calculation_gets_no_warning(cluster):
+    assert cluster.sql("select round(a / 100.0), a / 3.0, extract(second from date '2026-01-01') from t").warnings == []
 
 
 def test_explain_analyze_counts_rows(cluster):

@@ -39,6 +39,8 @@ pub(crate) struct Listeners {
     sockets: Vec<UnixListener>,
     certificates: Renewer,
     console: rest::ConsoleFiles,
+    entrance_ports: [u16; 2],
+    postgres_is_strict: bool,
     pub kafka_address: SocketAddr,
     pub api_address: SocketAddr,
 }
@@ -103,6 +105,8 @@ impl Listeners {
             sockets,
             certificates,
             console,
+            postgres_is_strict: config.postgres_is_strict,
+            entrance_ports: config.entrance().map(|address| address.port()),
             kafka_address,
             api_address,
         })
@@ -187,7 +191,7 @@ impl Listeners {
                 pipeline: frontend.pipeline.clone(),
                 handle: handle.clone(),
             });
-            let serving = postgres::serve(listener, handle.shared.acceptor.clone(), backend);
+            let serving = postgres::serve(listener, handle.shared.acceptor.clone(), backend, self.postgres_is_strict);
             let stopped = stop.clone();
             tasks::start(tree, "listeners/postgres", async move {
                 stopped.run_until_cancelled(serving).await;

@@ -3,7 +3,9 @@
 //! Invariants: every statement passes the pipeline with the connection's credentials, so a revoked login stops working at
 //! once. No password is asked for over an unencrypted connection from another host. SQL is never parsed in the node.
 
+mod arrays;
 mod connection;
+mod copy;
 mod error;
 mod portal;
 mod session;
@@ -42,6 +44,8 @@ type CancelKey = (i32, i32);
 struct Server {
     backend: Arc<dyn Backend>,
     acceptor: tls::Acceptor,
+    /// As `strict` in `sql.query`.
+    is_strict: bool,
     places: Arc<Semaphore>,
     cancels: Mutex<BTreeMap<CancelKey, Arc<Notify>>>,
 }
@@ -65,9 +69,9 @@ impl Server {
 }
 
 /// Serves clients until it is dropped, which closes their connections.
-pub async fn serve(listener: TcpListener, acceptor: tls::Acceptor, backend: Arc<dyn Backend>) {
+pub async fn serve(listener: TcpListener, acceptor: tls::Acceptor, backend: Arc<dyn Backend>, is_strict: bool) {
     let places = Arc::new(Semaphore::new(POSTGRES_CONNECTIONS_MAX));
-    let server = Arc::new(Server { backend, acceptor, places, cancels: Mutex::default() });
+    let server = Arc::new(Server { backend, acceptor, is_strict, places, cancels: Mutex::default() });
     let mut starting = JoinSet::new();
     let mut by_age = Vec::new();
     let mut sessions = JoinSet::new();

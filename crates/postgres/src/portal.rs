@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, INVALID_VALUE, Result};
 use crate::settings::Command;
-use crate::values;
+use crate::{arrays, values};
 
 pub(crate) type Columns = Vec<(String, SqlType)>;
 
@@ -28,7 +28,15 @@ pub(crate) struct Statement {
 
 impl Statement {
     pub fn new(text: &str, parameter_oids: Vec<u32>) -> Result<Statement> {
+        if text.starts_with(arrays::ASYNCPGS_LOOKUP) {
+            return Statement::new(arrays::LOOKUP, vec![arrays::OF_OIDS]);
+        }
         Ok(Statement { text: text.to_owned(), command: Command::of(text)?, parameter_oids, columns: None })
+    }
+
+    /// The text for the engine.
+    pub fn query(&self) -> &str {
+        if let Command::Copy(copy) = &self.command { &copy.query } else { &self.text }
     }
 }
 
@@ -60,16 +68,19 @@ impl Portal {
 
     pub fn bound(statement: Statement, bind: &Bind) -> Result<Portal> {
         let text = |at: usize, bytes: &Bytes| {
-            let sql_type = match statement.parameter_oids.get(at) {
-                Some(&values::UUID) if bytes.len() == 16 => return Ok(values::uuid_text(bytes)),
-                _ if !is_binary(&bind.parameter_format_codes, at) => Some(SqlType::Text),
-                oid => oid.copied().and_then(values::type_of),
-            };
             let unreadable = || {
                 Error::new(
                     INVALID_VALUE,
                     format!("parameter ${} cannot be read; pass a string, and cast it in the query", at + 1),
                 )
+            };
+            let sql_type = match statement.parameter_oids.get(at) {
+                Some(&values::UUID) if bytes.len() == 16 => return Ok(values::uuid_text(bytes)),
+                _ if !is_binary(&bind.parameter_format_codes, at) => Some(SqlType::Text),
+                Some(&oid) if oid == arrays::OF_UUIDS || arrays::item_type(oid).is_some() => {
+                    return arrays::from_binary(bytes).ok_or_else(unreadable);
+                }
+                oid => oid.copied().and_then(values::type_of),
             };
             sql_type.and_then(|it| values::from_binary(bytes, it)).ok_or_else(unreadable)
         };
@@ -88,20 +99,25 @@ impl Portal {
         })
     }
 
+    /// Its rows, if they are sent as rows. Those of `COPY` are not.
+    pub fn described_rows(&self) -> Option<&Rows> {
+        self.rows.as_ref().filter(|_| !matches!(self.statement.command, Command::Copy(_)))
+    }
+
     /// The input of `sql.query`.
-    pub fn input(&self, dry_run: bool, timeout_s: Option<u64>) -> Value {
-        let types: Vec<_> =
-            self.statement.parameter_oids.iter().map(|oid| values::type_of(*oid).map(SqlType::name)).collect();
+    pub fn input(&self, dry_run: bool, timeout_s: Option<u64>, is_strict: bool) -> Value {
+        let type_name = |oid: &u32| values::type_of(*oid).or(arrays::item_type(*oid)).map(SqlType::name);
+        let types: Vec<_> = self.statement.parameter_oids.iter().map(type_name).collect();
         json!({
-            "query": self.statement.text, "parameter": self.parameters, "parameter_type": types,
-            "as_text": true, "dry_run": dry_run, "timeout_s": timeout_s,
+            "query": self.statement.query(), "parameter": self.parameters, "parameter_type": types,
+            "as_text": true, "dry_run": dry_run, "timeout_s": timeout_s, "strict": is_strict,
         })
     }
 }
 
 pub(crate) struct Rows {
     pub columns: Columns,
-    pub parameter_types: Vec<SqlType>,
+    pub parameter_oids: Vec<u32>,
     pub waiting: VecDeque<Value>,
     /// `None` after the summary.
     pub items: Option<ItemStream>,
@@ -118,9 +134,13 @@ impl Rows {
         let column = |it: &Value| {
             (values::to_text(it["name"].as_str().unwrap_or_default(), SqlType::Text), type_of(&it["type"]))
         };
+        let oid = |name: &Value| match name.as_str().and_then(|name| name.strip_suffix("[]")) {
+            Some(item) => type_of(&item.into()).in_postgres().array_oid,
+            None => type_of(name).in_postgres().oid,
+        };
         Ok(Rows {
             columns: list(&first["columns"]).map(column).collect(),
-            parameter_types: list(&first["parameter_types"]).map(type_of).collect(),
+            parameter_oids: list(&first["parameter_types"]).map(oid).collect(),
             waiting: VecDeque::new(),
             items: Some(items),
         })
@@ -129,7 +149,7 @@ impl Rows {
     pub fn single(name: &str, value: &str) -> Rows {
         Rows {
             columns: vec![(name.into(), SqlType::Text)],
-            parameter_types: Vec::new(),
+            parameter_oids: Vec::new(),
             waiting: [json!([value])].into(),
             items: None,
         }

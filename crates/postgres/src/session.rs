@@ -1,24 +1,29 @@
 //! The simple and the extended query protocol. A transaction only groups statements: each reads the log as it is then.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
 use pgwire::messages::PgWireFrontendMessage as Frontend;
+use pgwire::messages::copy::{CopyData, CopyDone};
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{
     BindComplete, CloseComplete, ParseComplete, PortalSuspended, TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus};
 use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
-use query_protocol::limits::POSTGRES_STATEMENTS_MAX;
+use query_protocol::POSTGRES_SETTINGS;
+use query_protocol::limits::{POSTGRES_STATEMENTS_MAX, QUERY_TIME_DEFAULT};
 use rpc::{Credentials, Output};
+use serde_json::Value;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use crate::connection::Connection;
+use crate::copy::CopyOut;
 use crate::error::{self, Error, Result};
 use crate::portal::{Portal, Rows, Statement, list};
-use crate::settings::{Command, FIXED};
+use crate::settings::Command;
 use crate::{CancelKey, Server};
 
 /// The memory of one connection's statements, and likewise of its portals.
@@ -62,6 +67,8 @@ pub(crate) struct Session {
     cancel: Arc<Notify>,
     status: TransactionStatus,
     timeout_s: Option<u64>,
+    /// Those of the open transaction, the oldest first. There is nothing to undo, so they only end a failure.
+    savepoints: Vec<u64>,
     statements: Named<Statement>,
     _place: OwnedSemaphorePermit,
 }
@@ -90,6 +97,7 @@ impl Session {
             cancel,
             status: TransactionStatus::Idle,
             timeout_s: None,
+            savepoints: Vec::new(),
             statements: Named(BTreeMap::new()),
             _place: place,
         })
@@ -102,7 +110,7 @@ impl Session {
     }
 
     async fn converse(&mut self) -> Result<()> {
-        for (name, value) in FIXED {
+        for (name, value) in POSTGRES_SETTINGS {
             self.connection.send(ParameterStatus::new(name.into(), value.into())).await?;
         }
         self.connection.send(BackendKeyData::new(self.key.0, SecretKey::I32(self.key.1))).await?;
@@ -197,7 +205,7 @@ impl Session {
                 error.position = error.position.map(|position| position + before.chars().count());
                 return Err(error);
             }
-            if portal.rows.is_some() {
+            if portal.described_rows().is_some() {
                 self.describe(&mut portal).await?;
             }
             self.execute(&mut portal, None).await?;
@@ -209,10 +217,10 @@ impl Session {
         let mut portal = Portal::unbound(self.statements.get(&name)?.clone());
         self.open(&mut portal, true).await?;
         let oids = &mut self.statements.get(&name)?.parameter_oids;
-        let found = portal.rows.as_ref().map_or(&[][..], |rows| &rows.parameter_types);
+        let found = portal.rows.as_ref().map_or(&[][..], |rows| &rows.parameter_oids);
         oids.resize(oids.len().max(found.len()), 0);
-        for (oid, sql_type) in oids.iter_mut().zip(found).filter(|(oid, _)| **oid == 0) {
-            *oid = sql_type.in_postgres().oid;
+        for (oid, needed) in oids.iter_mut().zip(found).filter(|(oid, _)| **oid == 0) {
+            *oid = *needed;
         }
         self.connection.send(ParameterDescription::new(oids.clone())).await?;
         portal.name = name;
@@ -220,28 +228,33 @@ impl Session {
     }
 
     async fn describe(&mut self, portal: &mut Portal) -> Result<()> {
-        let Some(rows) = &portal.rows else { return self.connection.send(NoData::new()).await };
+        let Some(rows) = portal.described_rows() else { return self.connection.send(NoData::new()).await };
+        let description = rows.description(&portal.formats);
         portal.statement.columns = Some(rows.columns.clone());
         if let Ok(statement) = self.statements.get(&portal.name)
             && statement.text == portal.statement.text
         {
             statement.columns.clone_from(&portal.statement.columns);
         }
-        let description = rows.description(&portal.formats);
         self.connection.send(description).await
     }
 
     /// Starts the query, unless it runs already.
     async fn open(&mut self, portal: &mut Portal, dry_run: bool) -> Result<()> {
         match portal.statement.command {
-            Command::End(_) => {}
+            Command::End(_) | Command::RollbackTo(_) => {}
             _ if self.status == TransactionStatus::Error => {
                 return Err(Error::new(error::FAILED_TRANSACTION, "the transaction has failed: end it with ROLLBACK"));
             }
             _ if portal.rows.is_some() => {}
             Command::Show(name, value) => portal.rows = Some(Rows::single(name, value)),
-            Command::Query => {
-                let call = self.server.call(&self.credentials, "sql.query", portal.input(dry_run, self.timeout_s));
+            Command::ShowTimeout => {
+                let seconds = self.timeout_s.unwrap_or(QUERY_TIME_DEFAULT.0 / 1_000);
+                portal.rows = Some(Rows::single("statement_timeout", &format!("{seconds}s")));
+            }
+            Command::Query | Command::Copy(_) => {
+                let input = portal.input(dry_run, self.timeout_s, self.server.is_strict);
+                let call = self.server.call(&self.credentials, "sql.query", input);
                 let output = unless_interrupted(&mut self.connection, &self.cancel, call).await?;
                 let Output::Stream(items) = output.map_err(|error| Error::of_query(error, &portal.statement.text))?
                 else {
@@ -257,6 +270,7 @@ impl Session {
     async fn execute(&mut self, portal: &mut Portal, rows_max: Option<usize>) -> Result<()> {
         self.open(portal, false).await?;
         let tag = match (&portal.statement.command, &mut portal.rows) {
+            (Command::Copy(copy), Some(rows)) => return self.copy_out(copy, rows).await,
             (_, Some(rows)) => {
                 if portal.statement.columns.as_ref().is_some_and(|told| !rows.conform_to(told)) {
                     return Err(Error::columns_changed());
@@ -267,12 +281,40 @@ impl Session {
                 self.status = TransactionStatus::Transaction;
                 "BEGIN"
             }
-            (Command::End(tag), _) => match std::mem::replace(&mut self.status, TransactionStatus::Idle) {
-                TransactionStatus::Error => "ROLLBACK",
-                _ => tag,
-            },
-            (Command::Timeout(seconds), _) => {
+            (Command::End(tag), _) => {
+                self.savepoints.clear();
+                match std::mem::replace(&mut self.status, TransactionStatus::Idle) {
+                    TransactionStatus::Error => "ROLLBACK",
+                    _ => tag,
+                }
+            }
+            (Command::Savepoint(name), _) => {
+                if self.status == TransactionStatus::Idle {
+                    return Err(Error::new(error::NO_TRANSACTION, "a savepoint needs a transaction"));
+                }
+                self.savepoints.drain(..self.savepoints.len().saturating_sub(POSTGRES_STATEMENTS_MAX));
+                self.savepoints.push(digest(name));
+                "SAVEPOINT"
+            }
+            (Command::Release(name), _) => {
+                self.savepoints.truncate(self.savepoint(name)?);
+                "RELEASE"
+            }
+            (Command::RollbackTo(name), _) => {
+                self.savepoints.truncate(self.savepoint(name)? + 1);
+                self.status = TransactionStatus::Transaction;
+                "ROLLBACK"
+            }
+            (Command::Timeout { seconds, is_local }, _) => {
                 self.timeout_s = *seconds;
+                if *is_local {
+                    let notice = "SET LOCAL holds for the whole session here; end it with RESET statement_timeout";
+                    self.connection.send(error::warning(notice)).await?;
+                }
+                "SET"
+            }
+            (Command::IgnoredSetting(name), _) => {
+                self.connection.send(error::warning(&format!("the setting {name} has no effect in muster"))).await?;
                 "SET"
             }
             (Command::Deallocate(name), _) => {
@@ -290,31 +332,67 @@ impl Session {
         self.connection.send(CommandComplete::new(tag.into())).await
     }
 
+    /// The position of the latest savepoint of this name.
+    fn savepoint(&self, name: &str) -> Result<usize> {
+        let found = self.savepoints.iter().rposition(|known| *known == digest(name));
+        found.ok_or_else(|| Error::new(error::UNKNOWN_SAVEPOINT, format!("there is no savepoint {name:?}")))
+    }
+
     async fn send_rows(&mut self, rows: &mut Rows, formats: &[i16], rows_max: Option<usize>) -> Result<()> {
         let mut sent = 0;
         while Some(sent) != rows_max {
-            if let Some(row) = rows.waiting.pop_front() {
-                let encoded = rows.encode(&row, formats)?;
-                self.connection.send(encoded).await?;
-                sent += 1;
-                continue;
-            }
-            let Some(items) = &mut rows.items else {
+            let Some(row) = self.next_row(rows).await? else {
                 return self.connection.send(CommandComplete::new(format!("SELECT {sent}"))).await;
             };
+            let encoded = rows.encode(&row, formats)?;
+            self.connection.send(encoded).await?;
+            sent += 1;
+        }
+        self.connection.send(PortalSuspended::new()).await
+    }
+
+    async fn copy_out(&mut self, copy: &CopyOut, rows: &mut Rows) -> Result<()> {
+        let (response, header) = (copy.response(rows), copy.header(rows));
+        self.connection.send(response).await?;
+        if let Some(header) = header {
+            self.connection.send(CopyData::new(header)).await?;
+        }
+        let mut sent = 0_u64;
+        while let Some(row) = self.next_row(rows).await? {
+            let data = copy.row(rows, &row, sent == 0)?;
+            self.connection.send(CopyData::new(data)).await?;
+            sent += 1;
+        }
+        if let Some(trailer) = copy.trailer(sent == 0) {
+            self.connection.send(CopyData::new(trailer)).await?;
+        }
+        self.connection.send(CopyDone::new()).await?;
+        self.connection.send(CommandComplete::new(format!("COPY {sent}"))).await
+    }
+
+    /// Waits for a row, and passes the query's warnings on.
+    async fn next_row(&mut self, rows: &mut Rows) -> Result<Option<Value>> {
+        while rows.waiting.is_empty()
+            && let Some(items) = &mut rows.items
+        {
             let Some(mut item) =
                 unless_interrupted(&mut self.connection, &self.cancel, items.next()).await?.transpose()?
             else {
                 rows.items = None;
-                continue;
+                break;
             };
             rows.waiting = item["rows"].as_array_mut().map(std::mem::take).unwrap_or_default().into();
             for warning in list(&item["summary"]["warnings"]) {
                 self.connection.send(error::warning(warning.as_str().unwrap_or_default())).await?;
             }
         }
-        self.connection.send(PortalSuspended::new()).await
+        Ok(rows.waiting.pop_front())
     }
+}
+
+/// Savepoints are kept by this, so that long names take no memory.
+fn digest(name: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(name)
 }
 
 async fn unless_interrupted<T>(

@@ -1,21 +1,20 @@
 //! The statements that drivers send about their session. They change no data, so the engine never sees them.
 
+use query_protocol::POSTGRES_SETTINGS;
+
+use crate::copy::CopyOut;
 use crate::error::{Error, INVALID_VALUE, NOT_SUPPORTED, Result};
 
-/// None of them can be changed.
-pub(crate) const FIXED: [(&str, &str); 12] = [
-    ("server_version", "15.0 (muster)"),
-    ("server_version_num", "150000"),
-    ("server_encoding", "UTF8"),
-    ("client_encoding", "UTF8"),
-    ("DateStyle", "ISO, MDY"),
-    ("TimeZone", "UTC"),
-    ("integer_datetimes", "on"),
-    ("standard_conforming_strings", "on"),
-    ("default_transaction_read_only", "on"),
-    ("transaction_read_only", "on"),
-    ("transaction_isolation", "read committed"),
-    ("search_path", "public, system"),
+/// Drivers set these by themselves, and no result depends on them.
+const HARMLESS: [&str; 8] = [
+    "application_name",
+    "client_encoding",
+    "client_min_messages",
+    "datestyle",
+    "extra_float_digits",
+    "timezone",
+    "characteristics",
+    "transaction",
 ];
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,9 +25,19 @@ pub(crate) enum Command {
     End(&'static str),
     /// A statement without an effect, with its tag.
     Ignored(&'static str),
+    /// The same for a setting that the client may rely on, with its name.
+    IgnoredSetting(String),
     Show(&'static str, &'static str),
+    ShowTimeout,
     /// In seconds; `None` for the default.
-    Timeout(Option<u64>),
+    Timeout {
+        seconds: Option<u64>,
+        is_local: bool,
+    },
+    Savepoint(String),
+    Release(String),
+    RollbackTo(String),
+    Copy(CopyOut),
     /// `None`: all statements.
     Deallocate(Option<String>),
     Discard,
@@ -42,6 +51,13 @@ impl Command {
             [one] => one,
             _ => return Ok(Command::Query),
         };
+        if let Some((word, rest)) = statement.split_at_checked("copy".len())
+            && word.eq_ignore_ascii_case("copy")
+            && rest.starts_with(|c: char| c.is_whitespace() || c == '(')
+        {
+            return CopyOut::parse(rest).map(Command::Copy);
+        }
+        let is_local = statement.split_whitespace().nth(1).is_some_and(|word| word.eq_ignore_ascii_case("local"));
         let is_noise =
             |word: &str| ["", "to", "session", "local", "prepare"].iter().any(|noise| word.eq_ignore_ascii_case(noise));
         let spelled: Vec<_> = statement
@@ -57,29 +73,55 @@ impl Command {
         Ok(match lowered.split(' ').collect::<Vec<_>>()[..] {
             ["begin" | "start", ..] => Command::Begin,
             ["commit" | "end", ..] => Command::End("COMMIT"),
-            ["rollback" | "abort"] | ["rollback", "work" | "transaction"] => Command::End("ROLLBACK"),
-            ["set", "statement_timeout", "0" | "default"] | ["reset", "statement_timeout" | "all"] => {
-                Command::Timeout(None)
+            ["rollback" | "abort"] | ["rollback", "work" | "transaction"] | ["rollback", "and", ..] => {
+                Command::End("ROLLBACK")
             }
-            ["set", "statement_timeout", ref value @ ..] => Command::Timeout(Some(seconds(&value.concat())?)),
+            ["rollback", .., name] => Command::RollbackTo(name.to_owned()),
+            ["savepoint", name] => Command::Savepoint(name.to_owned()),
+            ["release", .., name] => Command::Release(name.to_owned()),
+            ["close", "all"] => Command::Ignored("CLOSE CURSOR ALL"),
+            ["unlisten", _] => Command::Ignored("UNLISTEN"),
+            ["set", "statement_timeout", "0" | "default"] | ["reset", "statement_timeout" | "all"] => {
+                Command::Timeout { seconds: None, is_local }
+            }
+            ["set", "statement_timeout", ref value @ ..] => {
+                Command::Timeout { seconds: Some(seconds(&value.concat())?), is_local }
+            }
+            ["show", "statement_timeout"] => Command::ShowTimeout,
             ["set", "timezone", zone, ..] if !["utc", "gmt", "etc/utc", "default"].contains(&zone) => {
                 return Err(Error::new(NOT_SUPPORTED, "the time zone is always UTC; use `at time zone` in the query"));
             }
             ["set", "role" | "authorization", ..] => {
                 return Err(Error::new(NOT_SUPPORTED, "a connection keeps the rights of its login"));
             }
+            ["set", name, ..] if !HARMLESS.contains(&name) => Command::IgnoredSetting(rpc::human::shorten(name, 80)),
             ["set", ..] => Command::Ignored("SET"),
             ["reset", ..] => Command::Ignored("RESET"),
             ["discard", "all"] => Command::Discard,
             ["deallocate", "all"] => Command::Deallocate(None),
             ["deallocate", _] => Command::Deallocate(Some(spelled[1].to_owned())),
-            ["show", wanted] => FIXED
+            ["show", wanted] => POSTGRES_SETTINGS
                 .iter()
                 .find(|(name, _)| name.eq_ignore_ascii_case(wanted))
                 .map_or(Command::Query, |(name, value)| Command::Show(name, value)),
             _ => Command::Query,
         })
     }
+}
+
+/// The notice for the settings that a client gives when it connects, which have no effect.
+pub(crate) fn startup_notice<'a>(parameters: impl Iterator<Item = (&'a String, &'a String)>) -> Option<String> {
+    let is_ignored = |(name, value): &(&String, &String)| match name.to_lowercase().as_str() {
+        "user" | "database" => false,
+        "timezone" => !["utc", "gmt", "etc/utc"].contains(&value.to_lowercase().as_str()),
+        name => !value.is_empty() && !HARMLESS.contains(&name) && !name.starts_with("_pq_."),
+    };
+    let ignored: Vec<_> = parameters
+        .filter(is_ignored)
+        .map(|(name, value)| rpc::human::shorten(&format!("{name}={value}"), 80))
+        .collect();
+    (!ignored.is_empty())
+        .then(|| format!("muster ignores {}; times are in UTC, and `SET statement_timeout` works", ignored.join(", ")))
 }
 
 fn seconds(value: &str) -> Result<u64> {
@@ -99,8 +141,10 @@ mod tests {
             ("BEGIN READ ONLY", Command::Begin),
             (" -- ping", Command::Empty),
             ("SET extra_float_digits = 3;", Command::Ignored("SET")),
-            ("set statement_timeout to '10min'", Command::Timeout(Some(600))),
-            ("SET statement_timeout=1500", Command::Timeout(Some(2))),
+            ("set statement_timeout to '10min'", Command::Timeout { seconds: Some(600), is_local: false }),
+            ("SET LOCAL statement_timeout=1500", Command::Timeout { seconds: Some(2), is_local: true }),
+            ("set search_path = a", Command::IgnoredSetting("search_path".into())),
+            ("ROLLBACK TO SAVEPOINT \"_pg3_1\"", Command::RollbackTo("_pg3_1".into())),
             ("SHOW TRANSACTION ISOLATION LEVEL", Command::Show("transaction_isolation", "read committed")),
             ("DEALLOCATE \"S_1\"", Command::Deallocate(Some("S_1".into()))),
             ("show tables", Command::Query),

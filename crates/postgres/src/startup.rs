@@ -52,7 +52,12 @@ pub(crate) async fn admit(server: Arc<Server>, stream: TcpStream, peer: IpAddr) 
         Ok((credentials, server.places.clone().try_acquire_owned().map_err(full)?))
     });
     match admitted {
-        Ok((credentials, place)) => Session::new(server, connection, credentials, place).map(Some),
+        Ok((credentials, place)) => {
+            if let Some(notice) = crate::settings::startup_notice(startup.parameters.iter()) {
+                connection.send(crate::error::warning(&notice)).await?;
+            }
+            Session::new(server, connection, credentials, place).map(Some)
+        }
         Err(error) => {
             connection.close_with(&error).await;
             Ok(None)

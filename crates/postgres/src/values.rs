@@ -1,10 +1,11 @@
 //! Values in PostgreSQL's text and binary formats.
 
-use jiff::Timestamp;
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use query_protocol::SqlType;
 
-/// PostgreSQL counts time from the year 2000.
-const EPOCH_MICROS: i64 = 946_684_800_000_000;
+/// PostgreSQL counts time from here. Civil times reach to the end of 9999, unlike a `Timestamp`.
+const EPOCH: DateTime = DateTime::constant(2000, 1, 1, 0, 0, 0, 0);
 const DAY_MICROS: i64 = 86_400_000_000;
 const NEGATIVE: u16 = 0x4000;
 pub(crate) const UUID: u32 = 2950;
@@ -44,7 +45,9 @@ pub(crate) fn to_text(text: &str, sql_type: SqlType) -> String {
 
 /// `None` if the value is out of range.
 pub(crate) fn to_binary(text: &str, sql_type: SqlType) -> Option<Vec<u8>> {
-    let micros = |text: &str| Some(text.parse::<Timestamp>().ok()?.as_microsecond() - EPOCH_MICROS);
+    let micros = |text: &str| {
+        i64::try_from(text.trim_end_matches('Z').parse::<DateTime>().ok()?.duration_since(EPOCH).as_micros()).ok()
+    };
     Some(match sql_type {
         SqlType::Boolean => vec![u8::from(text == "true")],
         SqlType::Bigint => text.parse::<i64>().ok()?.to_be_bytes().into(),
@@ -61,7 +64,7 @@ pub(crate) fn from_binary(bytes: &[u8], sql_type: SqlType) -> Option<String> {
         let sign = if *bytes.first()? < 0x80 { 0 } else { -1 };
         (bytes.len() <= 8).then(|| bytes.iter().fold(sign, |number, byte| number << 8 | i64::from(*byte)))
     };
-    let time = |micros: i64| Timestamp::from_microsecond(micros.checked_add(EPOCH_MICROS)?).ok();
+    let time = |micros: i64| EPOCH.checked_add(SignedDuration::from_micros(micros)).ok();
     Some(match sql_type {
         SqlType::Boolean => (integer()? != 0).to_string(),
         SqlType::Bigint => integer()?.to_string(),
@@ -69,7 +72,7 @@ pub(crate) fn from_binary(bytes: &[u8], sql_type: SqlType) -> Option<String> {
         SqlType::Double => f64::from_be_bytes(bytes.try_into().ok()?).to_string(),
         SqlType::Numeric => numeric_from_binary(bytes)?,
         SqlType::Date => time(integer()?.checked_mul(DAY_MICROS)?)?.strftime("%F").to_string(),
-        SqlType::Timestamp => time(integer()?)?.to_string(),
+        SqlType::Timestamp => format!("{}Z", time(integer()?)?),
         SqlType::Text | SqlType::Json => String::from_utf8(bytes.into()).ok()?,
     })
 }
@@ -121,6 +124,7 @@ mod tests {
             ("-9223372036854775807", SqlType::Bigint, "8000000000000001"),
             ("1999-12-31", SqlType::Date, "ffffffff"),
             ("2000-01-01T00:00:00.001Z", SqlType::Timestamp, "00000000000003e8"),
+            ("9999-12-31T23:59:59Z", SqlType::Timestamp, "0380e70b912c3dc0"),
             ("1.5", SqlType::Double, "3ff8000000000000"),
         ] {
             let bytes = to_binary(text, sql_type).unwrap();

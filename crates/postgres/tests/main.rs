@@ -44,7 +44,7 @@ async fn converse(messages: &[&str]) -> std::io::Result<String> {
         bytes.extend([letter, &(body.len() as u32 + 4).to_be_bytes(), body].concat());
     }
     client.write_all(&bytes).await?;
-    tokio::spawn(postgres::serve(listener, tls::Acceptor::with_clock(|| base::Wall(0)), Arc::new(Node)));
+    tokio::spawn(postgres::serve(listener, tls::Acceptor::with_clock(|| base::Wall(0)), Arc::new(Node), false));
     let mut letters = String::new();
     while let Ok(letter) = client.read_u8().await {
         let mut body = vec![0; client.read_u32().await? as usize - 4];

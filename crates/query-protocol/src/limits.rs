@@ -16,6 +16,10 @@ pub const QUERY_TIME_MAX: Millis = Millis(86_400_000);
 pub const QUERY_MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Queries, ranked searches and exports that one node runs at once.
 pub const QUERIES_RUNNING_MAX: usize = 4;
+/// Waiting queries that a node tries at once, so that a pool's `select 1` need not wait for long ones.
+pub const SHORT_QUERIES_RUNNING_MAX: usize = 2;
+/// How long it tries one of those, which otherwise waits for its turn.
+pub const SHORT_QUERY_TIME_MAX: Millis = Millis(3_000);
 /// How long a further one waits for its turn.
 pub const QUERY_WAIT_MAX: Millis = Millis(20_000);
 /// One row of a result, as JSON.

@@ -60,13 +60,16 @@ pub struct Sql {
     /// Only find the types of the columns and parameters.
     pub is_dry_run: bool,
     pub rows_max: Option<u64>,
+    /// Name columns and type parameters as PostgreSQL does, where released versions differ from it.
+    #[serde(default)]
+    pub is_strict: bool,
 }
 
 /// The value of `$1`, `$2` and so on.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Parameter {
     pub text: Option<String>,
-    /// `None`: whatever the query needs there.
+    /// `None`: whatever the query needs there. For a list such as `{a,b}`, the type of its items.
     pub sql_type: Option<SqlType>,
 }
 

@@ -13,6 +13,9 @@ pub enum Output {
     Columns {
         columns: Vec<(String, SqlType)>,
         parameters: Vec<SqlType>,
+        /// The parameters, counted from 0, that are lists of their type.
+        #[serde(default)]
+        lists: Vec<usize>,
     },
     /// Values are text, so that no number is rounded on its way.
     Rows(Vec<Vec<Option<String>>>),
@@ -65,7 +68,17 @@ impl SqlType {
     #[must_use]
     pub fn in_postgres(self) -> PostgresType {
         let (_, oid, short_name, name, bytes) = self.names();
-        PostgresType { oid, short_name, name, bytes }
+        let array_oid = match self {
+            SqlType::Boolean => 1_000,
+            SqlType::Bigint => 1_016,
+            SqlType::Double => 1_022,
+            SqlType::Numeric => 1_231,
+            SqlType::Text => 1_009,
+            SqlType::Date => 1_182,
+            SqlType::Timestamp => 1_185,
+            SqlType::Json => 199,
+        };
+        PostgresType { oid, array_oid, short_name, name, bytes }
     }
 
     fn names(self) -> (&'static str, u32, &'static str, &'static str, i16) {
@@ -82,9 +95,32 @@ impl SqlType {
     }
 }
 
+/// The settings that PostgreSQL's clients ask for. None of them can be changed.
+pub const POSTGRES_SETTINGS: [(&str, &str); 17] = [
+    ("server_version", "15.0 (muster)"),
+    ("server_version_num", "150000"),
+    ("server_encoding", "UTF8"),
+    ("client_encoding", "UTF8"),
+    ("DateStyle", "ISO, MDY"),
+    ("TimeZone", "UTC"),
+    ("integer_datetimes", "on"),
+    ("standard_conforming_strings", "on"),
+    ("default_transaction_read_only", "on"),
+    ("transaction_read_only", "on"),
+    ("transaction_isolation", "read committed"),
+    ("search_path", "public, system"),
+    ("jit", "off"),
+    ("max_index_keys", "32"),
+    ("max_identifier_length", "249"),
+    ("default_table_access_method", "heap"),
+    ("default_transaction_isolation", "read committed"),
+];
+
 /// A row of PostgreSQL's `pg_type`.
 pub struct PostgresType {
     pub oid: u32,
+    /// That of an array of this type.
+    pub array_oid: u32,
     pub short_name: &'static str,
     pub name: &'static str,
     /// -1 if it varies.

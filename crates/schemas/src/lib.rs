@@ -17,6 +17,6 @@ pub mod worker;
 
 pub use api::{Checker, Plan, plan};
 pub use error::{Code, Error};
-pub use formats::{Check, Checked, DataError, FieldType, Reader, Source, TYPE_DEPTH_MAX};
+pub use formats::{Check, Checked, DataError, FieldType, Reader, Resolved, Source, TYPE_DEPTH_MAX};
 pub use registry::{Cluster, Registry};
 pub use request::{MEDIA_TYPES, Request};

@@ -31,7 +31,7 @@ pub async fn build(topic: String, partition: u32, kind: Kind, offsets: Range<i64
         Kind::Index => Some(Indexer::new(MmapDirectory::open(&draft).map_err(external)?)?),
         Kind::Columns => None,
     };
-    let mut manifest = Manifest::default();
+    let mut manifest = Manifest { rules: super::RULES, ..Manifest::default() };
     let mut decoder = Decoder::new(&topic);
     let mut log = LogReader::new(&topic.name, partition, offsets.clone());
     let (mut records, mut bytes) = (0, 0);

@@ -36,6 +36,21 @@ pub struct Manifest {
     /// Those of the Parquet file, if there is one.
     columns: Vec<Column>,
     pub groups: Vec<RowGroup>,
+    /// The [`RULES`] by which it was built.
+    #[serde(default)]
+    rules: u32,
+}
+
+/// Counts the changes to how records become columns. Release 0.3.0 has 0: it blanked records with a NaN and times at the end
+/// of 9999, and did not unwrap those of Kafka Connect.
+const RULES: u32 = 1;
+
+impl Manifest {
+    /// Whether today's rules could give its records other values.
+    fn has_old_rules(&self) -> bool {
+        self.rules < RULES
+            && (self.survey.has_envelopes() || self.groups.iter().any(|group| !group.problems.is_empty()))
+    }
 }
 
 /// The groups of a part cover all of its offsets that have records.
@@ -66,7 +81,7 @@ impl OpenPart {
                 .ok()
                 .filter(|_| crc32c::crc32c(json) == u32::from_be_bytes(*checksum))
         });
-        let manifest = manifest.filter(|it| !it.schemas.is_outdated(topic));
+        let manifest = manifest.filter(|it| !it.schemas.is_outdated(topic) && !it.has_old_rules());
         if manifest.is_none() {
             discard(&name);
         }

@@ -14,6 +14,7 @@ use crate::node;
 
 /// Binary data can seem to name any number of schemas.
 const UNKNOWN_IDS_MAX: usize = 64;
+const KEY_HEADER: &str = "__key_schema_id";
 
 struct Schema {
     guid: [u8; 16],
@@ -61,6 +62,9 @@ pub struct SchemaUse {
     unknown_guids: BTreeSet<[u8; 16]>,
     has_key_subject: bool,
     has_value_subject: bool,
+    /// The latest version of the values' subject, whose fields records of other versions have got.
+    #[serde(default)]
+    resolved_as: Option<u32>,
 }
 
 impl SchemaUse {
@@ -75,6 +79,8 @@ impl SchemaUse {
             || registry()
                 .iter()
                 .any(|(id, it)| self.ids.get(id) == Some(&false) || self.unknown_guids.contains(&it.guid))
+            || self.resolved_as != topic.value_schema
+                && self.ids.iter().any(|(id, was_known)| *was_known && Some(*id) != topic.value_schema)
             || SEES_ALL.get() == Some(&true) && !self.is_readable()
     }
 }
@@ -85,6 +91,8 @@ pub enum Decoded<'a> {
         id: u32,
         selector: &'a [u8],
         json: String,
+        /// With the fields of the subject's latest version too, if that is another one.
+        resolved: Option<schemas::Resolved>,
         is_json: bool,
     },
     /// With the schema's id, unless that is unknown.
@@ -96,6 +104,14 @@ impl Decoded<'_> {
         match self {
             Decoded::Plain(bytes) | Decoded::Failed(bytes, _) => as_text(bytes),
             Decoded::Registered { json, .. } => json.into(),
+        }
+    }
+
+    /// The JSON from which the columns of fields are read.
+    pub fn fields(&self) -> Option<&[u8]> {
+        match self {
+            Decoded::Registered { resolved: Some(resolved), .. } => Some(resolved.json.as_bytes()),
+            _ => self.json(),
         }
     }
 
@@ -129,6 +145,7 @@ impl Decoder {
             used: SchemaUse {
                 has_key_subject: topic.has_key_subject,
                 has_value_subject: topic.value_schema.is_some(),
+                resolved_as: topic.value_schema,
                 ..SchemaUse::default()
             },
         }
@@ -136,7 +153,7 @@ impl Decoder {
 
     /// A key whose schema is a string has no quotes.
     pub fn key<'a>(&mut self, record: &RecordRef<'a>) -> Option<Cow<'a, str>> {
-        Some(match self.decode(record, record.key?, "__key_schema_id", self.used.has_key_subject) {
+        Some(match self.decode(record, record.key?, KEY_HEADER, self.used.has_key_subject) {
             Decoded::Plain(bytes) | Decoded::Failed(bytes, _) => as_text(bytes),
             Decoded::Registered { json, .. } => serde_json::from_str(&json).unwrap_or(json).into(),
         })
@@ -147,6 +164,7 @@ impl Decoder {
     }
 
     fn decode<'a>(&mut self, record: &RecordRef<'a>, bytes: &'a [u8], header: &str, has_subject: bool) -> Decoded<'a> {
+        let latest = self.used.resolved_as.filter(|_| header != KEY_HEADER);
         let headers = if registry().is_empty() && bytes.starts_with(b"{") {
             Vec::new()
         } else {
@@ -173,12 +191,16 @@ impl Decoder {
         if is_known || self.used.ids.len() < UNKNOWN_IDS_MAX {
             self.used.ids.insert(id, is_known);
         }
+        let later = latest.filter(|latest| *latest != id).and_then(reader);
         let decoded = reader(id).and_then(|reader| {
-            let json = if header.is_some() { reader.json(&[rest, bytes].concat()) } else { reader.json(rest) };
+            let data = if header.is_some() { Cow::Owned([rest, bytes].concat()) } else { Cow::Borrowed(rest) };
             Some(Decoded::Registered {
                 id,
                 selector: reader.selector(rest),
-                json: json.ok()?,
+                json: reader.json(&data).ok()?,
+                resolved: later
+                    .filter(|_| !reader.is_json())
+                    .and_then(|later| reader.resolved_json(&data, Some(later)).ok()),
                 is_json: reader.is_json(),
             })
         });

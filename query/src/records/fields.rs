@@ -18,6 +18,7 @@ use schemas::FieldType;
 
 use super::layout::Simple;
 use super::shape::{DECIMAL_END, EXACT_DOUBLE_MAX};
+use super::survey::{is_not_finite, lenient};
 
 pub fn arrow_type(field_type: &FieldType) -> DataType {
     match field_type {
@@ -25,13 +26,45 @@ pub fn arrow_type(field_type: &FieldType) -> DataType {
         FieldType::Integer => DataType::Int64,
         FieldType::Double => DataType::Float64,
         FieldType::Decimal { scale } => DataType::Decimal128(38, *scale),
-        FieldType::Text | FieldType::Json | FieldType::Unknown => DataType::Utf8,
+        FieldType::Text | FieldType::Number | FieldType::Json | FieldType::Unknown => DataType::Utf8,
         FieldType::Date => DataType::Date32,
         FieldType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
         FieldType::List(item) => DataType::new_list(arrow_type(item), true),
-        FieldType::Record(fields) => {
-            DataType::Struct(fields.iter().map(|(name, it)| Field::new(name, arrow_type(it), true)).collect())
+        FieldType::Record(fields) => DataType::Struct(
+            fields.iter().map(|(name, it)| Marked::apply(Field::new(name, arrow_type(it), true), it)).collect(),
+        ),
+    }
+}
+
+/// The columns of text that queries treat in their own way.
+#[derive(Clone, Copy)]
+pub enum Marked {
+    Number,
+    /// Only null was seen in it.
+    Unknown,
+}
+
+impl Marked {
+    fn key(self) -> &'static str {
+        match self {
+            Marked::Number => "muster.number",
+            Marked::Unknown => "muster.unknown",
         }
+    }
+
+    pub(super) fn apply(field: Field, field_type: &FieldType) -> Field {
+        let mark = match field_type {
+            FieldType::Number => Marked::Number,
+            FieldType::Unknown => Marked::Unknown,
+            _ => return field,
+        };
+        field.with_metadata(
+            [(mark.key().to_owned(), String::new())].into_iter().collect::<std::collections::HashMap<_, _>>(),
+        )
+    }
+
+    pub fn is_on(self, field: &Field) -> bool {
+        field.metadata().contains_key(self.key()) && matches!(field.data_type(), DataType::Utf8 | DataType::Utf8View)
     }
 }
 
@@ -48,10 +81,12 @@ pub enum MisfitKind {
     WiderNumber,
     ReadAsText { was_unknown: bool },
     MoreFields,
+    NotFinite,
 }
 
 struct Source<'a> {
     json: Jiter<'a>,
+    bytes: &'a [u8],
     /// Avro and Protobuf write some numbers as strings.
     has_quoted_numbers: bool,
     misfits: Vec<Misfit>,
@@ -84,7 +119,7 @@ impl Fields {
 
     /// Rows that are left out are null. So is this one if `json` is no object, and the result is then `None`.
     pub fn set_row(&mut self, row: usize, json: &[u8], has_quoted_numbers: bool) -> Option<Vec<Misfit>> {
-        let mut source = Source { json: Jiter::new(json), has_quoted_numbers, misfits: Vec::new() };
+        let mut source = Source { json: lenient(json), bytes: json, has_quoted_numbers, misfits: Vec::new() };
         if self.read(row, &mut source).is_ok() && source.json.finish().is_ok() {
             return Some(source.misfits);
         }
@@ -120,7 +155,8 @@ impl Fields {
                 offsets.push(bytes.len() as i32);
             }
             _ => {
-                let mut source = Source { json: Jiter::new(json), has_quoted_numbers: false, misfits: Vec::new() };
+                let mut source =
+                    Source { json: Jiter::new(json), bytes: json, has_quoted_numbers: false, misfits: Vec::new() };
                 return (builder.set(row, &mut source).is_ok() && source.misfits.is_empty())
                     .then(|| source.json.current_index());
             }
@@ -200,7 +236,7 @@ impl Builder {
             FieldType::Integer | FieldType::Date | FieldType::Timestamp => Values::Integers(Vec::new()),
             FieldType::Double => Values::Doubles(Vec::new()),
             FieldType::Decimal { scale } => Values::Decimals(Vec::new(), *scale),
-            FieldType::Text | FieldType::Json | FieldType::Unknown => {
+            FieldType::Text | FieldType::Number | FieldType::Json | FieldType::Unknown => {
                 Values::Texts { offsets: vec![0], bytes: Vec::new() }
             }
             FieldType::List(item) => {
@@ -237,6 +273,10 @@ impl Builder {
         let peek = source.json.peek()?;
         if peek == Peek::Null {
             return source.json.known_null();
+        }
+        if is_not_finite(&source.bytes[source.json.current_index()..]) {
+            source.note(&self.path, MisfitKind::NotFinite);
+            return source.json.known_skip(peek);
         }
         let is_kept = self.push(row, peek, source)?;
         if is_kept {

@@ -18,7 +18,7 @@ use stream::record::RecordRef;
 use super::decoder::Decoded;
 use super::fields::MisfitKind;
 use super::layout::Layout;
-use super::{Decoder, Fields, Problems, arrow_type, as_text};
+use super::{Decoder, Fields, Marked, Problems, arrow_type, as_text, connect};
 
 pub const BATCH_ROWS: usize = 8_192;
 const BATCH_CELLS: usize = 1 << 19;
@@ -66,14 +66,11 @@ impl Column {
             Column::Field(name, field_type) => {
                 let stem = name.trim_end_matches('_');
                 let name = if stem.is_empty() || OWN_NAMES.contains(&stem) { format!("{name}_") } else { name.clone() };
-                Field::new(
-                    name,
-                    match arrow_type(field_type) {
-                        DataType::Utf8 => DataType::Utf8View,
-                        other => other,
-                    },
-                    true,
-                )
+                let data_type = match arrow_type(field_type) {
+                    DataType::Utf8 => DataType::Utf8View,
+                    other => other,
+                };
+                Marked::apply(Field::new(name, data_type, true), field_type)
             }
         }
     }
@@ -100,6 +97,8 @@ pub struct Rows<'a> {
     pub problems: Problems,
     /// Whether values are parsed, and their problems noted.
     pub parses: bool,
+    /// Whether a column could be a field of Kafka Connect's payload.
+    unwraps: bool,
     pub scores: Vec<f64>,
     /// Of the records in this batch.
     pub bytes: usize,
@@ -127,6 +126,7 @@ impl<'a> Rows<'a> {
             decoder,
             problems: Problems::default(),
             parses: !fields.is_empty(),
+            unwraps: fields.iter().any(|(name, _)| !connect::OWN_FIELDS.contains(&name.as_str())),
             scores: Vec::new(),
             bytes: 0,
             offsets: Vec::new(),
@@ -177,15 +177,17 @@ impl<'a> Rows<'a> {
     }
 
     fn parse(&mut self, value: &Decoded<'_>, offset: i64) {
-        if let Decoded::Plain(json) = value
+        let unwrapped =
+            if let (Decoded::Plain(json), true) = (value, self.unwraps) { connect::unwrapped(json) } else { None };
+        if let (Decoded::Plain(json), None) = (value, &unwrapped)
             && self.layout.read(&mut self.fields, self.offsets.len(), json)
         {
             return;
         }
         let place = (self.partition, offset);
-        let has_quoted_numbers = matches!(value, Decoded::Registered { is_json: false, .. });
-        let Some(misfits) =
-            value.json().and_then(|json| self.fields.set_row(self.offsets.len(), json, has_quoted_numbers))
+        let has_quoted_numbers = unwrapped.is_some() || matches!(value, Decoded::Registered { is_json: false, .. });
+        let json = unwrapped.as_deref().map(str::as_bytes).or(value.fields());
+        let Some(misfits) = json.and_then(|json| self.fields.set_row(self.offsets.len(), json, has_quoted_numbers))
         else {
             let reason = match value {
                 Decoded::Failed(_, Some(id)) => format!("does not fit schema {id}"),
@@ -194,6 +196,10 @@ impl<'a> Rows<'a> {
             };
             return self.problems.note(format!("the value {reason}, so its fields are null"), None, place);
         };
+        if let Decoded::Registered { resolved: Some(schemas::Resolved { lacks_field: true, .. }), .. } = value {
+            let words = "a field of the latest schema is missing and has neither an alias nor a default, so it is null";
+            self.problems.note(words.to_owned(), None, place);
+        }
         for misfit in misfits {
             let (what, may_fit_later) = match misfit.kind {
                 MisfitKind::OtherType => ("does not have its column's type, and is null", false),
@@ -201,6 +207,7 @@ impl<'a> Rows<'a> {
                 MisfitKind::ReadAsText { was_unknown } => {
                     ("does not have its column's type, and was read as text", was_unknown)
                 }
+                MisfitKind::NotFinite => ("is NaN or infinite, which JSON does not have, and is null", false),
                 MisfitKind::MoreFields => ("has fields that its column lacks; only _value has them", true),
             };
             self.problems.outgrows_sample |= may_fit_later;

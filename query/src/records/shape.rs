@@ -61,7 +61,11 @@ impl Shape {
         };
         self.counts[class as usize] += 1;
         match class {
-            Class::Number => self.observe_number(json.known_number_bytes(peek)?),
+            Class::Number => match json.known_number_bytes(peek)? {
+                // It becomes null, and so says nothing about the type.
+                digits if super::survey::is_not_finite(digits) => self.counts[class as usize] -= 1,
+                digits => self.observe_number(digits),
+            },
             Class::List if depth < TYPE_DEPTH_MAX => {
                 let mut next = json.known_array()?;
                 while next.is_some() {

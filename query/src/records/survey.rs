@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use jiter::Jiter;
+use query_protocol::limits::QUERY_FIELDS_MAX;
 use schemas::FieldType;
 use serde::{Deserialize, Serialize};
 
+use super::connect;
 use super::decoder::{Decoded, declared_type};
 use super::shape::Shape;
 
@@ -15,6 +17,9 @@ pub struct Survey {
     nested_fields: usize,
     /// The ids of schemas, each with the selector of a type.
     declared: BTreeSet<(u32, Vec<u8>)>,
+    /// The fields of [Kafka Connect's schemas](connect).
+    #[serde(default)]
+    connected: Vec<(String, FieldType)>,
 }
 
 impl Survey {
@@ -26,13 +31,26 @@ impl Survey {
             }
         }
         if let Some(json) = value.json().filter(|json| json.trim_ascii_start().starts_with(b"{") && is_valid(json)) {
-            let _ = self.plain.observe(&mut Jiter::new(json), 0, &mut self.nested_fields);
+            let _ = self.plain.observe(&mut lenient(json), 0, &mut self.nested_fields);
+            self.add_connected(connect::fields(json).unwrap_or_default());
         }
     }
 
     pub fn add(&mut self, other: &Survey) {
         self.plain.add(&other.plain, 0, &mut self.nested_fields);
         self.declared.extend(other.declared.iter().cloned());
+        self.add_connected(other.connected.clone());
+    }
+
+    fn add_connected(&mut self, fields: Vec<(String, FieldType)>) {
+        if self.connected.iter().map(|(_, it)| it.count()).sum::<usize>() < QUERY_FIELDS_MAX {
+            complete(&mut self.connected, fields.into_iter().take(QUERY_FIELDS_MAX).collect());
+        }
+    }
+
+    /// Whether records may be those of Kafka Connect.
+    pub fn has_envelopes(&self) -> bool {
+        connect::OWN_FIELDS.iter().all(|field| !self.plain.lacks(field))
     }
 
     pub fn is_overfull(&self) -> bool {
@@ -41,13 +59,15 @@ impl Survey {
 
     /// Whether the field is null in all records that were seen.
     pub fn lacks(&self, field: &str) -> bool {
-        self.plain.lacks(field) && self.declared_fields(None).iter().all(|(name, _)| name != field)
+        self.plain.lacks(field)
+            && self.declared_fields(None).iter().chain(&self.connected).all(|(name, _)| name != field)
     }
 
     /// The `latest` schema of the topic decides on order and types, then the others from the newest, then the plain JSON.
     pub fn fields(&self, latest: Option<u32>) -> Vec<(String, FieldType)> {
         let mut fields = self.declared_fields(latest);
         complete(&mut fields, self.plain.field_types());
+        complete(&mut fields, self.connected.clone());
         fields
     }
 
@@ -65,8 +85,18 @@ impl Survey {
     }
 }
 
+/// A parser that also takes `NaN` and `Infinity`, which Python writes.
+pub fn lenient(json: &[u8]) -> Jiter<'_> {
+    Jiter::new(json).with_allow_inf_nan()
+}
+
+/// Whether JSON begins with such a value.
+pub(super) fn is_not_finite(json: &[u8]) -> bool {
+    matches!(json, [b'N' | b'I', ..] | [b'-', b'I', ..])
+}
+
 pub fn is_valid(json: &[u8]) -> bool {
-    let mut json = Jiter::new(json);
+    let mut json = lenient(json);
     json.next_skip().is_ok() && json.finish().is_ok()
 }
 

@@ -12,7 +12,7 @@ use tantivy::tokenizer::{LowerCaser, RemoveLongFilter, SimpleTokenizer, TextAnal
 use tantivy::{Directory, Index, SingleSegmentIndexWriter, TantivyDocument};
 
 use crate::error::external;
-use crate::records::{Decoder, as_text, is_valid};
+use crate::records::{Decoder, as_text, is_valid, lenient};
 
 const INDEX_MEMORY_BYTES: usize = 256 << 20;
 /// Only sizes the first table of words.
@@ -73,8 +73,7 @@ impl Indexer {
         document.add_i64(LAYOUT.offset, record.offset);
         let mut fields = Vec::new();
         if let Some(value) = decoder.value(record) {
-            match value.json().filter(|json| is_valid(json)).map(|json| words_of(&mut Jiter::new(json), &mut document))
-            {
+            match value.json().filter(|json| is_valid(json)).map(|json| words_of(&mut lenient(json), &mut document)) {
                 Some(Ok(OwnedValue::Object(members))) => fields = members,
                 Some(Ok(other)) if other != OwnedValue::Null => fields.push(("_value".into(), other)),
                 _ => fields.push((

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum;
 
-use super::sum;
+use super::{differences, sum};
 
 /// Runs after the types were coerced.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl AnalyzerRule for ExactIntegers {
             let keeping_name = |expr: Expr| {
                 let name = names.save(&expr);
                 Ok(expr
-                    .transform_up(|expr| Ok(Transformed::yes(checked(expr, &schema))))?
+                    .transform_up(|expr| Ok(Transformed::yes(differences::watch(checked(expr, &schema), &schema))))?
                     .update_data(|expr| name.restore(expr)))
             };
             plan.map_expressions(|expr| match expr {
@@ -77,7 +77,8 @@ fn checked(mut expr: Expr, schema: &DFSchema) -> Expr {
             let is_rounded =
                 matches!(&**operand, Expr::ScalarFunction(call) if call.name() == "round" && call.args.len() == 1);
             if has_fraction && !is_rounded {
-                **operand = datafusion::functions::math::round().call(vec![std::mem::take(operand)]);
+                let rounded = datafusion::functions::math::round().call(vec![std::mem::take(operand)]);
+                **operand = differences::watch(rounded, schema);
             }
         }
         _ => {}

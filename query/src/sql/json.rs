@@ -4,12 +4,42 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, StringViewArray};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
+use datafusion::error::Result;
+use datafusion::logical_expr::{
+    ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
+};
 use jiter::{Jiter, JiterError, Peek};
 
-pub fn functions() -> [ScalarUDF; 2] {
+pub fn functions() -> [ScalarUDF; 3] {
     let unquoted = |json: &str| serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()));
-    [function("json_get", |json| Some(json.to_owned())), function("json_get_text", unquoted)]
+    let as_json = AsJson(Signature::any(1, Volatility::Immutable));
+    [function("json_get", |json| Some(json.to_owned())), function("json_get_text", unquoted), as_json.into()]
+}
+
+/// Writes structs and lists as JSON, so that the operators reach into them too. Text is JSON already.
+#[derive(PartialEq, Eq, Hash, Debug)]
+struct AsJson(Signature);
+
+impl ScalarUDFImpl for AsJson {
+    fn name(&self) -> &str {
+        "as_json"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.0
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Utf8View)
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        if !call.args[0].data_type().is_nested() {
+            return call.args[0].cast_to(&DataType::Utf8View, None);
+        }
+        let texts = super::output::texts(&call.arg_fields[0], &call.args[0].to_array(call.number_rows)?)?;
+        Ok(ColumnarValue::Array(Arc::new(StringViewArray::from_iter(texts))))
+    }
 }
 
 fn function(name: &str, convert: fn(&str) -> Option<String>) -> ScalarUDF {
@@ -29,7 +59,7 @@ fn member<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, JiterError> {
         let start = json.current_index();
         json.next_skip().map(|()| text[start..json.current_index()].trim_start())
     };
-    let mut json = Jiter::new(text.as_bytes());
+    let mut json = crate::records::lenient(text.as_bytes());
     let mut found = None;
     if json.peek()? == Peek::Array {
         let mut items = Vec::new();

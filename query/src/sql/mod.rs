@@ -1,21 +1,28 @@
 //! One statement: parsed here, its tables opened, and then planned and run by DataFusion.
 
 mod catalog;
+mod differences;
 mod exact;
 mod few_groups;
 mod guards;
 mod json;
+mod lists;
 mod names;
+mod number_keys;
+mod ordering;
 mod output;
 mod parameters;
 mod postgres;
 mod relations;
+mod samples;
 mod semantics;
 mod short_texts;
 mod sort_keys;
 mod sum;
 mod syntax;
 mod tables;
+mod times;
+mod unnest;
 
 use std::sync::Arc;
 
@@ -32,8 +39,10 @@ use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::sqlparser::ast::{Query, Statement};
 use futures::{TryFutureExt, TryStreamExt};
-use query_protocol::{Error, Sql, SqlType, Summary};
+use query_protocol::{Error, Parameter, Sql, SqlType, Summary};
 
+use self::lists::Lists;
+use self::ordering::Comparable;
 use self::output::Results;
 pub use self::syntax::place_of_word;
 use self::tables::Tables;
@@ -56,6 +65,10 @@ struct Planned {
     plan: LogicalPlan,
     names: Vec<String>,
     parameters: Vec<SqlType>,
+    /// The parameters that are lists.
+    lists: Vec<usize>,
+    /// A larger sample could change what a name means.
+    depends_on_sample: bool,
 }
 
 pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
@@ -63,6 +76,10 @@ pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
     let mut effort = if matches!(action, Action::Describe) { Effort::THOROUGH } else { Effort::QUICK };
     loop {
         let outcome = match plan(query.clone(), sql, user, effort).await {
+            Ok(planned) if effort == Effort::QUICK && planned.depends_on_sample => {
+                effort = Effort::THOROUGH;
+                continue;
+            }
             Ok(planned) => answer(action, planned, sql, effort != Effort::COMPLETE).await,
             Err(failure) if effort == Effort::QUICK && may_be_about_fields(&failure) => {
                 effort = Effort::THOROUGH;
@@ -80,7 +97,7 @@ pub async fn run(sql: &Sql, user: &str) -> Result<Summary> {
 
 /// `None` if a value needs a wider type than the sample gave its column, and no row was sent yet.
 async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: bool) -> Result<Option<Summary>> {
-    let Planned { session, plan, names, parameters } = planned;
+    let Planned { session, plan, names, parameters, lists, .. } = planned;
     let fields = plan.schema().fields();
     let text = |name: &str| (name.to_owned(), SqlType::Text);
     let columns = match action {
@@ -90,7 +107,7 @@ async fn answer(action: Action, planned: Planned, sql: &Sql, may_start_over: boo
         Action::Describe => vec![text("column"), text("type")],
         Action::Explain { .. } => vec![text("plan")],
     };
-    let mut results = Results::begin(columns, parameters, sql.rows_max);
+    let mut results = Results::begin(columns, parameters, lists, sql.rows_max);
     match action {
         _ if sql.is_dry_run => {}
         Action::Describe => {
@@ -149,21 +166,37 @@ fn classify(statement: Statement) -> Result<(Action, Query)> {
 }
 
 async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result<Planned> {
-    let session = new_session()?;
-    let spelled = names::as_spelled(&query);
-    let mut tables = Tables::new(session.clone(), effort).await?;
+    let session = new_session(effort)?;
+    let spelled = names::as_spelled(&query, sql.is_strict);
+    let mut lists = Lists::expand(&mut query, sql)?;
+    if sql.is_strict {
+        parameters::take_types_of_casts(&query, &mut lists.parameters);
+    }
+    let mut tables = Tables::new(session.clone(), user, effort).await?;
     postgres::translate(&mut query, user, &tables.names)?;
     tables.register(relations::resolve(&mut query, &tables.names, &session.state(), sql)?).await?;
+    unnest::move_into_tables(&mut query)?;
+    let bare_names = samples::bare_names(&query);
     names::adjust(&mut query, &tables.column_names);
     sort_keys::uncover_in_subqueries(&mut query, &tables.column_names)?;
     let state = session.state();
     let plan = match sort_keys::uncovered(&query, &tables.column_names) {
-        None => logical_plan(&state, query, sql).await?,
+        None => logical_plan(&state, query, &lists.parameters).await?,
         // Where grouping has taken the input column away, as in `sum(a) as a ... order by -a`, the name means the result's.
-        Some(uncovered) => logical_plan(&state, uncovered, sql).or_else(|_| logical_plan(&state, query, sql)).await?,
+        Some(uncovered) => {
+            logical_plan(&state, uncovered, &lists.parameters)
+                .or_else(|_| logical_plan(&state, query, &lists.parameters))
+                .await?
+        }
     };
     SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false).verify_plan(&plan)?;
-    let (plan, parameters) = parameters::bind(plan, sql)?;
+    let depends_on_sample = samples::binds_outward(&plan, &bare_names)?;
+    let (plan, mut parameters) = parameters::bind(plan, &lists.parameters)?;
+    for (list, first_item) in &lists.first_items {
+        parameters[*list] = parameters.get(*first_item).copied().unwrap_or(parameters[*list]);
+    }
+    parameters.truncate(syntax::parameter_count(&sql.text));
+    let lists = lists.first_items.into_iter().map(|(list, _)| list).collect();
     // Only now do the columns have their final types.
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
     // Some wrong fields are found only by the optimizer.
@@ -171,18 +204,18 @@ async fn plan(mut query: Query, sql: &Sql, user: &str, effort: Effort) -> Result
         state.optimize(&plan)?;
     }
     let names = names::of_result(spelled, plan.schema().fields());
-    Ok(Planned { session, plan, names, parameters })
+    Ok(Planned { session, plan, names, parameters, lists, depends_on_sample })
 }
 
-async fn logical_plan(state: &SessionState, mut query: Query, sql: &Sql) -> Result<LogicalPlan> {
+async fn logical_plan(state: &SessionState, mut query: Query, parameters: &[Parameter]) -> Result<LogicalPlan> {
     semantics::align(&mut query)?;
-    parameters::insert_typed(&mut query, &sql.parameters)?;
+    parameters::insert_typed(&mut query, parameters)?;
     let statement = datafusion::sql::parser::Statement::Statement(Box::new(Statement::Query(Box::new(query))));
     state.statement_to_plan(statement).await
 }
 
 /// The session has no object store and no place for temporary files.
-fn new_session() -> Result<SessionContext> {
+fn new_session(effort: Effort) -> Result<SessionContext> {
     let no_disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
     let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(no_disk).build_arc()?;
     runtime.deregister_object_store(ObjectStoreUrl::local_filesystem().as_ref())?;
@@ -191,8 +224,22 @@ fn new_session() -> Result<SessionContext> {
     config.options_mut().sql_parser.collect_spans = true;
     config.options_mut().execution.time_zone = Some("UTC".parse()?);
     let state = SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_default_features();
-    let state = state.with_physical_optimizer_rule(Arc::new(few_groups::CacheGroups));
-    let session = SessionContext::new_with_state(state.with_analyzer_rule(Arc::new(exact::ExactIntegers)).build());
+    let mut state = state.with_physical_optimizer_rule(Arc::new(few_groups::CacheGroups));
+    let planners = state.expr_planners().get_or_insert_default();
+    planners.insert(0, Arc::new(times::TimePlanner));
+    // After a quick sample, such a query fails, and is planned again with a larger one.
+    if effort != Effort::QUICK {
+        planners.insert(0, Arc::new(samples::MembersOfNull));
+    }
+    state
+        .analyzer()
+        .get_or_insert_default()
+        .rules
+        .splice(..0, [Comparable::Numbers, Comparable::Times].map(|it| Arc::new(it) as _));
+    let state =
+        state.with_analyzer_rule(Arc::new(Comparable::Intervals)).with_analyzer_rule(Arc::new(exact::ExactIntegers));
+    let session = SessionContext::new_with_state(state.build());
+    session.register_udf(times::EpochAsTime::function());
     json::functions().into_iter().for_each(|function| session.register_udf(function));
     Ok(session)
 }

@@ -13,8 +13,8 @@ use super::syntax::{Flow, normalized};
 /// Sets apart the columns that a query selects twice, which DataFusion refuses.
 pub const REPEAT_MARK: char = '\u{1f}';
 
-/// For each selected item, its text, unless it is a column or a `*`.
-pub fn as_spelled(query: &Query) -> Vec<Option<String>> {
+/// For each selected item, its text, or the name that PostgreSQL gives it, unless it is a column or a `*`.
+pub fn as_spelled(query: &Query, is_strict: bool) -> Vec<Option<String>> {
     let mut body = &*query.body;
     while let SetExpr::SetOperation { left, .. } = body {
         body = left;
@@ -22,11 +22,60 @@ pub fn as_spelled(query: &Query) -> Vec<Option<String>> {
     let items = body.as_select().map_or(&[][..], |select| &select.projection);
     let spelled = |item: &SelectItem| match item {
         SelectItem::UnnamedExpr(expr) if column_name(expr).is_some() => None,
+        SelectItem::UnnamedExpr(expr) if is_strict => {
+            Some(as_in_postgres(expr).unwrap_or_else(|| "?column?".to_owned()))
+        }
         SelectItem::UnnamedExpr(expr) => Some(crate::error::shortened(&expr.to_string())),
         SelectItem::ExprWithAlias { alias, .. } => Some(normalized(alias)),
         _ => None,
     };
     items.iter().map(spelled).collect()
+}
+
+fn as_in_postgres(expr: &Expr) -> Option<String> {
+    let word = match expr {
+        Expr::Function(call) => return Some(super::syntax::last_name(&call.name)),
+        Expr::Nested(inner) | Expr::Collate { expr: inner, .. } => return as_in_postgres(inner),
+        Expr::Subquery(query) => {
+            return as_spelled(query, true).pop()?.or_else(|| item_name(query.body.as_select()?.projection.first()?));
+        }
+        Expr::Cast { expr, data_type, .. } => {
+            return as_in_postgres(expr).or_else(|| Some(short_type_name(&data_type.to_string())));
+        }
+        Expr::TypedString(it) => return Some(short_type_name(&it.data_type.to_string())),
+        Expr::Case { else_result, .. } => {
+            return else_result.as_deref().and_then(as_in_postgres).or(Some("case".to_owned()));
+        }
+        Expr::Extract { .. } => "extract",
+        Expr::Substring { shorthand: true, .. } => "substr",
+        Expr::Substring { .. } => "substring",
+        Expr::Position { .. } => "position",
+        Expr::Trim { .. } => "btrim",
+        Expr::Ceil { .. } => "ceil",
+        Expr::Floor { .. } => "floor",
+        Expr::Exists { negated: false, .. } => "exists",
+        Expr::Array(_) => "array",
+        Expr::Interval(_) => "interval",
+        Expr::AtTimeZone { .. } => "timezone",
+        other => return column_name(other),
+    };
+    Some(word.to_owned())
+}
+
+fn short_type_name(spelled: &str) -> String {
+    let spelled = spelled.to_lowercase();
+    let name = match spelled.split(['(', '[']).next().unwrap_or_default() {
+        "int" | "integer" => "int4",
+        "bigint" => "int8",
+        "smallint" => "int2",
+        "float" | "double precision" => "float8",
+        "real" => "float4",
+        "boolean" => "bool",
+        "decimal" => "numeric",
+        "timestamp with time zone" => "timestamptz",
+        other => other,
+    };
+    name.to_owned()
 }
 
 pub fn of_result(mut spelled: Vec<Option<String>>, fields: &Fields) -> Vec<String> {

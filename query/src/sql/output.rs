@@ -55,9 +55,14 @@ pub struct Results {
 }
 
 impl Results {
-    pub fn begin(columns: Vec<(String, SqlType)>, parameters: Vec<SqlType>, rows_max: Option<u64>) -> Results {
+    pub fn begin(
+        columns: Vec<(String, SqlType)>,
+        parameters: Vec<SqlType>,
+        lists: Vec<usize>,
+        rows_max: Option<u64>,
+    ) -> Results {
         node::emit(&Output::Planned);
-        Results { columns: Some(Output::Columns { columns, parameters }), rows_max, ..Results::default() }
+        Results { columns: Some(Output::Columns { columns, parameters, lists }), rows_max, ..Results::default() }
     }
 
     pub fn is_unsent(&self) -> bool {
@@ -116,7 +121,7 @@ impl Results {
     }
 }
 
-fn texts(field: &FieldRef, array: &ArrayRef) -> Result<Vec<Option<String>>> {
+pub fn texts(field: &FieldRef, array: &ArrayRef) -> Result<Vec<Option<String>>> {
     let nulls = array.logical_nulls();
     let rows = (0..array.len()).map(|row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)).then_some(row));
     if array.data_type().is_nested() {

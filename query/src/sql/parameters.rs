@@ -4,7 +4,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::{Expr, Query, Value, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Expr, Query, Value, visit_expressions, visit_expressions_mut};
 use query_protocol::{Parameter, Sql, SqlType};
 
 use super::output::sql_type;
@@ -12,7 +12,7 @@ use super::syntax::{self, flow, outcome, placeholder};
 use crate::error::invalid;
 
 /// PostgreSQL's protocol counts them in 16 bits.
-const PARAMETERS_MAX: usize = i16::MAX as usize;
+pub const PARAMETERS_MAX: usize = i16::MAX as usize;
 
 /// The text of a literal or a parameter.
 pub fn constant(expr: &Expr, sql: &Sql) -> Option<String> {
@@ -49,6 +49,33 @@ pub fn insert_typed(query: &mut Query, parameters: &[Parameter]) -> Result<()> {
     outcome(visit_expressions_mut(query, |expr| flow(insert(expr))))
 }
 
+/// Gives a parameter without a type that of the cast around it.
+pub fn take_types_of_casts(query: &Query, parameters: &mut [Parameter]) {
+    let _ = visit_expressions(query, |expr| {
+        if let Expr::Cast { expr, data_type, .. } = expr
+            && let Some(parameter) = placeholder(expr).and_then(|at| parameters.get_mut(at))
+        {
+            parameter.sql_type = parameter.sql_type.or(type_named(&data_type.to_string()));
+        }
+        std::ops::ControlFlow::<()>::Continue(())
+    });
+}
+
+/// The type of results that stands for a type of PostgreSQL.
+pub fn type_named(name: &str) -> Option<SqlType> {
+    Some(match name.to_lowercase().split(['(', ' ']).next()? {
+        "bool" | "boolean" => SqlType::Boolean,
+        "smallint" | "int" | "integer" | "bigint" | "int2" | "int4" | "int8" => SqlType::Bigint,
+        "real" | "float" | "float4" | "float8" | "double" => SqlType::Double,
+        "numeric" | "decimal" => SqlType::Numeric,
+        "date" => SqlType::Date,
+        "timestamp" | "timestamptz" => SqlType::Timestamp,
+        "text" | "varchar" => SqlType::Text,
+        "json" => SqlType::Json,
+        _ => return None,
+    })
+}
+
 fn scale(number: &str) -> i64 {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     (mantissa.split_once('.').map_or(0, |(_, digits)| digits.len() as i64)
@@ -57,19 +84,14 @@ fn scale(number: &str) -> i64 {
 }
 
 /// Gives the remaining parameters the types that the plan needs. Returns the types of all.
-pub fn bind(plan: LogicalPlan, sql: &Sql) -> Result<(LogicalPlan, Vec<SqlType>)> {
+pub fn bind(plan: LogicalPlan, parameters: &[Parameter]) -> Result<(LogicalPlan, Vec<SqlType>)> {
     let needed = plan.get_parameter_types()?;
-    let count = syntax::parameter_count(&sql.text);
-    if count > sql.parameters.len() && !sql.is_dry_run {
-        return Err(invalid(format!("the query uses ${count}, but has {} parameters", sql.parameters.len())));
-    }
     let mut types = Vec::new();
     let mut values = Vec::new();
-    for at in 0..count.min(PARAMETERS_MAX) {
-        let parameter = sql.parameters.get(at).cloned().unwrap_or_default();
+    for (at, parameter) in parameters.iter().enumerate() {
         let data_type = needed.get(&format!("${}", at + 1)).cloned().flatten().unwrap_or(DataType::Utf8);
         types.push(parameter.sql_type.unwrap_or(sql_type(&data_type)));
-        values.push(ScalarValue::Utf8(parameter.text).cast_to(&data_type)?);
+        values.push(ScalarValue::Utf8(parameter.text.clone()).cast_to(&data_type)?);
     }
     Ok((if needed.is_empty() { plan } else { plan.with_param_values(values)? }, types))
 }

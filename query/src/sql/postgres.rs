@@ -1,12 +1,14 @@
 //! Rewrites the parts of PostgreSQL's SQL that DataFusion lacks: JSON operators, and the idioms of catalog queries.
 
 use datafusion::error::{DataFusionError, Result};
+use datafusion::sql::sqlparser::ast::visit_expressions;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArguments, GroupByExpr, Ident, JoinOperator, Query, Select,
     SelectItem, SetExpr, TableFactor, VisitMut, VisitorMut, visit_expressions_mut,
 };
 use itertools::Itertools;
-use query_protocol::SqlType;
+use query_protocol::{POSTGRES_SETTINGS, SqlType};
+use std::ops::ControlFlow;
 
 use super::catalog;
 use super::relations::{TableNames, Target};
@@ -96,10 +98,10 @@ impl Translator<'_> {
     fn expression(&self, expr: Expr) -> Result<Expr> {
         match expr {
             Expr::BinaryOp { left, op: BinaryOperator::Arrow, right } => {
-                template("json_get($1, $2::text)", vec![*left, *right])
+                template("json_get(as_json($1), $2::text)", vec![*left, *right])
             }
             Expr::BinaryOp { left, op: BinaryOperator::LongArrow, right } => {
-                template("json_get_text($1, $2::text)", vec![*left, *right])
+                template("json_get_text(as_json($1), $2::text)", vec![*left, *right])
             }
             Expr::BinaryOp { left, op: BinaryOperator::PGCustomBinaryOperator(name), right }
                 if name == ["pg_catalog", "~"] =>
@@ -114,11 +116,32 @@ impl Translator<'_> {
                 self.cast(*expr, &data_type)
             }
             Expr::Function(function) => self.function(function),
+            Expr::Subquery(query) => Ok(Expr::Subquery(self.aggregated(query)?)),
             Expr::Identifier(name) if name.quote_style.is_none() && syntax::normalized(&name) == "current_schema" => {
                 Ok(syntax::string("public"))
             }
             other => Ok(other),
         }
+    }
+
+    /// Clients look a value up in the catalog with a correlated subquery, which DataFusion runs only if it has an aggregate.
+    fn aggregated(&self, mut query: Box<Query>) -> Result<Box<Query>> {
+        let is_plain = query.limit_clause.is_none() && query.order_by.is_none();
+        if let SetExpr::Select(select) = &mut *query.body
+            && let [from] = &select.from[..]
+            && let TableFactor::Table { name, alias, .. } = &from.relation
+            && matches!(self.names.target(&idents(name)), Target::Catalog(..))
+            && is_plain
+            && names_other_table(
+                &select.selection,
+                &alias.as_ref().map_or(syntax::last_name(name), |it| syntax::normalized(&it.name)),
+            )
+            && let [SelectItem::UnnamedExpr(column @ (Expr::Identifier(_) | Expr::CompoundIdentifier(_)))] =
+                &mut select.projection[..]
+        {
+            *column = template("max($1)", vec![std::mem::replace(column, null())])?;
+        }
+        Ok(query)
     }
 
     fn cast(&self, expr: Expr, data_type: &DataType) -> Result<Expr> {
@@ -132,6 +155,8 @@ impl Translator<'_> {
                 };
                 template(&oid.to_string(), Vec::new())
             }
+            ("regtype", Expr::Identifier(_) | Expr::CompoundIdentifier(_)) => template(&type_names(), vec![expr]),
+            ("regtype", Expr::Value(name)) if name.to_string().starts_with('\'') => template(&type_oids(), vec![expr]),
             ("regclass" | "regtype" | "regproc" | "name", _) => Ok(expr),
             ("oid", _) => template("$1::bigint", vec![expr]),
             (other, _) => template(&format!("$1::{other}"), vec![expr]),
@@ -150,17 +175,37 @@ impl Translator<'_> {
             "current_schemas" => "array['public', 'system']",
             "version" => "'PostgreSQL 15.0 (muster)'",
             "pg_encoding_to_char" => "'UTF8'",
-            "pg_table_is_visible" | "pg_type_is_visible" | "has_schema_privilege" => "true",
-            "pg_get_expr" | "obj_description" | "col_description" | "pg_size_pretty" => "null::text",
+            "pg_table_is_visible" | "pg_type_is_visible" | "pg_collation_is_visible" | "has_schema_privilege" => "true",
+            // The catalog lists only what the caller may read, and nobody may write.
+            "has_table_privilege" | "has_any_column_privilege" | "has_column_privilege" => {
+                let is_for_reading = function.args.to_string().to_lowercase().contains("'select");
+                if is_for_reading { "true" } else { "false" }
+            }
+            "pg_get_expr"
+            | "obj_description"
+            | "col_description"
+            | "shobj_description"
+            | "pg_size_pretty"
+            | "pg_get_partkeydef"
+            | "pg_get_constraintdef"
+            | "pg_get_indexdef"
+            | "pg_get_viewdef"
+            | "pg_get_serial_sequence" => "null::text",
+            "pg_advisory_unlock_all" => "''",
+            "set_config" if function.args.to_string().starts_with("('jit'") => "'off'",
+            "pg_is_in_recovery" => "false",
+            // Each query has a process of its own.
+            "pg_backend_pid" => &std::process::id().to_string(),
+            "quote_ident" => r#"regexp_replace('"' || replace($1, '"', '""') || '"', '^"([a-z_][a-z0-9_]*)"$', '\1')"#,
+            "parse_ident" => r#"string_to_array(replace($1, '"', ''), '.')"#,
+            "current_setting" => &lookup(
+                "lower($1)",
+                POSTGRES_SETTINGS.map(|(name, value)| (format!("'{}'", name.to_lowercase()), format!("'{value}'"))),
+            ),
+            "to_regtype" => &type_oids(),
             // psql shows privileges and options in this way.
             "array_to_string" if is_qualified => "''",
-            "format_type" => &format!(
-                "case $1 {} end",
-                SqlType::ALL
-                    .map(SqlType::in_postgres)
-                    .map(|it| format!("when {} then '{}'", it.oid, it.name))
-                    .join(" ")
-            ),
+            "format_type" => &type_names(),
             _ => return Ok(Expr::Function(function)),
         };
         template(
@@ -172,4 +217,29 @@ impl Translator<'_> {
             },
         )
     }
+}
+
+fn names_other_table(condition: &Option<Expr>, own: &str) -> bool {
+    let found = visit_expressions(condition, |expr| match expr {
+        Expr::CompoundIdentifier(parts) if parts.iter().all(|part| syntax::normalized(part) != own) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
+/// An expression that gives the value for a key, or else null.
+fn lookup(key: &str, table: impl IntoIterator<Item = (String, String)>) -> String {
+    format!("case {key} {} end", table.into_iter().map(|(key, value)| format!("when {key} then {value}")).join(" "))
+}
+
+fn type_names() -> String {
+    lookup("$1", SqlType::ALL.map(SqlType::in_postgres).map(|it| (it.oid.to_string(), format!("'{}'", it.name))))
+}
+
+fn type_oids() -> String {
+    let types = SqlType::ALL.map(SqlType::in_postgres).into_iter();
+    let names = types.flat_map(|it| [it.name, it.short_name].map(|name| (format!("'{name}'"), it.oid.to_string())));
+    lookup("lower($1)", names.dedup())
 }

@@ -219,8 +219,9 @@ impl Resolver<'_> {
             Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
                 return [self.narrowings_of(left), self.narrowings_of(right)].concat();
             }
-            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => (left, right, false),
-            Expr::Like { negated: false, expr, pattern, escape_char: None, .. } => (expr, pattern, true),
+            Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => (left, &**right, false),
+            Expr::InList { expr, list, negated: false } if list.len() == 1 => (expr, &list[0], false),
+            Expr::Like { negated: false, expr, pattern, escape_char: None, .. } => (expr, &**pattern, true),
             _ => return Vec::new(),
         };
         let column = match &**column {

@@ -2,9 +2,11 @@
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, DataType, Distinct, ExactNumberInfo, Expr, FunctionArguments, LimitClause, OrderByKind, Query,
-    SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor, UnaryOperator, Value, VisitMut, VisitorMut,
+    AccessExpr, BinaryOperator, DataType, Distinct, ExactNumberInfo, Expr, Function, FunctionArguments, LimitClause,
+    OrderByKind, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor, TypedString, UnaryOperator,
+    Value, VisitMut, VisitorMut,
 };
+use query_protocol::SqlType;
 
 use super::syntax::{Flow, flow, last_name, normalized, null, outcome, plain_arguments, string, template};
 use crate::error::invalid;
@@ -60,6 +62,10 @@ impl VisitorMut for Aligner {
         }
     }
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> Flow {
+        flow(keep_nanoseconds(expr))
+    }
+
     fn post_visit_expr(&mut self, expr: &mut Expr) -> Flow {
         flow(align_expression(expr))
     }
@@ -100,10 +106,49 @@ fn order_distinct_by_position(query: &mut Query) -> Option<()> {
     Some(())
 }
 
+fn is_now(call: &Function) -> bool {
+    ["now", "current_timestamp"].contains(&last_name(&call.name).as_str())
+}
+
+/// A time that is cast to a number gives nanoseconds, as in the released versions.
+fn keep_nanoseconds(expr: &mut Expr) -> Result<()> {
+    let Expr::Cast { expr: operand, data_type, .. } = expr else { return Ok(()) };
+    if !matches!(
+        super::parameters::type_named(&data_type.to_string()),
+        Some(SqlType::Bigint | SqlType::Double | SqlType::Numeric)
+    ) {
+        return Ok(());
+    }
+    let mut time = &mut **operand;
+    while let Expr::Nested(inner) = time {
+        time = inner;
+    }
+    match time {
+        Expr::Cast { data_type: DataType::Timestamp(digits @ None, _), .. }
+        | Expr::TypedString(TypedString { data_type: DataType::Timestamp(digits @ None, _), .. }) => *digits = Some(9),
+        Expr::Function(call) if is_now(call) => {
+            *time = template("$1::timestamptz(9)", vec![std::mem::replace(time, null())])?
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
 fn align_expression(expr: &mut Expr) -> Result<()> {
     match expr {
         Expr::Cast { data_type: data_type @ DataType::Float(ExactNumberInfo::None), .. } => {
             *data_type = DataType::DoublePrecision
+        }
+        // Nanoseconds would end in the year 2262.
+        Expr::Cast { expr, data_type: DataType::Timestamp(digits @ None, _), .. } => {
+            *digits = Some(6);
+            if !matches!(&**expr, Expr::Value(it) if !matches!(it.value, Value::Number(..))) {
+                **expr = template("epoch_as_time($1)", vec![std::mem::replace(expr, null())])?;
+            }
+        }
+        Expr::TypedString(TypedString { data_type: DataType::Timestamp(digits @ None, _), .. }) => *digits = Some(6),
+        Expr::Function(call) if is_now(call) => {
+            *expr = template("$1::timestamptz(6)", vec![std::mem::replace(expr, null())])?
         }
         // These literals would pass through a double.
         Expr::Cast { expr, data_type: DataType::Numeric(_) | DataType::Decimal(_), .. } => {
@@ -117,6 +162,20 @@ fn align_expression(expr: &mut Expr) -> Result<()> {
             {
                 *expr = template("$1::numeric(38, 0)", vec![string(&digits)])?;
             }
+        }
+        // DataFusion would put the sign before the first number of the text.
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } if matches!(**expr, Expr::Interval(_)) => {
+            **expr = Expr::Nested(Box::new(std::mem::replace(expr, null())));
+        }
+        // An empty list has nothing, not even null. One with a null may have anything.
+        Expr::AnyOp { right, compare_op: BinaryOperator::Eq, .. }
+            if matches!(**right, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) =>
+        {
+            let arguments = vec![(**right).clone(), (**right).clone(), expr.clone(), expr.clone()];
+            *expr = template(
+                "case when $3 then true when empty($1) then false when array_position($2, null) is null then $4 end",
+                arguments,
+            )?;
         }
         Expr::Function(call) if UNSIGNED.contains(&last_name(&call.name).as_str()) => {
             *expr = template("$1::bigint", vec![std::mem::replace(expr, null())])?

@@ -35,6 +35,7 @@ pub type Table = Arc<dyn TableProvider>;
 
 pub struct Tables {
     session: SessionContext,
+    user: String,
     effort: Effort,
     topics: BTreeMap<String, TopicTable>,
     pub names: TableNames,
@@ -44,12 +45,13 @@ pub struct Tables {
 }
 
 impl Tables {
-    pub async fn new(session: SessionContext, effort: Effort) -> Result<Tables> {
+    pub async fn new(session: SessionContext, user: &str, effort: Effort) -> Result<Tables> {
         let (Answer::Tables { topics, system }, _) = node::ask(Question::Tables).await? else {
             return node::wrong_answer();
         };
         Ok(Tables {
             session,
+            user: user.to_owned(),
             effort,
             topics: BTreeMap::new(),
             names: TableNames { topics, system },
@@ -82,7 +84,7 @@ impl Tables {
                 self.session.sql(LATEST).await?.into_view()
             }
             Target::System(name) => system_table(&name, false).await?,
-            Target::Catalog(name, narrowings) => catalog::table(&name, &self.names, &narrowings).await?,
+            Target::Catalog(name, narrowings) => catalog::table(&name, &self.names, &self.user, &narrowings).await?,
         })
     }
 

@@ -43,6 +43,8 @@ pub struct Config {
     pub schema_registry_listen: Option<SocketAddr>,
     /// `None`: no port for PostgreSQL's clients.
     pub postgres_listen: Option<SocketAddr>,
+    /// Whether that port follows PostgreSQL where released versions differ from it.
+    pub postgres_is_strict: bool,
     /// For each query.
     pub query_memory_mib: u32,
     pub query_engine: crate::EmbeddedEngine,
@@ -155,6 +157,7 @@ impl Config {
             api_listen: loopback(API_PORT),
             schema_registry_listen: None,
             postgres_listen: None,
+            postgres_is_strict: false,
             query_memory_mib: (query_protocol::limits::QUERY_MEMORY_BYTES_DEFAULT >> 20) as u32,
             query_engine: Default::default(),
             http_listen: None,

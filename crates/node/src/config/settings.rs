@@ -387,6 +387,18 @@ pub static SETTINGS: &[Setting] = &[
         get: |config| config.postgres_listen.and_then(text),
     },
     Setting {
+        key: "postgres_dialect",
+        flag: Some("postgres-dialect"),
+        value_name: "DIALECT",
+        group: Group::Addresses,
+        help: "With `strict`, PostgreSQL's port names columns and types parameters as PostgreSQL does",
+        range: || "`muster` or `strict`".to_owned(),
+        example: "\"strict\"",
+        default: "",
+        kind: Kind::Text(|config, input| keep(&mut config.postgres_is_strict, input.is_strict())),
+        get: |config| text(if config.postgres_is_strict { "strict" } else { "muster" }),
+    },
+    Setting {
         key: "http_listen",
         flag: Some("http-listen"),
         value_name: "HOST:PORT",

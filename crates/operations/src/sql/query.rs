@@ -25,7 +25,7 @@ struct Input {
     /// The values of `$1`, `$2` and so on, as text.
     #[serde(default)]
     parameter: Vec<Option<String>>,
-    /// The type of each parameter, such as `bigint`. Without one, it is what the query needs there.
+    /// The type of each parameter, such as `bigint`, or `bigint[]` for a list such as `{1,2}`. Without one, it is what the query needs there.
     #[serde(default)]
     parameter_type: Vec<Option<String>>,
     /// Return at most this many rows.
@@ -39,6 +39,9 @@ struct Input {
     /// Return every value as a string, for readers of JSON that round 64-bit integers.
     #[serde(default)]
     as_text: bool,
+    /// Name columns as PostgreSQL does, such as `count` for `count(*)`, and give `$1::int` the type of its cast.
+    #[serde(default)]
+    strict: bool,
     /// Report several times a second how much has been read.
     #[serde(default)]
     progress: bool,
@@ -137,7 +140,13 @@ async fn run(mut call: Call<Ports>, input: Input) -> Result<Typed<Item>, OpError
     // Planning may take long, but reaching the leader may not.
     call.deadline = call.deadline.min(call.clock.now().mono.plus(time.min(QUERY_WAIT_MAX)));
     let keeper = placement::keeper_for_text(&*dispatch::state(&call).await?, &input.query);
-    let job = Job::Sql(Sql { text: input.query, parameters, is_dry_run: input.dry_run, rows_max: input.limit });
+    let job = Job::Sql(Sql {
+        text: input.query,
+        parameters,
+        is_dry_run: input.dry_run,
+        rows_max: input.limit,
+        is_strict: input.strict,
+    });
 
     let mut outputs = dispatch::run(&call, keeper, &job, time);
     // A wrong query fails before the stream begins, and so gets its HTTP status, unless progress is due first.
@@ -155,7 +164,7 @@ fn parameters(values: Vec<Option<String>>, types: &[Option<String>]) -> Result<V
         let sql_type = types
             .get(at)
             .and_then(Option::as_deref)
-            .map(|name| SqlType::named(name).ok_or_else(unknown))
+            .map(|name| SqlType::named(name.trim_end_matches("[]")).ok_or_else(unknown))
             .transpose()?;
         Ok(Parameter { text, sql_type })
     };
@@ -172,13 +181,16 @@ impl Items {
     fn next(&mut self, output: Output) -> Option<Item> {
         let mut item = Item::default();
         match output {
-            Output::Columns { columns, parameters } => {
+            Output::Columns { columns, parameters, lists } => {
                 self.types = columns.iter().map(|(_, it)| if self.as_text { SqlType::Text } else { *it }).collect();
                 item.columns = Some(
                     columns.into_iter().map(|(name, it)| ResultColumn { name, sql_type: it.name().into() }).collect(),
                 );
+                let name = |(at, it): (usize, &SqlType)| {
+                    format!("{}{}", it.name(), if lists.contains(&at) { "[]" } else { "" })
+                };
                 item.parameter_types =
-                    (!parameters.is_empty()).then(|| parameters.iter().map(|it| it.name().into()).collect());
+                    (!parameters.is_empty()).then(|| parameters.iter().enumerate().map(name).collect());
             }
             Output::Rows(rows) => item.rows = Some(rows.into_iter().map(|row| self.row(row)).collect()),
             Output::Progress(progress) if self.wants_progress => item.progress = Some(progress.into()),

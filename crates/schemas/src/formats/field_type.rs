@@ -20,6 +20,8 @@ pub enum FieldType {
         scale: i8,
     },
     Text,
+    /// Text that is a number, and is compared as one: a union of numeric types, or a decimal without a bound.
+    Number,
     Date,
     Timestamp,
     /// Any value: a map, a union, or anything else without fixed fields.
@@ -53,9 +55,15 @@ impl FieldType {
         }
     }
 
-    /// The type that all alternatives have, or else [`FieldType::Json`].
-    pub(super) fn common(mut alternatives: impl Iterator<Item = FieldType>) -> FieldType {
-        let first = alternatives.next().unwrap_or(FieldType::Json);
-        if alternatives.all(|other| other == first) { first } else { FieldType::Json }
+    /// The type that all alternatives have, or else [`FieldType::Number`] or [`FieldType::Json`].
+    pub(super) fn common(alternatives: impl Iterator<Item = FieldType>) -> FieldType {
+        let is_number =
+            |it: &FieldType| matches!(it, Self::Integer | Self::Double | Self::Decimal { .. } | Self::Number);
+        let either = |one, other| match one {
+            _ if one == other => one,
+            _ if is_number(&one) && is_number(&other) => FieldType::Number,
+            _ => FieldType::Json,
+        };
+        alternatives.reduce(either).unwrap_or(FieldType::Json)
     }
 }

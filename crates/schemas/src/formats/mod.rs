@@ -156,6 +156,13 @@ pub enum DataError {
     Protobuf(#[from] prost_reflect::prost::DecodeError),
 }
 
+/// A record as a reader with a later schema sees it.
+pub struct Resolved {
+    pub json: String,
+    /// That schema has a field without a default that the record lacks, so Avro's own readers would fail.
+    pub lacks_field: bool,
+}
+
 impl Reader {
     /// # Errors
     /// If the schema is not valid.
@@ -198,14 +205,25 @@ impl Reader {
     /// # Errors
     /// Unless the schema accounts for all of the data.
     pub fn json(&self, data: &[u8]) -> Result<String, DataError> {
-        let json = match &self.0 {
-            ReaderOf::Avro(avro) => avro.json(data)?,
-            ReaderOf::Json(_) => {
-                serde_json::from_slice::<serde_json::Value>(data).map(|_| minified(&String::from_utf8_lossy(data)))?
-            }
-            ReaderOf::Protobuf(protobuf) => protobuf.json(data)?,
+        Ok(self.resolved_json(data, None)?.json)
+    }
+
+    /// The same, with the fields that a reader with a `later` schema sees added: renamed ones, and new ones with their defaults.
+    ///
+    /// # Errors
+    /// Unless the schema accounts for all of the data.
+    pub fn resolved_json(&self, data: &[u8], later: Option<&Reader>) -> Result<Resolved, DataError> {
+        let whole = |json| Resolved { json, lacks_field: false };
+        let resolved = match (&self.0, later.map(|later| &later.0)) {
+            (ReaderOf::Avro(avro), Some(ReaderOf::Avro(later))) => avro.json(data, Some(later))?,
+            (ReaderOf::Avro(avro), _) => avro.json(data, None)?,
+            (ReaderOf::Json(_), _) => whole(
+                serde_json::from_slice::<serde_json::Value>(data).map(|_| minified(&String::from_utf8_lossy(data)))?,
+            ),
+            (ReaderOf::Protobuf(protobuf), Some(ReaderOf::Protobuf(later))) => whole(protobuf.json(data, Some(later))?),
+            (ReaderOf::Protobuf(protobuf), _) => whole(protobuf.json(data, None)?),
         };
-        if json.len() > crate::limits::DECODED_BYTES_MAX { Err(DataError::TooLarge) } else { Ok(json) }
+        if resolved.json.len() > crate::limits::DECODED_BYTES_MAX { Err(DataError::TooLarge) } else { Ok(resolved) }
     }
 }
 

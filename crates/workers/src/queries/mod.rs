@@ -17,7 +17,10 @@ use futures::{FutureExt, SinkExt, StreamExt};
 use operations::HostCall;
 use operations::sql::RunQuery;
 use parking_lot::Mutex;
-use query_protocol::limits::{FRAME_BYTES_MAX, QUERIES_RUNNING_MAX, QUERY_STALL_MAX, QUERY_WAIT_MAX};
+use query_protocol::limits::{
+    FRAME_BYTES_MAX, QUERIES_RUNNING_MAX, QUERY_STALL_MAX, QUERY_WAIT_MAX, SHORT_QUERIES_RUNNING_MAX,
+    SHORT_QUERY_TIME_MAX,
+};
 use query_protocol::parts::{Kind, Part};
 use query_protocol::{FromEngine, Job, Objects, Output, Progress, Question, Reply, Start, frame_head, frame_lengths};
 use rpc::OpError;
@@ -58,10 +61,24 @@ pub trait Engine: Send + Sync {
 
 pub type Parts = BTreeMap<GroupId, Vec<Part>>;
 
+/// The outputs that are held back for a query without a turn. One with more has to wait.
+const SHORT_OUTPUTS_MAX: usize = 32;
+
+/// How the wait of a query has ended.
+enum Admitted<'a> {
+    Turn(Option<tokio::sync::SemaphorePermit<'a>>),
+    /// It was a short one, and these are its outputs.
+    Finished {
+        earlier: Vec<String>,
+        last: Result<String>,
+    },
+}
+
 struct Queries {
     context: Context,
     engine: Arc<dyn Engine>,
     turns: Semaphore,
+    short_turns: Semaphore,
     turn_wanted: Notify,
     /// The last build's failure.
     problems: Mutex<BTreeMap<(GroupId, Kind), upkeep::Problem>>,
@@ -74,6 +91,7 @@ pub fn serve(services: &Services, engine: Arc<dyn Engine>) -> impl Future<Output
         context: services.context.clone(),
         engine,
         turns,
+        short_turns: Semaphore::new(SHORT_QUERIES_RUNNING_MAX),
         turn_wanted: Notify::new(),
         problems: Mutex::default(),
     });
@@ -103,23 +121,52 @@ impl Queries {
         let RunQuery { job, user, grants, time_ms } = operations::decode_message(request)?;
         let job = serde_json::from_str(&job)
             .map_err(|_| Failure::new(ErrorCode::UnsupportedVersion, "this node does not know such a query"))?;
-        let report_waiting = async {
-            loop {
-                self.context.sleep(WAITING_REPORT_INTERVAL).await;
-                self.turn_wanted.notify_waiters();
-                let _ = outputs.try_send(serde_json::json!(Output::Progress(Progress::default())).to_string());
-            }
-        };
-        let turn = self.context.timeout(QUERY_WAIT_MAX, race(self.turns.acquire(), report_waiting)).await;
-        let _turn = turn.ok_or_else(|| {
-            Failure::new(
-                ErrorCode::Busy,
-                format!("the node is running {QUERIES_RUNNING_MAX} queries, which is its limit"),
-            )
-        })?;
         // The node that took the call ends it if the login is revoked.
         let caller = Principal { name: user, identity: Identity::Local, grants };
-        self.run(job, caller, Millis(time_ms), Some(outputs)).await
+        let turn = async { Admitted::Turn(self.turns.acquire().await.ok()) };
+        let admitted = match self.turns.try_acquire() {
+            Ok(turn) => Some(Admitted::Turn(Some(turn))),
+            Err(_) => {
+                let report_waiting = async {
+                    loop {
+                        self.context.sleep(WAITING_REPORT_INTERVAL).await;
+                        self.turn_wanted.notify_waiters();
+                        let _ = outputs.try_send(serde_json::json!(Output::Progress(Progress::default())).to_string());
+                    }
+                };
+                // Each race doubles the size of a future, and that of a query is large.
+                let either = race(turn, Box::pin(self.try_as_short(&job, &caller, Millis(time_ms))));
+                self.context.timeout(QUERY_WAIT_MAX, race(either, report_waiting)).await
+            }
+        };
+        match admitted {
+            Some(Admitted::Turn(_turn)) => self.run(job, caller, Millis(time_ms), Some(outputs)).await,
+            Some(Admitted::Finished { earlier, last }) => {
+                for output in earlier {
+                    // Only a caller that has left takes none.
+                    let _ = futures::SinkExt::send(&mut outputs, output).await;
+                }
+                last
+            }
+            None => Err(Failure::new(
+                ErrorCode::Busy,
+                format!("the node is running {QUERIES_RUNNING_MAX} queries, which is its limit"),
+            )),
+        }
+    }
+
+    /// Runs a query without a turn, and never returns if it is not a short one. Its outputs are held back, so that it can start over.
+    async fn try_as_short(&self, job: &Job, caller: &Principal, time: Millis) -> Admitted<'_> {
+        if matches!(job, Job::Sql(_))
+            && let Ok(_turn) = self.short_turns.acquire().await
+        {
+            let (outputs, held) = mpsc::channel(SHORT_OUTPUTS_MAX);
+            let running = self.run(job.clone(), caller.clone(), time, Some(outputs));
+            if let Some(last) = self.context.timeout(SHORT_QUERY_TIME_MAX, running).await {
+                return Admitted::Finished { earlier: held.collect().await, last };
+            }
+        }
+        std::future::pending().await
     }
 
     /// Returns the last output, and sends the others to `outputs`.

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::formats::error::InvalidSchema;
 
-/// The attribute that stands for a field's default in [`Form::Wire`].
+/// The attribute that holds a field's default, except in [`Form::Whole`], so that the parser does not check it.
 pub(super) const HAS_DEFAULT: &str = "muster.default";
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
@@ -87,8 +87,10 @@ impl Rewriter {
     fn field(&mut self, field: &mut Map<String, Value>, namespace: &str) -> Result<(), InvalidSchema> {
         sort_aliases(field, str::to_owned);
         field.retain(|key, value| !(key == "order" && value == "ascending" || key == "doc" && value.is_null()));
-        if self.form != Form::Whole && field.remove("default").is_some() {
-            field.insert(HAS_DEFAULT.into(), true.into());
+        if self.form != Form::Whole
+            && let Some(default) = field.remove("default")
+        {
+            field.insert(HAS_DEFAULT.into(), default);
         }
         self.schema(field.get_mut("type").ok_or(InvalidSchema::FieldWithoutType)?, namespace)
     }

@@ -16,6 +16,7 @@ impl Avro {
             Schema::Int | Schema::Long => FieldType::Integer,
             Schema::Float | Schema::Double => FieldType::Double,
             Schema::Decimal(decimal) if decimal.precision <= 38 => FieldType::Decimal { scale: decimal.scale as i8 },
+            Schema::Decimal(_) | Schema::BigDecimal => FieldType::Number,
             Schema::Date => FieldType::Date,
             Schema::TimestampMillis
             | Schema::TimestampMicros
