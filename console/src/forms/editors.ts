@@ -32,12 +32,12 @@ async function vmSettings(name: string): Promise<Values> {
   return { ...settings, image, cpus, memory_mib, node: pinned_to, env, files, cloud_init };
 }
 
-async function appSettings(name: string): Promise<Values> {
-  const { apps } = await call("manifest.export", { only: ["apps"], prefix: name });
-  const entry = list(apps).find((it) => Object(it).name === name);
-  if (!entry) throw new ApiError("not_found", `there is no app ${name}`);
-  return Object(entry);
-}
+const exported = (kind: "app" | "job") => async (name: string) => {
+  const manifest = await call("manifest.export", { only: [`${kind}s`], prefix: name });
+  const entry = list(manifest[`${kind}s`]).find((it) => Object(it).name === name);
+  if (!entry) throw new ApiError("not_found", `there is no ${kind} ${name}`);
+  return Object(entry) as Values;
+};
 
 /** The node adds variables and files to those that it has, so the removed ones have to be named. */
 function changedItems(field: string, before: unknown[], after: unknown[]) {
@@ -135,9 +135,10 @@ function scheduleChanges(_: Values, after: Values, changed: string[]): Values {
 }
 
 export const EDITORS: Record<string, Editor> = {
-  "app.deploy": { load: appSettings, input: vmChanges, alsoCreates: true },
+  "app.deploy": { load: exported("app"), input: vmChanges, alsoCreates: true },
   "backup.schedule": { load: backupSchedule, input: scheduleChanges },
   "cluster.configure": { load: clusterSettings, input: configChanges },
+  "job.update": { load: exported("job"), input: vmChanges },
   "sso.configure": { load: signOn, input: (_, after) => withoutHidden(after) },
   "topic.configure": { load: topicSettings, input: configChanges },
   "topic.grow": { load: async (name) => ({ partitions: (await call("topic.describe", { name })).topic.partitions }) },

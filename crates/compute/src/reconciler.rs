@@ -238,6 +238,7 @@ fn start(vm: &VmRecord, lease: VmLease) -> VmStart {
         epoch: vm.epoch,
         incarnation: vm.incarnation,
         spec: vm.start_spec(),
+        is_resumed: vm.suspended().is_some(),
         lease,
     }
 }

@@ -54,6 +54,9 @@ pub struct Service {
     /// The saved state of a suspended VM, until it runs again. Since cluster version 4.
     #[n(11)]
     pub suspended: Option<Box<crate::ImageRef>>,
+    /// This start began at cluster version 5 or later, so its network takes new egress rules while it runs.
+    #[n(12)]
+    pub takes_egress_changes: Option<bool>,
 }
 
 /// The end of a start.
@@ -124,6 +127,16 @@ impl VmSpec {
 }
 
 impl VmRecord {
+    /// Whether its guest has to start again to get these settings, even if it stays on its node.
+    #[must_use]
+    pub fn needs_restart_for(&self, spec: &VmSpec) -> bool {
+        let mut specs = [self.spec.for_host(), spec.for_host()];
+        if self.service.as_ref().is_some_and(|service| service.takes_egress_changes == Some(true)) {
+            specs.iter_mut().filter_map(|spec| spec.options.as_mut()).for_each(|options| options.network.egress = None);
+        }
+        specs[0] != specs[1]
+    }
+
     /// How long its node waits before it starts it: not at all the first time, then 1 s, 2 s, 4 s and so on.
     #[must_use]
     pub fn restart_pause(&self) -> Millis {
@@ -282,7 +295,7 @@ pub fn update(vm: &mut VmRecord, revision: u64, spec: &VmSpec, stay_on: Option<N
         return refused(vm, "was updated by somebody else meanwhile; try again");
     }
     let moves = vm.assignment.is_some_and(|assignment| Some(assignment.node) != stay_on);
-    let restarts = moves || vm.spec.for_host() != spec.for_host();
+    let restarts = moves || vm.needs_restart_for(spec);
     vm.spec = spec.clone();
     let service = vm.service.get_or_insert_default();
     service.revision += 1;

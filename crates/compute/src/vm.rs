@@ -166,6 +166,8 @@ pub struct VmStart {
     pub incarnation: VmIncarnation,
     pub spec: VmSpec,
     pub lease: VmLease,
+    /// It continues from its suspension.
+    pub is_resumed: bool,
 }
 
 /// How long a guest may run on its node.

@@ -8,10 +8,12 @@ use std::time::Duration;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use metadata::Endpoint;
+use metadata::balancing::NotConnected;
 use parking_lot::Mutex;
 
 use crate::body::RequestBody;
-use crate::upstream::{Cluster, DialError, Silence};
+use crate::limits::{ENTRANCE_IDLE_MAX, duration};
+use crate::upstream::{Cluster, Silence};
 
 const IDLE_MAX: usize = 64;
 /// Servers close idle connections after two seconds or more. A request that cannot be repeated must not race with that.
@@ -63,8 +65,18 @@ impl Backend {
 }
 
 impl Lease {
+    /// Lets the answer be silent for any time.
+    pub fn allow_silence(&self) {
+        self.link.iter().for_each(|link| link.silence.allow(None));
+    }
+
     /// A kept connection if `reuse` allows that, or a new one.
-    pub async fn link(&mut self, cluster: &dyn Cluster, reuse: bool, may_repeat: bool) -> Result<&mut Link, DialError> {
+    pub async fn link(
+        &mut self,
+        cluster: &dyn Cluster,
+        reuse: bool,
+        may_repeat: bool,
+    ) -> Result<&mut Link, NotConnected> {
         if reuse && let Some(link) = self.backend.take_idle(may_repeat) {
             return Ok(self.link.insert(link));
         }
@@ -72,7 +84,7 @@ impl Lease {
         let silence = stream.silence.clone();
         let handshake =
             Builder::new().max_buf_size(BUFFER_BYTES_MAX).title_case_headers(true).handshake(TokioIo::new(stream));
-        let (sender, connection) = handshake.await.map_err(|_| DialError::Refused)?;
+        let (sender, connection) = handshake.await.map_err(|_| NotConnected::Refused)?;
         let watched = silence.clone();
         tokio::spawn(async move {
             // The request learns of a failure through its answer.
@@ -88,7 +100,10 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.backend.running.fetch_sub(1, Ordering::Relaxed);
-        if let Some(link) = self.link.take().filter(|link| !link.sender.is_closed()) {
+        if let Some(link) =
+            self.link.take().filter(|link| !link.sender.is_closed() && !self.backend.endpoint.is_retired)
+        {
+            link.silence.allow(Some(duration(ENTRANCE_IDLE_MAX)));
             let mut idle = self.backend.idle.lock();
             if idle.len() >= IDLE_MAX {
                 idle.pop_front();

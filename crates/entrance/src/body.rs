@@ -5,11 +5,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use compute::app::TrafficLimits;
 use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::{Sleep, sleep};
 
-use crate::limits::{ENTRANCE_BODY_BYTES_MAX, ENTRANCE_BUFFERED_BYTES_MAX, ENTRANCE_CLIENT_TIMEOUT, duration};
+use crate::limits::{ENTRANCE_BODY_BYTES_MAX, ENTRANCE_BUFFERED_BYTES_MAX, ENTRANCE_UPLOAD_TIMEOUT, duration};
 use crate::refusal::Refusal;
 use crate::uploads::Place;
 
@@ -19,26 +20,34 @@ pub(crate) type RequestBody = Either<Full<Bytes>, Upload>;
 pub(crate) struct Upload {
     incoming: Incoming,
     received: u64,
+    bytes_max: u64,
     deadline: Pin<Box<Sleep>>,
     _place: Place,
 }
 
 /// Reads a short body to its end, so that a slow client holds no connection of a replica.
-pub(crate) async fn receive(incoming: Incoming, enter: impl FnOnce() -> Option<Place>) -> Result<RequestBody, Refusal> {
+pub(crate) async fn receive(
+    incoming: Incoming,
+    limits: TrafficLimits,
+    enter: impl FnOnce() -> Option<Place>,
+) -> Result<RequestBody, Refusal> {
     let length = incoming.size_hint().exact();
     if incoming.is_end_stream() {
         return Ok(Either::Left(Full::default()));
     }
+    let bytes_max = limits.body_bytes_max.unwrap_or(ENTRANCE_BODY_BYTES_MAX);
+    let timeout = limits.upload_timeout_ms.map_or(duration(ENTRANCE_UPLOAD_TIMEOUT), Duration::from_millis);
     let upload = Upload {
         incoming,
+        bytes_max,
         received: 0,
         _place: enter().ok_or(Refusal::TooManyUploads)?,
-        deadline: Box::pin(sleep(duration(ENTRANCE_CLIENT_TIMEOUT))),
+        deadline: Box::pin(sleep(timeout)),
     };
     match length {
+        Some(length) if length > bytes_max => Err(Refusal::TooLarge(bytes_max)),
         Some(..=ENTRANCE_BUFFERED_BYTES_MAX) => Ok(Either::Left(Full::new(upload.collect().await?.to_bytes()))),
-        Some(..=ENTRANCE_BODY_BYTES_MAX) | None => Ok(Either::Right(upload)),
-        Some(_) => Err(Refusal::TooLarge),
+        _ => Ok(Either::Right(upload)),
     }
 }
 
@@ -57,8 +66,8 @@ impl Body for Upload {
         self.received += data.len() as u64;
         let deadline = self.deadline.deadline() + Duration::from_millis(data.len() as u64);
         self.deadline.as_mut().reset(deadline);
-        Poll::Ready(Some(if self.received > ENTRANCE_BODY_BYTES_MAX {
-            Err(Refusal::TooLarge)
+        Poll::Ready(Some(if self.received > self.bytes_max {
+            Err(Refusal::TooLarge(self.bytes_max))
         } else {
             Ok(Frame::data(data))
         }))

@@ -7,8 +7,8 @@
 //! Invariants:
 //! - A request is repeated only if none of it was sent, or if it is idempotent and its body is at hand.
 //! - The entrance writes the length of each request itself, so a replica cannot read another one.
-//! - Forwarding headers are always the entrance's own.
-//! - A replica that leaves the routes keeps only the connections of running requests, so it can be drained.
+//! - Forwarding headers are always the entrance's own. Only those of a trusted proxy go into them.
+//! - A replica that is retired keeps only the connections of running requests, so it can be drained.
 
 mod backend;
 mod body;
@@ -23,9 +23,10 @@ mod server;
 mod tests;
 mod uploads;
 mod upstream;
+mod visitor;
 
 pub use metrics::register_metrics;
 pub use proxy::Entrance;
 pub use routes::RouteConfig;
 pub use server::serve;
-pub use upstream::{Cluster, Connection, DialError};
+pub use upstream::{Cluster, Connection};

@@ -4,9 +4,10 @@ use std::error::Error;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
+use base::Millis;
 use bytes::Bytes;
+use compute::app::TrafficLimits;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, LOCATION, TRANSFER_ENCODING};
@@ -14,7 +15,8 @@ use hyper::http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
-use metadata::Endpoint;
+use ipnet::IpNet;
+use metadata::balancing::{Choice, NotConnected, ReplicaSearch};
 use parking_lot::RwLock;
 use runtime::Registry;
 use runtime::idle::{Activity, Busy};
@@ -24,14 +26,14 @@ use tokio::time::{Instant, sleep};
 use crate::backend::Lease;
 use crate::body::{self, Holding, RequestBody};
 use crate::headers;
-use crate::limits::{ENTRANCE_PATIENCE, duration};
+use crate::limits::{ENTRANCE_PATIENCE, ENTRANCE_SILENCE_MAX, duration};
 use crate::metrics::Metrics;
 use crate::refusal::Refusal;
 use crate::routes::{App, RouteConfig, Routes};
-use crate::upstream::{Cluster, DialError};
+use crate::upstream::Cluster;
+use crate::visitor::Visitor;
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
-const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 pub(crate) type Answer = Response<Either<Full<Bytes>, Holding<Running>>>;
 
@@ -56,25 +58,32 @@ pub struct Entrance {
     registry: Registry,
     unrouted: Metrics,
     https_port: u16,
+    trusted_proxies: Vec<IpNet>,
     choices: AtomicU64,
 }
 
 /// Why a replica gave no answer.
 enum Miss {
     /// The request can go to another replica.
-    Retry(Box<Request<RequestBody>>, DialError),
+    Retry(Box<Request<RequestBody>>, NotConnected),
     Final(Refusal),
 }
 
 impl Entrance {
     #[must_use]
-    pub fn new(cluster: Arc<dyn Cluster>, registry: Registry, https_port: u16) -> Entrance {
+    pub fn new(
+        cluster: Arc<dyn Cluster>,
+        registry: Registry,
+        https_port: u16,
+        trusted_proxies: Vec<IpNet>,
+    ) -> Entrance {
         Entrance {
             cluster,
             routes: RwLock::default(),
             unrouted: Metrics::new(&registry, ""),
             registry,
             https_port,
+            trusted_proxies,
             choices: AtomicU64::new(0),
         }
     }
@@ -108,21 +117,27 @@ impl Entrance {
         {
             return Ok(text(StatusCode::OK, answer));
         }
-        let (place, uploads) = {
+        let peer = Visitor { address: client.address, is_encrypted: client.is_encrypted };
+        let visitor = peer.behind(&head.headers, &self.trusted_proxies);
+        let (place, uploads, limits) = {
             let routes = self.routes.read();
             let target = routes.find(&host, head.uri.path()).ok_or(Refusal::NoRoute)?;
             *app = Some(target.app.clone());
-            if target.config.https_only && !client.is_encrypted {
+            if target.config.https_only && !visitor.is_encrypted {
                 return self.redirect(&host, authority.port().is_some(), &head);
             }
-            (target.app.requests.clone().try_acquire_owned().map_err(|_| Refusal::Busy)?, target.app.uploads.clone())
+            let place = target.app.requests.clone().try_acquire_owned().map_err(|_| Refusal::Busy)?;
+            (place, target.app.uploads.clone(), target.config.limits)
         };
-        let body = body::receive(incoming, || uploads.enter(client.address)).await?;
+        let body = body::receive(incoming, limits, || uploads.enter(visitor.address)).await?;
         let busy = client.activity.busy();
         let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
-        let scheme = if client.is_encrypted { "https" } else { "http" };
-        headers::rewrite(&mut head, &authority, client.address, scheme, body.size_hint().exact().is_none());
-        let (response, lease) = self.forward(&host, Request::from_parts(head, body)).await?;
+        let scheme = if visitor.is_encrypted { "https" } else { "http" };
+        headers::rewrite(&mut head, &authority, visitor.address, scheme, body.size_hint().exact().is_none());
+        let (response, lease) = self.forward(&host, Request::from_parts(head, body), limits).await?;
+        if headers::is_event_stream(response.headers()) {
+            lease.allow_silence();
+        }
         relay(response, upgrade, Running { _lease: lease, _place: place, _busy: busy })
     }
 
@@ -135,44 +150,47 @@ impl Entrance {
         Ok(answer)
     }
 
-    /// Tries one replica after the other, and waits while there is none.
+    /// Sends the request to the replicas that [`ReplicaSearch`] chooses, until one answers.
     async fn forward(
         &self,
         host: &str,
         mut request: Request<RequestBody>,
+        limits: TrafficLimits,
     ) -> Result<(Response<Incoming>, Lease), Refusal> {
-        let deadline = Instant::now() + duration(ENTRANCE_PATIENCE);
-        let mut missed = Vec::new();
+        let began = Instant::now();
+        let patience = limits.replica_wait_ms.map_or(ENTRANCE_PATIENCE, Millis);
+        let silence_max = limits.response_timeout_ms.map_or(ENTRANCE_SILENCE_MAX, Millis);
+        let mut search = ReplicaSearch::new(patience, self.choices.fetch_add(1, Ordering::Relaxed));
         let mut may_repeat = request.method().is_idempotent();
-        while Instant::now() < deadline {
-            let Some((endpoint, mut lease)) = self.choose(host, request.uri().path(), &missed) else {
-                if !missed.is_empty() && missed.drain(..).all(|(_, error)| error == DialError::Refused) {
-                    return Err(Refusal::BadAnswer);
+        loop {
+            let (endpoint, mut lease) = match self.choose(host, request.uri().path(), &mut search, began) {
+                (Choice::Try(endpoint), Some(lease)) => (endpoint, lease),
+                (Choice::Wait(pause), _) => {
+                    sleep(duration(pause)).await;
+                    continue;
                 }
-                sleep(RETRY_AFTER).await;
-                continue;
+                (Choice::GiveUp(NotConnected::Refused), _) => return Err(Refusal::BadAnswer),
+                _ => return Err(Refusal::NoReplica),
             };
-            match self.send(&mut lease, request, &mut may_repeat).await {
+            match self.send(&mut lease, request, &mut may_repeat, silence_max).await {
                 Ok(response) => return Ok((response, lease)),
                 Err(Miss::Final(refusal)) => return Err(refusal),
-                Err(Miss::Retry(unsent, error)) => {
+                Err(Miss::Retry(unsent, why)) => {
                     request = *unsent;
-                    missed.push((endpoint, error));
+                    search.missed(endpoint, why);
                 }
             }
         }
-        Err(Refusal::NoReplica)
     }
 
-    /// The replica with the fewest running requests, and among equals a random one.
-    fn choose(&self, host: &str, path: &str, missed: &[(Endpoint, DialError)]) -> Option<(Endpoint, Lease)> {
+    /// The search's next step by the current routes, with a lease if that is to try a replica.
+    fn choose(&self, host: &str, path: &str, search: &mut ReplicaSearch, began: Instant) -> (Choice, Option<Lease>) {
         let routes = self.routes.read();
-        let choice = self.choices.fetch_add(1, Ordering::Relaxed);
-        let is_worth_trying =
-            |endpoint: Endpoint| self.cluster.is_up(endpoint.node) && missed.iter().all(|(it, _)| *it != endpoint);
-        let backends = routes.find(host, path)?.backends.iter().filter(|it| is_worth_trying(it.endpoint));
-        let backend = backends.min_by_key(|it| (it.running(), base::hash64(&[choice, it.endpoint.guest.vm.0])))?;
-        Some((backend.endpoint, backend.clone().lease()))
+        let backends = routes.find(host, path).map_or(&[][..], |target| &target.backends);
+        let candidates = backends.iter().filter(|it| self.cluster.is_up(it.endpoint.node));
+        let choice =
+            search.next(Millis(began.elapsed().as_millis() as u64), candidates.map(|it| (it.endpoint, it.running())));
+        (choice, backends.iter().find(|it| choice == Choice::Try(it.endpoint)).map(|it| it.clone().lease()))
     }
 
     async fn send(
@@ -180,6 +198,7 @@ impl Entrance {
         lease: &mut Lease,
         mut request: Request<RequestBody>,
         may_repeat: &mut bool,
+        silence_max: Millis,
     ) -> Result<Response<Incoming>, Miss> {
         let mut reuse = true;
         loop {
@@ -188,12 +207,13 @@ impl Entrance {
                 Ok(link) => link,
                 Err(error) => return Err(Miss::Retry(Box::new(request), error)),
             };
+            link.silence.allow(Some(duration(silence_max)));
             let mut failure = match link.sender.try_send_request(request).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
             if link.silence.is_too_long() {
-                return Err(Miss::Final(Refusal::NoAnswer));
+                return Err(Miss::Final(Refusal::NoAnswer(silence_max)));
             }
             let Some(again) = failure.take_message().or(copy) else {
                 let of_client = failure.error().source().and_then(|cause| cause.downcast_ref::<Refusal>());
@@ -202,7 +222,7 @@ impl Entrance {
             if !link.is_reused {
                 // A request that crashes its replica must not crash them all.
                 *may_repeat = false;
-                return Err(Miss::Retry(Box::new(again), DialError::Refused));
+                return Err(Miss::Retry(Box::new(again), NotConnected::Refused));
             }
             request = again;
             reuse = false;

@@ -1,8 +1,7 @@
 //! The answers that the entrance gives itself when it cannot pass a request on.
 
+use base::Millis;
 use hyper::StatusCode;
-
-use crate::limits::{ENTRANCE_BODY_BYTES_MAX, ENTRANCE_SILENCE_MAX};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
@@ -18,8 +17,8 @@ pub(crate) enum Refusal {
     NoRoute,
     #[error("the request's body came too slowly")]
     TooSlow,
-    #[error("a request's body has at most {ENTRANCE_BODY_BYTES_MAX} bytes")]
-    TooLarge,
+    #[error("a request's body has at most {0} bytes")]
+    TooLarge(u64),
     #[error("the app has too many requests")]
     Busy,
     #[error("too many uploads from this address are unfinished")]
@@ -28,8 +27,8 @@ pub(crate) enum Refusal {
     NoReplica,
     #[error("the app did not answer in HTTP")]
     BadAnswer,
-    #[error("the app did not answer within {ENTRANCE_SILENCE_MAX}")]
-    NoAnswer,
+    #[error("the app did not answer within {0}")]
+    NoAnswer(Millis),
 }
 
 impl Refusal {
@@ -39,11 +38,11 @@ impl Refusal {
             Refusal::UnknownCoding => StatusCode::NOT_IMPLEMENTED,
             Refusal::NoRoute => StatusCode::NOT_FOUND,
             Refusal::TooSlow => StatusCode::REQUEST_TIMEOUT,
-            Refusal::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Refusal::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Refusal::Busy | Refusal::NoReplica => StatusCode::SERVICE_UNAVAILABLE,
             Refusal::TooManyUploads => StatusCode::TOO_MANY_REQUESTS,
             Refusal::BadAnswer => StatusCode::BAD_GATEWAY,
-            Refusal::NoAnswer => StatusCode::GATEWAY_TIMEOUT,
+            Refusal::NoAnswer(_) => StatusCode::GATEWAY_TIMEOUT,
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The table from hosts and paths to replicas. It is replaced as a whole.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use compute::app::Route;
+use compute::app::{Route, TrafficLimits};
 use metadata::Endpoint;
 use runtime::Registry;
 use tokio::sync::Semaphore;
@@ -21,6 +22,7 @@ pub struct RouteConfig {
     /// Plain requests are redirected, even while this node cannot read the certificate.
     pub https_only: bool,
     pub certificate: Option<tls::Identity>,
+    pub limits: TrafficLimits,
 }
 
 pub(crate) struct App {
@@ -78,11 +80,23 @@ impl Routes {
     }
 
     pub fn find(&self, host: &str, path: &str) -> Option<&Target> {
-        self.hosts.get(host)?.iter().find(|target| target.config.route.covers(path))
+        let path = as_servers_read(path);
+        self.hosts.get(host)?.iter().find(|target| target.config.route.covers(&path))
     }
 
     /// If several apps share the host, that with the shortest path decides.
     pub fn certificate(&self, host: &str) -> Option<&tls::Identity> {
         self.hosts.get(host)?.iter().rev().find_map(|target| target.config.certificate.as_ref())
     }
+}
+
+/// A path without the differences that many servers ignore: percent-encoding, repeated slashes, and parameters after `;`.
+/// Otherwise, `/%61dmin` would reach the app for the rest of the host, which would serve its own `/admin`.
+fn as_servers_read(path: &str) -> Cow<'_, str> {
+    if !path.contains(['%', ';', '\\']) && !path.contains("//") {
+        return path.into();
+    }
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
+    let segments = decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next());
+    segments.filter(|segment| !segment.is_empty()).flat_map(|segment| ["/", segment]).collect::<String>().into()
 }

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::limits::{
-    ENTRANCE_CLIENT_TIMEOUT, ENTRANCE_CONNECTIONS_MAX, ENTRANCE_HEAD_BYTES_MAX, ENTRANCE_SILENCE_MAX,
+    ENTRANCE_CLIENT_TIMEOUT, ENTRANCE_CONNECTIONS_MAX, ENTRANCE_HEAD_BYTES_MAX, ENTRANCE_IDLE_MAX,
     ENTRANCE_STREAMS_MAX, duration,
 };
 use crate::proxy::{Client, Entrance};
@@ -103,7 +103,7 @@ async fn serve_client(
     sockopt::set_socket_keepalive(&stream, true)?;
     sockopt::set_tcp_keepidle(&stream, CLIENT_TIMEOUT)?;
     sockopt::set_tcp_keepintvl(&stream, CLIENT_TIMEOUT / 3)?;
-    sockopt::set_tcp_user_timeout(&stream, ENTRANCE_SILENCE_MAX.0 as u32)?;
+    sockopt::set_tcp_user_timeout(&stream, ENTRANCE_IDLE_MAX.0 as u32)?;
     let service = service_fn(move |request| {
         let entrance = entrance.clone();
         let client = client.clone();

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base::{NodeId, StartId, VmEpoch, VmId, VmIncarnation};
+use compute::app::TrafficLimits;
 use metadata::Endpoint;
+use metadata::balancing::NotConnected;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use crate::{Cluster, Connection, DialError, Entrance, RouteConfig};
+use crate::{Cluster, Connection, Entrance, RouteConfig};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 const GET: &str = "GET / HTTP/1.1\r\nHost: shop\r\n\r\n";
@@ -21,7 +23,7 @@ struct Replicas(mpsc::Sender<(u64, DuplexStream)>);
 
 #[async_trait]
 impl Cluster for Replicas {
-    async fn dial(&self, endpoint: Endpoint) -> Result<Connection, DialError> {
+    async fn dial(&self, endpoint: Endpoint) -> Result<Connection, NotConnected> {
         let (near, far) = tokio::io::duplex(1 << 16);
         self.0.send((endpoint.guest.vm.0, far)).await.unwrap();
         Ok(Connection::new(Box::new(near), Vec::new()))
@@ -44,15 +46,23 @@ struct Bench {
 
 fn route(text: &str, vms: &[u64]) -> RouteConfig {
     let guest = |vm| StartId { vm: VmId(vm), epoch: VmEpoch(1), incarnation: VmIncarnation(1) };
-    let endpoints = vms.iter().map(|vm| Endpoint { node: NodeId(1), guest: guest(*vm), port: 80 }).collect();
-    RouteConfig { route: text.parse().unwrap(), app: text.into(), endpoints, https_only: false, certificate: None }
+    let endpoints =
+        vms.iter().map(|vm| Endpoint { node: NodeId(1), guest: guest(*vm), port: 80, is_retired: false }).collect();
+    RouteConfig {
+        route: text.parse().unwrap(),
+        app: text.into(),
+        endpoints,
+        https_only: false,
+        certificate: None,
+        limits: TrafficLimits::default(),
+    }
 }
 
 fn run(test: impl AsyncFnOnce(Bench)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let (dials, dialled) = mpsc::channel(8);
-        let entrance = Arc::new(Entrance::new(Arc::new(Replicas(dials)), runtime::Registry::new(), 443));
+        let entrance = Arc::new(Entrance::new(Arc::new(Replicas(dials)), runtime::Registry::new(), 443, Vec::new()));
         entrance.set_routes(vec![route("shop", &[1]), route("shop/api", &[2, 3, 4])]);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -128,7 +138,7 @@ fn bad_requests_reach_no_replica() {
             ("POST /", "Host: shop\r\nContent-Length: 1\r\nContent-Length: 2", "400"),
             ("POST /", "Host: shop\r\nContent-Length: +1", "400"),
             ("POST /", "Host: shop\r\nTransfer-Encoding: gzip, chunked", "501"),
-            ("POST /", "Host: shop\r\nContent-Length: 2000000000", "413"),
+            ("POST /", "Host: shop\r\nContent-Length: 200000000000", "413"),
         ] {
             let mut client = bench.send(&format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n")).await;
             assert_eq!(status(&mut client).await, expected, "{line} {headers:.80}");
@@ -217,5 +227,54 @@ fn stalled_uploads_of_one_client_leave_room_for_other_requests() {
         assert_eq!(status(&mut bench.send(upload).await).await, "429");
         let _client = bench.send(GET).await;
         assert!(bench.accept().await.1.starts_with("GET"));
+    });
+}
+
+#[test]
+fn equivalent_paths_take_one_route_unchanged() {
+    run(async |mut bench| {
+        for (path, is_api) in [
+            ("/%61pi/a", true),
+            ("//api", true),
+            ("/api%2Fa", true),
+            ("/api;v=1/a", true),
+            ("/%2561pi", false),
+            ("/a//api", false),
+        ] {
+            let _client = bench.send(&format!("GET {path} HTTP/1.1\r\nHost: shop\r\n\r\n")).await;
+            let (vm, mut replica) = bench.dialled.recv().await.unwrap();
+            assert_eq!(vm > 1, is_api, "{path}");
+            assert!(read_until(&mut replica, HEAD_END).await.starts_with(&format!("GET {path} ")));
+            replica.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn an_apps_limits_hold_but_spare_its_event_streams() {
+    run(async |mut bench| {
+        let limits = TrafficLimits {
+            body_bytes_max: Some(4),
+            response_timeout_ms: Some(300),
+            upload_timeout_ms: Some(100),
+            replica_wait_ms: Some(0),
+        };
+        let routes = [route("shop", &[1]), route("shop/down", &[])];
+        bench.entrance.set_routes(routes.map(|route| RouteConfig { limits, ..route }).into());
+        let mut listener = bench.send(GET).await;
+        let (mut stream, _) = bench.accept().await;
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream; charset=utf-8\r\n\r\n").await.unwrap();
+        assert_eq!(status(&mut listener).await, "200");
+
+        // The event stream is silent for longer than this request.
+        let mut waiting = bench.send(GET).await;
+        let _silent = bench.accept().await;
+        assert_eq!(status(&mut waiting).await, "504");
+        for (line, length, expected) in [("PUT /", 5, "413"), ("PUT /", 4, "408"), ("GET /down", 0, "503")] {
+            let head = format!("{line} HTTP/1.1\r\nHost: shop\r\nContent-Length: {length}\r\n\r\n");
+            assert_eq!(status(&mut bench.send(&head).await).await, expected);
+        }
+        stream.write_all(b"data: late\n\n").await.unwrap();
+        assert!(read_until(&mut listener, "late").await.ends_with("data: late"));
     });
 }

@@ -137,7 +137,7 @@ pub fn arguments(spec: &Spec) -> Vec<Arg> {
     }
     for (name, schema) in spec.fields().filter(|(name, _)| !is_positional(spec, name)) {
         let arg = argument(name, schema).long(flag(spec, name)).short(short(name)).required(spec.requires(name));
-        let arg = arg.visible_aliases(habits::without_unit(spec, name));
+        let arg = arg.visible_aliases(habits::without_unit(spec, name)).hide(spec.hidden.contains(&name));
         match local::of(spec, name) {
             Some(how) => all.extend(local::arguments(how, arg)),
             None => all.push(arg),

@@ -39,7 +39,9 @@ pub fn take_identity(original: &Setup, setup: &Setup) -> Result<(), Error> {
         sys::reseed(&device)
     };
     reseed().cannot("renew the kernel's randomness")?;
-    commands::close_all();
+    if setup.resumed != Some(true) {
+        commands::close_all();
+    }
     if original.hostname == setup.hostname && original.aliases == setup.aliases {
         return Ok(());
     }

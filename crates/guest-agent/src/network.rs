@@ -11,8 +11,12 @@ const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 15);
 const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 /// Also the name server.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
+/// Configurations for Compose name this one. It is routed to the gateway, because a socket here would keep the guest's own programs
+/// from listening on port 53.
+const DOCKERS_NAME_SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// As under Docker, any user may listen on any port and ping. The host's side has no IPv6.
-const SETTINGS: [(&str, &str); 3] = [
+const SETTINGS: [(&str, &str); 4] = [
+    ("ipv4/conf/eth0/route_localnet", "1"),
     ("ipv4/ip_unprivileged_port_start", "0"),
     ("ipv4/ping_group_range", "0 2147483647"),
     ("ipv6/conf/eth0/disable_ipv6", "1"),
@@ -45,6 +49,10 @@ pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
         return Ok(());
     }
     sys::bring_up("eth0", ADDRESS, NETMASK)
-        .and_then(|()| sys::add_default_route(GATEWAY))
-        .cannot("configure the network")
+        .and_then(|()| sys::add_route(Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED, GATEWAY))
+        .cannot("configure the network")?;
+    if let Err(error) = sys::add_route(DOCKERS_NAME_SERVER, Ipv4Addr::BROADCAST, GATEWAY) {
+        say!("cannot route {DOCKERS_NAME_SERVER} to the name server: {error}");
+    }
+    Ok(())
 }

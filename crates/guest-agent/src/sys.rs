@@ -106,13 +106,13 @@ pub fn bring_up(interface: &str, address: Ipv4Addr, netmask: Ipv4Addr) -> io::Re
     }
 }
 
-pub fn add_default_route(gateway: Ipv4Addr) -> io::Result<()> {
+pub fn add_route(network: Ipv4Addr, netmask: Ipv4Addr, gateway: Ipv4Addr) -> io::Result<()> {
     let socket = socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
     // SAFETY: zeros are a valid `rtentry`, which is what the request reads. Its one pointer may be null.
     unsafe {
         let mut route: libc::rtentry = std::mem::zeroed();
-        route.rt_dst = socket_address(Ipv4Addr::UNSPECIFIED);
-        route.rt_genmask = route.rt_dst;
+        route.rt_dst = socket_address(network);
+        route.rt_genmask = socket_address(netmask);
         route.rt_gateway = socket_address(gateway);
         route.rt_flags = libc::RTF_UP | libc::RTF_GATEWAY;
         check(libc::ioctl(socket.as_raw_fd(), libc::SIOCADDRT, &raw mut route))

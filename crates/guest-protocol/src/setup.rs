@@ -37,6 +37,9 @@ pub struct Setup {
     /// Random bytes for a clone. A guest that has other ones, or none, takes this set-up in place of its own.
     #[n(23)]
     pub clone_seed: Option<[u8; 32]>,
+    /// The guest is the VM that was suspended, and so keeps its commands.
+    #[n(24)]
+    pub resumed: Option<bool>,
 }
 
 /// A secret of the program.

@@ -30,6 +30,11 @@ impl<K: Ord + Copy, V> Expiring<K, V> {
         self.entries.get(key).filter(|(until, _)| now < *until).map(|(_, value)| value)
     }
 
+    /// All entries with the times at which they expire, also those that have.
+    pub fn iter(&self) -> impl Iterator<Item = (&K, Duration, &V)> {
+        self.entries.iter().map(|(key, (until, value))| (key, *until, value))
+    }
+
     /// Returns the value unless it had expired.
     pub fn remove(&mut self, key: &K, now: Duration) -> Option<V> {
         let (until, value) = self.entries.remove(key)?;

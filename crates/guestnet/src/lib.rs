@@ -13,6 +13,7 @@
 //! - No timer runs while nothing is in progress.
 
 mod dhcp;
+mod direct;
 mod dns;
 mod endpoint;
 mod ethernet;

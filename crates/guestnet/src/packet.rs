@@ -13,6 +13,8 @@ pub(crate) const GUEST: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 15);
 pub(crate) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 pub(crate) const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 pub(crate) const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(GATEWAY, 53);
+/// Docker's resolver, which configurations for Compose name. Guests route it to their gateway.
+const DOCKERS_NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11), 53);
 pub(crate) const MTU: usize = 1_500;
 pub(crate) const PAYLOAD_BYTES_MAX: usize = u16::MAX as usize - IPV4_HEADER_LEN;
 
@@ -36,6 +38,12 @@ pub(crate) struct Flow {
     pub transport: Transport,
     pub remote: SocketAddrV4,
     pub guest_port: u16,
+}
+
+impl Flow {
+    pub fn is_to_name_server(&self) -> bool {
+        [NAME_SERVER, DOCKERS_NAME_SERVER].contains(&self.remote)
+    }
 }
 
 /// A whole datagram, in either direction.

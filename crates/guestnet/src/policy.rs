@@ -26,6 +26,10 @@ pub(crate) enum Verdict {
 
 pub(crate) struct Policy {
     egress: Option<Vec<EgressRule>>,
+    /// The revision of the VM that `egress` is from, if it was replaced.
+    revision: u64,
+    /// The open flows have not been checked against `egress` yet.
+    pub has_new_rules: bool,
     /// Whether the VM has a role, and so may connect to the nodes whatever its egress rules say.
     pub uses_cluster: bool,
     /// Whether `NAME` stands for `NAME.muster`.
@@ -35,8 +39,12 @@ pub(crate) struct Policy {
     guard_is_current: bool,
     /// By the index of the rule whose name had the address.
     learned: Expiring<(usize, Ipv4Addr), ()>,
+    /// The names that the guest has looked up, by their hashes and addresses. New rules learn from these.
+    resolved: Expiring<(u32, Ipv4Addr), String>,
     /// Flows on which another VM has sent.
     answerable: Expiring<Flow, ()>,
+    /// Connections that the guest has opened to other VMs. It does not answer on those, and so needs a rule for them.
+    opened: Expiring<Flow, ()>,
 }
 
 impl Policy {
@@ -44,12 +52,16 @@ impl Policy {
         let (learned, answerable) = (Expiring::new(LEARNED_ADDRESSES_MAX), Expiring::new(ANSWERED_FLOWS_MAX));
         Policy {
             egress,
+            revision: 0,
+            has_new_rules: false,
             uses_cluster: false,
             plain_names: false,
             guard: None,
             guard_is_current: false,
             learned,
+            resolved: Expiring::new(LEARNED_ADDRESSES_MAX),
             answerable,
+            opened: Expiring::new(ANSWERED_FLOWS_MAX),
         }
     }
 
@@ -70,6 +82,11 @@ impl Policy {
             Some(guard) if !self.guard_is_current && guard.ports.contains(&flow.remote.port()) => Verdict::Defer,
             Some(_) => Verdict::Allow,
         }
+    }
+
+    /// Whether a flow that the guest has begun is still allowed. The name by which it was allowed may have expired since.
+    pub fn may_continue(&self, flow: Flow, is_local: impl Fn(Ipv4Addr) -> bool) -> bool {
+        self.decide(Duration::ZERO, flow, is_local) != Verdict::Refuse
     }
 
     /// Whether `flow` leads to a port of muster.
@@ -111,7 +128,7 @@ impl Policy {
 
     /// Whether another VM has sent on `flow`.
     pub fn may_answer(&self, now: Duration, flow: Flow) -> bool {
-        self.answerable.get(&flow, now).is_some()
+        self.answerable.get(&flow, now).is_some() && self.opened.get(&flow, now).is_none()
     }
 
     pub fn on_resolved(&mut self, now: Duration, name: &str, address: Ipv4Addr, ttl: Duration) {
@@ -122,13 +139,42 @@ impl Policy {
             (false, true) => return,
             (false, false) => ttl.max(LEARNED_FOR),
         };
-        for (index, _) in self.egress.iter().flatten().enumerate().filter(|(_, rule)| names(rule, name)) {
+        let hash = name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        self.resolved.insert((hash, address), name.to_owned(), now + lifetime);
+        for index in rules_for(self.egress.as_deref(), name) {
             self.learned.insert((index, address), (), now + lifetime);
         }
     }
 
-    pub fn on_packet_from_vm(&mut self, now: Duration, flow: Flow) {
-        if !self.is_listed(now, flow) {
+    /// Takes the rules of a revision, unless it has those of a later one: a daemon that has just started may be behind.
+    pub fn on_egress(&mut self, revision: u64, egress: Option<Vec<EgressRule>>) {
+        if revision < self.revision {
+            return;
+        }
+        self.revision = revision;
+        if egress == self.egress {
+            return;
+        }
+        self.egress = egress;
+        self.has_new_rules = true;
+        self.learned = Expiring::new(LEARNED_ADDRESSES_MAX);
+        for (&(_, address), until, name) in self.resolved.iter() {
+            for index in rules_for(self.egress.as_deref(), name) {
+                self.learned.insert((index, address), (), until);
+            }
+        }
+    }
+
+    pub fn on_opened_to_vm(&mut self, now: Duration, flow: Flow) {
+        self.opened.insert(flow, (), now + FOR_EVER);
+    }
+
+    pub fn on_packet_from_vm(&mut self, now: Duration, flow: Flow, is_opening: bool) {
+        if is_opening {
+            self.opened.remove(&flow, now);
+        }
+        // The rules may no longer list a connection when the guest next answers on it.
+        if is_opening || !self.is_listed(now, flow) {
             // One lifetime for all, or old connections would keep new datagrams out of a full table.
             self.answerable.insert(flow, (), now + FOR_EVER);
         }
@@ -141,6 +187,11 @@ impl Policy {
     pub fn on_daemon_lost(&mut self) {
         self.guard_is_current = false;
     }
+}
+
+/// The indexes of the rules that allow a name.
+fn rules_for(rules: Option<&[EgressRule]>, name: &str) -> impl Iterator<Item = usize> {
+    rules.into_iter().flatten().enumerate().filter(move |(_, rule)| names(rule, name)).map(|(index, _)| index)
 }
 
 fn names(rule: &EgressRule, name: &str) -> bool {

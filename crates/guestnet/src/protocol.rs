@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use base::{VmEpoch, VmId, VmIncarnation};
+use base::{StartId, VmEpoch, VmId, VmIncarnation};
 use compute::Protocol;
 use minicbor::{Decode, Encode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -33,6 +33,9 @@ pub enum ToDaemon {
     /// For that VM.
     #[n(2)]
     Packet(#[n(0)] VmId, #[n(1)] Payload),
+    /// The egress rules of this revision of the VM, or of a later one, are in force.
+    #[n(4)]
+    EgressApplied(#[n(0)] u64),
 }
 
 /// A request for a tunnel. The daemon answers with [`Tunnel::Accept`] or [`ToShim::Refused`].
@@ -49,6 +52,19 @@ pub struct Connect {
     pub guest_port: u16,
     #[n(4)]
     pub protocol: Protocol,
+    /// Set by a shim that knows [`Tunnel::Direct`].
+    #[n(5)]
+    pub direct: Option<DirectRequest>,
+}
+
+/// What a shim asks for a TCP connection to an app, whose packets it can pass to the replica unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum DirectRequest {
+    #[n(0)]
+    New,
+    /// The connection is open already, and its tunnel has ended. It is refused if that replica has ended too.
+    #[n(1)]
+    Resume(#[n(0)] StartId),
 }
 
 /// The daemon's first message in a tunnel. The shim answers with one byte once the guest is connected. Then follow the
@@ -68,6 +84,10 @@ pub enum Tunnel {
         #[n(2)]
         protocol: Protocol,
     },
+    /// The answer to the [`Connect`] with this id, if the connection's packets are to go to this replica. The tunnel then carries
+    /// nothing, and only counts as a connection of the replica.
+    #[n(2)]
+    Direct(#[n(0)] u64, #[n(1)] StartId),
 }
 
 /// From the daemon.
@@ -84,6 +104,19 @@ pub enum ToShim {
     /// From that VM.
     #[n(2)]
     Packet(#[n(0)] VmId, #[n(1)] Payload),
+    /// Replaces the egress rules, and ends the flows that they do not allow.
+    #[n(4)]
+    Egress(#[n(0)] Egress),
+}
+
+/// The egress rules of one revision of a VM.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Egress {
+    #[n(0)]
+    pub revision: u64,
+    /// As in [`compute::Network`].
+    #[n(1)]
+    pub rules: Option<Vec<String>>,
 }
 
 /// A whole IP datagram without its header, so there is no address in it to forge.

@@ -20,7 +20,7 @@ use crate::limits::{
     ANSWERED_FLOWS_MAX, BATCH_BYTES, DATAGRAM_IDLE, DATAGRAM_SOCKETS_MAX, OUTBOUND_CONNECTIONS_MAX, PANICS_MAX,
     QUERIES_MAX,
 };
-use crate::packet::{Flow, GATEWAY, MTU, NAME_SERVER, Packet, Transport, vm_at};
+use crate::packet::{Flow, GATEWAY, MTU, Packet, Transport, vm_at};
 use crate::policy::{Verdict, is_forbidden};
 use crate::protocol::{Payload, ToDaemon};
 use crate::publish::{Arrival, Client};
@@ -40,6 +40,7 @@ struct Connection {
 struct DatagramFlow {
     packets: queue::Sender,
     used: Duration,
+    outbound: bool,
 }
 
 pub(crate) struct Router {
@@ -85,7 +86,7 @@ impl Router {
                     Ok(flow) => self.forget_if_ended(flow),
                     Err(_) => panics += 1,
                 },
-                () = self.shared.guard_changed.notified() => self.end_guarded_flows(),
+                () = self.shared.policy_changed.notified() => self.end_forbidden_flows(),
                 input = next_input(&mut frames, &mut buffer, &mut arrivals) => match input? {
                     Some(arrival) => self.on_arrival(arrival).await,
                     None => self.on_frames(&mut ethernet, &mut buffer).await,
@@ -116,10 +117,13 @@ impl Router {
     async fn on_packet(&mut self, flow: Flow, packet: Packet) -> Option<Packet> {
         let now = self.shared.now();
         if let Some(vm) = vm_at(packet.remote) {
-            let policy = self.shared.policy.lock();
+            let mut policy = self.shared.policy.lock();
             let answers = !packet.is_opening() && policy.may_answer(now, flow);
             if !answers && policy.decide(now, flow, is_local) != Verdict::Allow {
                 return packet.refusal();
+            }
+            if packet.is_opening() {
+                policy.on_opened_to_vm(now, flow);
             }
             let payload = Payload { protocol: packet.protocol.into(), bytes: packet.bytes };
             self.shared.uplink.send(&ToDaemon::Packet(vm, payload));
@@ -133,7 +137,7 @@ impl Router {
                 None if packet.is_opening() && packet.bytes.len() < MTU => return self.on_syn(flow, packet),
                 None => return packet.refusal(),
             },
-            Transport::Udp if flow.remote == NAME_SERVER => self.on_query(flow, packet),
+            Transport::Udp if flow.is_to_name_server() => self.on_query(flow, packet),
             Transport::Udp => {
                 let Some((client, socket)) = self.clients.remove(&flow, now) else {
                     return self.on_datagram(flow, packet);
@@ -152,7 +156,7 @@ impl Router {
 
     fn on_syn(&mut self, flow: Flow, syn: Packet) -> Option<Packet> {
         let places = match self.decide(flow) {
-            _ if flow.remote == NAME_SERVER => &self.query_places,
+            _ if flow.is_to_name_server() => &self.query_places,
             Verdict::Allow => &self.outbound_places,
             Verdict::Refuse => return syn.refusal(),
             Verdict::Defer => return None,
@@ -169,16 +173,16 @@ impl Router {
     }
 
     fn on_datagram(&mut self, flow: Flow, packet: Packet) -> Option<Packet> {
-        let packets = match self.datagrams.remove(&flow) {
-            Some(known) => known.packets,
+        let (packets, outbound) = match self.datagrams.remove(&flow) {
+            Some(known) => (known.packets, known.outbound),
             None => match self.decide(flow) {
-                Verdict::Allow => self.open_datagram_flow(flow, &packet)?,
+                Verdict::Allow => (self.open_datagram_flow(flow, &packet)?, true),
                 Verdict::Refuse => return packet.refusal(),
                 Verdict::Defer => return None,
             },
         };
         self.datagram_budget.send_or_drop(&packets, packet.bytes);
-        self.datagrams.insert(flow, DatagramFlow { packets, used: self.shared.now() });
+        self.datagrams.insert(flow, DatagramFlow { packets, used: self.shared.now(), outbound });
         None
     }
 
@@ -219,7 +223,7 @@ impl Router {
                 let flow = self.unused_flow(Transport::Udp, client);
                 let (packets, queued) = queue::channel();
                 let shared = self.shared.clone();
-                self.datagrams.insert(flow, DatagramFlow { packets, used: shared.now() });
+                self.datagrams.insert(flow, DatagramFlow { packets, used: shared.now(), outbound: false });
                 self.tasks.spawn(async move {
                     // The client's next datagram opens another tunnel.
                     let _ = tunnels::relay_datagrams(&shared, flow, queued, stream).await;
@@ -290,11 +294,22 @@ impl Router {
         }
     }
 
-    /// A guest may have connected to a node before that was known as one.
-    fn end_guarded_flows(&mut self) {
-        let policy = self.shared.policy.lock();
-        self.connections.retain(|flow, connection| !connection.outbound || !policy.is_guarded(*flow, is_local));
-        self.datagrams.retain(|flow, _| !policy.is_guarded(*flow, is_local));
+    /// The egress rules may have changed, or a guest may have connected to a node before that was known as one.
+    fn end_forbidden_flows(&mut self) {
+        let mut policy = self.shared.policy.lock();
+        // The address of a name may have been forgotten since a flow began, so unchanged rules end nothing.
+        let has_new_rules = std::mem::take(&mut policy.has_new_rules);
+        let may_continue = |flow: &Flow| {
+            if has_new_rules {
+                flow.is_to_name_server() || policy.may_continue(*flow, is_local)
+            } else {
+                !policy.is_guarded(*flow, is_local)
+            }
+        };
+        self.connections.retain(|flow, connection| !connection.outbound || may_continue(flow));
+        self.datagrams.retain(
+            |flow, known| if known.outbound { may_continue(flow) } else { !policy.is_guarded(*flow, is_local) },
+        );
     }
 }
 

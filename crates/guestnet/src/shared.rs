@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::Instant;
 
+use crate::direct::DirectConnections;
 use crate::ethernet;
 use crate::limits::LARGE_CONNECTIONS_MAX;
 use crate::packet::{GUEST, Packet};
@@ -22,9 +23,10 @@ pub(crate) struct Shared {
     pub to_guest: mpsc::Sender<Vec<u8>>,
     pub uplink: Uplink,
     pub tunnels: Tunnels,
+    pub direct: DirectConnections,
     pub name_servers: Option<Vec<SocketAddr>>,
     pub large_buffers: Semaphore,
-    pub guard_changed: Notify,
+    pub policy_changed: Notify,
     pub policy: Mutex<Policy>,
     next_ident: AtomicU16,
     started: Instant,
@@ -43,8 +45,9 @@ impl Shared {
             uplink,
             name_servers,
             tunnels,
+            direct: DirectConnections::default(),
             large_buffers: Semaphore::new(LARGE_CONNECTIONS_MAX),
-            guard_changed: Notify::new(),
+            policy_changed: Notify::new(),
             policy: Mutex::new(policy),
             next_ident: AtomicU16::new(0),
             started: Instant::now(),

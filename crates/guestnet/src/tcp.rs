@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::endpoint::Endpoint;
 use crate::limits::{CONNECT_WITHIN, KEEPALIVE_AFTER, LARGE_BUFFER_BYTES, SMALL_BUFFER_BYTES};
-use crate::packet::{Flow, GUEST, NAME_SERVER, Packet};
+use crate::packet::{Flow, GUEST, Packet};
 use crate::queue::Receiver;
 use crate::shared::{Shared, check_source, random};
 use crate::{resolver, tunnels};
@@ -61,34 +61,40 @@ impl HostStream for TcpStream {
 }
 
 /// A connection that the guest opens. Its SYN is answered only once the destination has answered ours.
-pub(crate) async fn outbound(shared: &Shared, flow: Flow, syn: Packet, segments: Receiver) {
-    if flow.remote == NAME_SERVER {
+pub(crate) async fn outbound(shared: &Shared, flow: Flow, syn: Packet, mut segments: Receiver) {
+    if flow.is_to_name_server() {
         let (near, far) = tokio::io::duplex(SMALL_BUFFER_BYTES);
         tokio::join!(join(shared, flow, Some(&syn.bytes), segments, near), resolver::serve(shared, far));
     } else if compute::addresses::is_internal(*flow.remote.ip()) {
-        join_once_connected(shared, flow, syn, segments, tunnels::connect(shared, flow)).await;
-    } else {
-        join_once_connected(shared, flow, syn, segments, connect(flow.remote)).await;
+        let opening = tunnels::open(shared, flow, Some(crate::protocol::DirectRequest::New));
+        match connected(shared, &syn, &mut segments, opening).await {
+            Some((tunnel, Some(replica))) => crate::direct::run(shared, flow, syn, segments, replica, tunnel).await,
+            Some((tunnel, None)) => join_socket(shared, flow, Some(&syn.bytes), segments, tunnel).await,
+            None => {}
+        }
+    } else if let Some(stream) = connected(shared, &syn, &mut segments, connect(flow.remote)).await {
+        join_socket(shared, flow, Some(&syn.bytes), segments, stream).await;
     }
 }
 
-async fn join_once_connected<S: HostStream>(
+/// Waits for the host's side of a connection, and tells the guest if that fails.
+async fn connected<S>(
     shared: &Shared,
-    flow: Flow,
-    syn: Packet,
-    mut segments: Receiver,
+    syn: &Packet,
+    segments: &mut Receiver,
     connecting: impl Future<Output = io::Result<S>>,
-) {
+) -> Option<S> {
     let connected = tokio::select! {
         connected = connecting => connected,
         // Repeated SYNs.
-        () = async { while segments.recv().await.is_some() {} } => return,
+        () = async { while segments.recv().await.is_some() {} } => return None,
     };
     match connected {
-        Ok(stream) => join_socket(shared, flow, Some(&syn.bytes), segments, stream).await,
+        Ok(stream) => return Some(stream),
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => shared.send(syn.refusal()).await,
         Err(_) => shared.send(Some(syn.unreachable(Icmpv4DstUnreachable::HostUnreachable))).await,
     }
+    None
 }
 
 async fn connect(remote: SocketAddrV4) -> io::Result<TcpStream> {

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::VmIncarnation;
+use base::{StartId, VmIncarnation};
 use compute::Protocol;
 use parking_lot::Mutex;
 use smoltcp::wire::UDP_HEADER_LEN;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::limits::{CONNECT_WITHIN, DATAGRAM_IDLE, INBOUND_CONNECTIONS_MAX};
 use crate::packet::{Flow, GATEWAY, Packet, Transport};
-use crate::protocol::{self, Connect, ToDaemon, Tunnel};
+use crate::protocol::{self, Connect, DirectRequest, ToDaemon, Tunnel};
 use crate::publish::{Arrival, Client};
 use crate::queue::Receiver;
 use crate::shared::{Shared, random};
@@ -30,8 +30,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct Tunnels {
     incarnation: VmIncarnation,
-    waiting: Mutex<BTreeMap<u64, oneshot::Sender<UnixStream>>>,
+    waiting: Mutex<BTreeMap<u64, oneshot::Sender<Option<Granted>>>>,
 }
+
+/// A tunnel, and the replica if the connection is a [direct](crate::direct) one.
+pub(crate) type Granted = (UnixStream, Option<StartId>);
 
 impl Tunnels {
     pub fn new(incarnation: VmIncarnation) -> Tunnels {
@@ -39,7 +42,14 @@ impl Tunnels {
     }
 
     pub fn on_refused(&self, id: u64) {
-        self.waiting.lock().remove(&id);
+        self.answer(id, None);
+    }
+
+    fn answer(&self, id: u64, granted: Option<Granted>) {
+        if let Some(waiting) = self.waiting.lock().remove(&id) {
+            // The guest may have given up.
+            let _ = waiting.send(granted);
+        }
     }
 
     pub fn on_daemon_lost(&self) {
@@ -49,6 +59,19 @@ impl Tunnels {
 
 /// Asks the daemon for a tunnel. While the daemon restarts, this waits.
 pub(crate) async fn connect(shared: &Shared, flow: Flow) -> io::Result<UnixStream> {
+    Ok(open(shared, flow, None).await?.0)
+}
+
+/// The same for a new flow that may become a direct connection. A daemon that leaves before it answers refuses the flow.
+pub(crate) async fn open(shared: &Shared, flow: Flow, direct: Option<DirectRequest>) -> io::Result<Granted> {
+    match request(shared, flow, direct).await {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => Err(io::ErrorKind::ConnectionRefused.into()),
+        outcome => outcome,
+    }
+}
+
+/// Fails with `ConnectionRefused` only if the daemon says so.
+pub(crate) async fn request(shared: &Shared, flow: Flow, direct: Option<DirectRequest>) -> io::Result<Granted> {
     timeout(CONNECT_WITHIN, shared.uplink.until_attached()).await?;
     let tunnels = &shared.tunnels;
     let id = random();
@@ -56,10 +79,17 @@ pub(crate) async fn connect(shared: &Shared, flow: Flow) -> io::Result<UnixStrea
     tunnels.waiting.lock().retain(|_, sender| !sender.is_closed());
     tunnels.waiting.lock().insert(id, sender);
     let protocol = if flow.transport == Transport::Udp { Protocol::Udp } else { Protocol::Tcp };
-    let request =
-        Connect { id, protocol, incarnation: tunnels.incarnation, to: flow.remote, guest_port: flow.guest_port };
+    let request = Connect {
+        id,
+        protocol,
+        incarnation: tunnels.incarnation,
+        to: flow.remote,
+        guest_port: flow.guest_port,
+        direct,
+    };
     shared.uplink.send(&ToDaemon::Connect(request));
-    timeout(CONNECT_WITHIN, answer).await?.map_err(|_| io::ErrorKind::ConnectionRefused.into())
+    let answer = timeout(CONNECT_WITHIN, answer).await?.map_err(|_| io::ErrorKind::ConnectionAborted)?;
+    answer.ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
 }
 
 /// Takes the daemon's calls. Only the daemon can reach the socket, and it sends its first message at once.
@@ -79,12 +109,8 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener, arrivals:
                     return;
                 }
             }
-            Tunnel::Accept(id) => {
-                if let Some(waiting) = shared.tunnels.waiting.lock().remove(&id) {
-                    // The guest may have given up.
-                    let _ = waiting.send(stream);
-                }
-            }
+            Tunnel::Accept(id) => shared.tunnels.answer(id, Some((stream, None))),
+            Tunnel::Direct(id, replica) => shared.tunnels.answer(id, Some((stream, Some(replica)))),
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::{broadcast, watch};
 
 use crate::limits::{BATCH_BYTES, QUERIES_MAX};
 use crate::packet::{Packet, address_of};
-use crate::protocol::{self, ToDaemon, ToShim};
+use crate::protocol::{self, Egress, ToDaemon, ToShim};
 use crate::queue::{self, Budget};
 use crate::shared::Shared;
 
@@ -107,7 +107,14 @@ async fn read(shared: &Shared, reader: ReadHalf<'_>) -> io::Result<()> {
         match protocol::read(&mut reader).await? {
             ToShim::Guard(guard) => {
                 shared.policy.lock().on_guard(guard);
-                shared.guard_changed.notify_one();
+                shared.policy_changed.notify_one();
+            }
+            ToShim::Egress(Egress { revision, rules }) => {
+                // A rule that this shim cannot read allows nothing.
+                let rules = rules.map(|rules| rules.iter().filter_map(|rule| rule.parse().ok()).collect());
+                shared.policy.lock().on_egress(revision, rules);
+                shared.policy_changed.notify_one();
+                shared.uplink.send(&ToDaemon::EgressApplied(revision));
             }
             ToShim::Refused(id) => shared.tunnels.on_refused(id),
             ToShim::Found(name, vm, app) => {
@@ -118,7 +125,8 @@ async fn read(shared: &Shared, reader: ReadHalf<'_>) -> io::Result<()> {
                 let Some(remote) = address_of(from) else { continue };
                 let packet = Packet { remote, protocol: payload.protocol.into(), bytes: payload.bytes };
                 let Some(flow) = packet.inbound_flow() else { continue };
-                shared.policy.lock().on_packet_from_vm(shared.now(), flow);
+                let Some(packet) = shared.direct.take(flow, packet) else { continue };
+                shared.policy.lock().on_packet_from_vm(shared.now(), flow, packet.is_opening());
                 shared.send(Some(packet.addressed_to_guest())).await;
             }
         }

@@ -111,12 +111,14 @@ impl Certificate {
 
 impl Acme {
     /// When to order the next certificate for a host: after two thirds of the current one's life, or at once if that is from
-    /// another authority or sealed with an older key than `newest_key`, which may be lost or stolen.
+    /// another authority or sealed with an older key than `newest_key`, which may be lost or stolen. The
+    /// authority may have `advised` an earlier time.
     #[must_use]
-    pub fn due(&self, host: &str, directory: &str, newest_key: u32) -> Wall {
+    pub fn due(&self, host: &str, directory: &str, newest_key: u32, advised: Option<Wall>) -> Wall {
         let Some(record) = self.hosts.get(host) else { return Wall(0) };
         let current = record.certificate.as_ref().filter(|it| it.directory == directory && it.key.key >= newest_key);
-        let renewal = current.map(|it| it.valid_from.plus(Millis(it.lifetime().0 / 3 * 2)));
+        let renewal =
+            current.map(|it| it.valid_from.plus(Millis(it.lifetime().0 / 3 * 2)).min(advised.unwrap_or(it.expires)));
         renewal.max(record.failure.as_ref().map(|failure| failure.retry_at)).unwrap_or(Wall(0))
     }
 

@@ -7,19 +7,19 @@ use auth::scram::{ScramCredential, ScramMechanism};
 use base::ErrorCode;
 
 use crate::apply::{Applied, Context, invalid, refuse};
-use crate::{AUDIT_TOPIC, CommandResult, Metadata, UserChange, topic_right};
+use crate::{AUDIT_TOPIC, CommandResult, Metadata, UserChange, VmOwners};
 
 /// What one Kafka client may do at one moment.
 pub struct KafkaRights {
     /// `None`: it was admitted without a login, and may do what anybody could before there were logins.
-    login: Option<(Subject, Acls)>,
+    login: Option<(Subject, Acls, VmOwners)>,
     audit_started: bool,
 }
 
 impl KafkaRights {
     #[must_use]
     pub fn subject(&self) -> Option<&Subject> {
-        self.login.as_ref().map(|(subject, _)| subject)
+        self.login.as_ref().map(|(subject, ..)| subject)
     }
 
     #[must_use]
@@ -30,7 +30,7 @@ impl KafkaRights {
     /// See [`Acls::writes_somewhere`].
     #[must_use]
     pub fn writes_somewhere(&self) -> bool {
-        self.login.as_ref().is_none_or(|(subject, acls)| acls.writes_somewhere(subject))
+        self.login.as_ref().is_none_or(|(subject, acls, _)| acls.writes_somewhere(subject))
     }
 
     /// Whether it may do this to a resource.
@@ -41,9 +41,9 @@ impl KafkaRights {
         if self.audit_started && (resource, name) == (ResourceType::Topic, AUDIT_TOPIC) && !self.is_super_user() {
             return Err(Refusal::AdminsOnly);
         }
-        let Some((subject, acls)) = &self.login else { return Ok(()) };
+        let Some((subject, acls, owners)) = &self.login else { return Ok(()) };
         let scope = match resource {
-            ResourceType::Topic => topic_right(Role::Viewer, name).1,
+            ResourceType::Topic => owners.topic_right(Role::Viewer, name).1,
             ResourceType::Group | ResourceType::TransactionalId => name,
             ResourceType::Cluster => "",
         };
@@ -55,7 +55,10 @@ impl Metadata {
     /// The rights of a client that the listener has admitted.
     #[must_use]
     pub fn kafka_rights(&self, subject: Option<Subject>) -> KafkaRights {
-        KafkaRights { login: subject.map(|subject| (subject, self.acls.clone())), audit_started: self.audit_started }
+        KafkaRights {
+            login: subject.map(|subject| (subject, self.acls.clone(), self.vm_owners())),
+            audit_started: self.audit_started,
+        }
     }
 
     pub(crate) fn create_acls(&mut self, new: &[Acl]) -> Applied {

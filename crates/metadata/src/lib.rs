@@ -59,10 +59,10 @@ mod vms;
 mod volumes;
 mod webhooks;
 
-pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, topic_right};
+pub use access::{Access, AccessChange, AccessToken, TokenHolder, UserChange, UserRecord, VmOwners};
 pub use alerts::{Alert, AlertChange, AlertKey, AlertRecord, AlertSeverity};
 pub use apply::Refusal;
-pub use apps::{AppChange, Endpoint};
+pub use apps::{AppChange, Endpoint, balancing};
 pub use assignment::{Assignment, AssignmentError, Reassignment};
 pub use audit::AUDIT_TOPIC;
 pub use authorities::{AuthorityChange, AuthorityRecord};

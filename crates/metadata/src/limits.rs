@@ -93,3 +93,5 @@ pub const JOIN_TOKENS_MAX: usize = 1_024;
 
 /// Results of calls with an `Idempotency-Key` that the cluster remembers.
 pub const ONCE_MAX: usize = 16_384;
+/// A new node has this long to fetch the cluster's state and start, before its silence is an alert.
+pub const JOINING_WITHIN: base::Millis = base::Millis(120_000);

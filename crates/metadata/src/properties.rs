@@ -270,10 +270,11 @@ impl Command {
                     | JobChange::TimeOut(_)
                     | JobChange::Abandon(_)
                     | JobChange::Finish { .. } => row(V4, BOUNDED, Accept, &[]),
+                    JobChange::Missed { .. } => row(ClusterVersion::V5, BOUNDED, Accept, &[]),
                 }
             }
             Command::ChangeApp { change, .. } => match change {
-                AppChange::Deploy { spec, .. } => row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[]),
+                AppChange::Deploy { spec, .. } => row(spec.since(), UNBOUNDED, Refuse, &[]),
                 AppChange::Advance { steps, .. } => {
                     // Each step can cause events, and a new replica copies the app's settings.
                     let events_bytes = steps.len() as u64 * 2 * BASE_BYTES;
@@ -393,8 +394,9 @@ impl Command {
                     RestorePart::Image(image) => row(image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::ImageName(_, record) => row(record.image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::Vm(_, spec, ..) => row(spec.since().max(V3), UNBOUNDED, Refuse, &[]),
-                    RestorePart::App(_, spec) => row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[]),
+                    RestorePart::App(_, spec) => row(spec.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::Job(_, spec) => row(spec.vm.since().max(V4), UNBOUNDED, Refuse, &[]),
+                    RestorePart::ProvenApp(_) => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
                     RestorePart::State(_) => row(V3, UNBOUNDED.with_copies(1), Refuse, &[]),
                 },
                 BackupChange::Publish { objects, .. } => {

@@ -1,11 +1,11 @@
 //! Sessions: a command is applied once, however often it is sent.
 
 use base::simulation::{Mark, Plant, mark, planted};
-use base::{ErrorCode, Incarnation, NodeId, SessionId};
+use base::{ErrorCode, Incarnation, NodeId, SessionId, Wall};
 
 use crate::apply::{Applied, Refusal, refuse};
-use crate::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
-use crate::{CommandOrigin, CommandResult, Metadata, SessionRecord};
+use crate::limits::{JOINING_WITHIN, SESSION_RESULTS_MAX, SESSIONS_MAX};
+use crate::{CommandOrigin, CommandResult, Metadata, NodeRecord, SessionRecord};
 
 impl Metadata {
     /// One session per process of a node: the sessions of its earlier processes end here, so that their commands that
@@ -35,6 +35,12 @@ impl Metadata {
         let record = SessionRecord { node, incarnation, results: Default::default(), acknowledged: 0 };
         self.sessions.insert(session, record);
         Ok(CommandResult::SessionOpened { session })
+    }
+
+    /// Whether a node was admitted a moment ago, and has not taken part since. It cannot be expected to answer yet.
+    #[must_use]
+    pub fn is_joining(&self, node: &NodeRecord, now: Wall) -> bool {
+        now < node.joined.plus(JOINING_WITHIN) && self.sessions.values().all(|session| session.node != node.member.node)
     }
 
     /// Checks whether the command may be applied. Returns its earlier result if it was applied before.

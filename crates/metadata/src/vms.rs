@@ -298,6 +298,12 @@ impl Metadata {
         if self.cluster_version >= ClusterVersion::V4 {
             service::judge_run(&mut vm, &before, context.now);
         }
+        if self.cluster_version >= ClusterVersion::V5
+            && vm.start_id() != before.start_id()
+            && let Some(service) = &mut vm.service
+        {
+            service.takes_egress_changes = Some(true);
+        }
         if self.needs_no_lease(&vm) {
             service::release_lease(&mut vm);
         }

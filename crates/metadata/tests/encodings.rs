@@ -117,6 +117,7 @@ fn services() {
         failed_starts: None,
         worked: None,
         written_volumes: None,
+        takes_egress_changes: None,
     };
     fixtures.value(ClusterVersion::V3, "service", &service);
     let updated = Service {
@@ -127,6 +128,11 @@ fn services() {
         ..service
     };
     fixtures.value(ClusterVersion::V4, "updated", &updated);
+    fixtures.value(
+        ClusterVersion::V5,
+        "takes-egress-changes",
+        &Service { takes_egress_changes: Some(true), ..updated },
+    );
     fixtures.finish();
 }
 

@@ -45,6 +45,15 @@ fn apps() {
     let mut fixtures = Fixtures::of(CRATE, "apps");
     fixtures.each(|_| V4, &changes);
     fixtures.all_covered(&steps);
+    let limits = compute::app::TrafficLimits {
+        body_bytes_max: Some(1),
+        response_timeout_ms: Some(2),
+        upload_timeout_ms: Some(3),
+        replica_wait_ms: Some(4),
+    };
+    let limited = AppSpec { limits: Some(limits), expected_port: Some(5), ..AppSpec::new(vm_spec()) };
+    fixtures.value(limited.since(), "with-limits", &limited);
+    fixtures.value(ClusterVersion::V5, "proven-app", &RestorePart::ProvenApp("shop".into()));
     fixtures.each(|_| V4, &acme_changes());
     fixtures.finish();
 }
@@ -80,9 +89,12 @@ fn jobs() {
         JobChange::TimeOut(GUEST.vm),
         JobChange::Abandon(2),
         JobChange::Finish { guest: GUEST, code: 3, reason: "why".into() },
+        JobChange::Missed { partition: 1, first: 2, end: 3 },
     ];
     let mut fixtures = Fixtures::of(CRATE, "jobs");
-    fixtures.each(|_| V4, &changes);
+    fixtures.each(|change| Command::ChangeJob { name: "job".into(), change: change.clone() }.since(), &changes);
+    let missed = compute::job::MissedRecords { count: 1, at: Wall(2), ends: [(3, 4)].into() };
+    fixtures.value(ClusterVersion::V5, "missed-records", &missed);
     fixtures.finish();
 }
 
@@ -91,6 +103,9 @@ fn templates() {
     let mut fixtures = Fixtures::of(CRATE, "templates");
     fixtures.value(template().since(), "template", &template());
     fixtures.value(with_cpu_features().since(), "with-cpu-features", &with_cpu_features());
+    let mut closed = template();
+    closed.config.template.as_mut().expect("it is a template").had_egress_rules = Some(true);
+    fixtures.value(closed.since(), "had-egress-rules", &closed);
     fixtures.finish();
 }
 

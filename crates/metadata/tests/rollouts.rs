@@ -1,9 +1,11 @@
 //! Roll-outs whose old replicas are slow, broken or out of reach. The test plays the leader and the node.
 
+use auth::Role;
 use base::{ClusterId, Millis, Mono, NodeId, VersionRange, VmEpoch, VmId, Wall};
-use compute::app::AppSpec;
 use compute::app::rollout::{ObservedReplica, Step, Timers, plan};
+use compute::app::{AppSpec, Tls};
 use compute::{VmReport, VmReportEvent, VmSpec, VolumeMount};
+use metadata::acme::{Acme, AcmeChange, Certificate};
 use metadata::{AppChange, Command, CommandEnvelope, CommandResult, Metadata};
 use wire::Member;
 
@@ -116,4 +118,58 @@ fn only_a_ready_replica_holds_up_a_drain() {
     assert_eq!(world.steps(), [Step::Add]);
     world.check(Some("it is broken".into()));
     assert_eq!(world.steps(), [Step::Retire(OLD)]);
+}
+
+#[test]
+fn the_last_replica_serves_until_it_is_stopped() {
+    let mut world = World::new();
+    let retired = |world: &World| -> Vec<bool> {
+        world.state.endpoints(&world.state.apps["db"], |_| Some(80)).iter().map(|it| it.is_retired).collect()
+    };
+    world.deploy(1, 1);
+    assert_eq!((world.steps(), retired(&world)), (vec![Step::Retire(OLD)], vec![true]));
+    assert_eq!((world.steps()[0].clone(), retired(&world)), (Step::Stop(OLD), vec![]));
+}
+
+#[test]
+fn only_a_restart_or_new_hosts_end_the_pause_after_a_failed_order() {
+    let mut world = World::new();
+    let mut spec = AppSpec { tls: Some(Tls::Acme), ..world.state.apps["db"].spec().clone() };
+    let mut is_paused_after = |change: fn(&mut AppSpec)| {
+        change(&mut spec);
+        let failed = AcmeChange::Failed { host: "a.test".into(), reason: "no DNS".into(), retry_after_ms: None };
+        world.state.apply(
+            world.state.applied + 1,
+            &CommandEnvelope::new(None, Wall(0), Command::ChangeAcme { change: failed }),
+        );
+        world.change(AppChange::Deploy {
+            after: world.state.apps["db"].target,
+            spec: Box::new(spec.clone()),
+            count: 1,
+        });
+        world.state.acme.due("a.test", "", 0, None) > Wall(0)
+    };
+    assert!(!is_paused_after(|spec| spec.routes.push("a.test".parse().unwrap())));
+    assert!(is_paused_after(|spec| spec.vm.cpus = 2));
+    assert!(!is_paused_after(|spec| spec.routes.push("b.test".parse().unwrap())));
+    assert!(!is_paused_after(|_| {}));
+}
+
+#[test]
+fn a_replica_and_its_console_belong_to_their_app() {
+    let world = World::new();
+    let (owners, vm) = (world.state.vm_owners(), &world.state.vms[&OLD].name);
+    assert_eq!([owners.of(vm), owners.of("db-999")], ["db", "db-999"]);
+    assert_eq!(owners.topic_right(Role::Viewer, &metadata::console_topic(vm)), (Role::Viewer, "db"));
+}
+
+#[test]
+fn an_authority_can_bring_a_renewal_forward_but_not_put_it_off() {
+    let mut acme = Acme::default();
+    let (valid_from, expires) = (Wall(0), Wall(900));
+    let certificate =
+        Certificate { chain: String::new(), key: Default::default(), valid_from, expires, directory: String::new() };
+    acme.hosts.entry("a.test".into()).or_default().certificate = Some(certificate);
+    let due = [None, Some(Wall(10)), Some(Wall(800))].map(|advised| acme.due("a.test", "", 0, advised));
+    assert_eq!(due, [Wall(600), Wall(10), Wall(600)]);
 }

@@ -91,9 +91,12 @@ impl Client {
         self.unusable.clone().map_or(Ok(()), Err)?;
         let call = request_for(spec, input);
 
-        match self.ask(spec, &call, key) {
+        let allowed = self.deadline.unwrap_or_else(|| spec.deadline_for(input)).min(spec.limits.deadline_max);
+        match self.ask(spec, &call, key, allowed) {
             // A cluster that is still at cluster version 1 keeps no keys: it refused, and nothing was done.
-            Err(error) if key.is_some() && error.code == ErrorCode::UnsupportedVersion => self.ask(spec, &call, None),
+            Err(error) if key.is_some() && error.code == ErrorCode::UnsupportedVersion => {
+                self.ask(spec, &call, None, allowed)
+            }
             Err(error) if self.route.stored && error.code == ErrorCode::Unauthenticated => {
                 Err(error.hint("renew the stored login with `muster login`, or remove it with `muster logout`"))
             }
@@ -107,8 +110,7 @@ impl Client {
     }
 
     /// Asks once more if the connection breaks before the answer and the key makes that harmless.
-    fn ask(&self, spec: &Spec, call: &HttpCall, key: Option<&str>) -> Result<Response, OpError> {
-        let allowed = self.deadline.unwrap_or(spec.limits.deadline).min(spec.limits.deadline_max);
+    fn ask(&self, spec: &Spec, call: &HttpCall, key: Option<&str>, allowed: base::Millis) -> Result<Response, OpError> {
         if self.deadline.is_some_and(|asked| asked > allowed) {
             // A node refuses a longer deadline, but scripts for release 0.2.0 rely on it being shortened.
             static WARNING: std::sync::Once = std::sync::Once::new();

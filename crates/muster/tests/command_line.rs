@@ -247,3 +247,11 @@ fn an_unknown_log_level_is_refused() {
     assert_eq!(output.status.code(), Some(2), "{said}");
     assert!(said.starts_with("error: MUSTER_LOG=warning: ") && said.contains("did you mean warn?"), "{said}");
 }
+
+#[test]
+fn help_offers_no_flag_that_is_always_refused() {
+    for (words, is_offered) in [(["vm", "create"], true), (["app", "deploy"], false), (["job", "create"], false)] {
+        let help = std::process::Command::new(env!("CARGO_BIN_EXE_muster")).args(words).arg("--help").output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&help.stdout).contains("  --keep-root"), is_offered, "{words:?}");
+    }
+}

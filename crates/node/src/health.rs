@@ -20,6 +20,7 @@ pub(crate) struct Health {
     pub handle: NodeHandle,
     pub services: Services,
     pub attachments: Arc<Attachments>,
+    pub vault: crate::vault::Vault,
 }
 
 impl Health {
@@ -46,6 +47,7 @@ impl Health {
             system_time,
             damaged: status.groups.iter().filter(|view| view.lost.is_some()).map(|view| view.group).collect(),
             beam_problems: self.attachments.problems(),
+            expiring_secrets: operations::expiring_secrets(&self.handle.metadata(), &self.vault, Clock.now().wall),
             ..HealthReport::default()
         };
         let request = operations::GetFiles { with_journal: true };

@@ -149,6 +149,7 @@ impl Listeners {
             random: shared.clone(),
             tasks: shared,
             vault: Arc::new(vault),
+            entrance_ports: self.entrance_ports,
         });
         let tables = operations::sql::SystemTables {
             registry: operations.clone(),

@@ -62,11 +62,13 @@ mod user;
 mod vault;
 mod vm;
 mod volume;
+mod warned;
 mod webhook;
 
 pub use access::report::{AccessReport, GetAccessReport, open_listeners_warning};
 pub use alert::{AlertWatch, GetHealth, HealthReport};
 pub use app::GetPortProblems;
+pub use app::certificates::expiring_secrets;
 pub use backup::calls::{
     BackupAction, BackupOptions, BackupRequest, BackupStep, BackupView, RestoreOptions, Restored, RunBackup,
     StoreAccess,
@@ -98,6 +100,7 @@ pub use usage::timeline::{Period, read_rounds};
 pub use usage::{GetLoad, Load, NodeUsage, Reading, VmReading};
 pub use vault::{NoVault, Vault};
 pub use vm::confinement::{Confinement, GetConfinement, HostLimit};
+pub use vm::egress::AwaitEgress;
 pub use vm::metrics::{GetVmSamples, VmSample};
 pub use volume::calls::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
 

@@ -21,6 +21,8 @@ pub struct Ports {
     pub random: Arc<dyn Random>,
     pub tasks: Arc<dyn Tasks>,
     pub vault: Arc<dyn crate::Vault>,
+    /// Where this node's HTTP entrance listens once an app needs it, without and with TLS.
+    pub entrance_ports: [u16; 2],
 }
 
 /// The node's core.

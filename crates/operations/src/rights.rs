@@ -1,19 +1,19 @@
 //! Roles for objects that do not simply go by their own name: muster's topics, the keys of locks, and leases.
 
 use base::{ErrorCode, LeaseId};
-use metadata::{Metadata, topic_right};
+use metadata::Metadata;
 use rpc::{Call, OpError, Role, require};
 
 use crate::common::latest;
 use crate::{Ports, lock};
 
 pub(crate) fn topic(call: &Call<Ports>, role: Role, topic: &str) -> Result<(), OpError> {
-    let (role, name) = topic_right(role, topic);
+    let (role, name) = call.context.core.metadata().vm_owners().topic_right(role, topic);
     require(&call.principal, role, name)
 }
 
 pub(crate) fn sees_topic(call: &Call<Ports>, topic: &str) -> bool {
-    let (role, name) = topic_right(Role::Viewer, topic);
+    let (role, name) = call.context.core.metadata().vm_owners().topic_right(Role::Viewer, topic);
     call.principal.may(role, name)
 }
 

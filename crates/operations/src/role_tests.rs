@@ -329,3 +329,16 @@ fn a_job_needs_the_rights_to_all_that_it_uses() {
     let letters = json!({ "name": "shop-pool", "config": { "errors.deadletterqueue.topic.name": "bank-in" } });
     assert!(is_denied(&ask(&world, "operator:shop-", "group.configure", letters)));
 }
+
+#[test]
+fn only_the_ports_of_the_entrance_need_a_right() {
+    let world = shared_cluster();
+    for (operation, name) in [("vm.create", "shop-new"), ("vm.update", "shop-a"), ("job.create", "shop-job")] {
+        let publish = |roles, port: &str| {
+            ask(&world, roles, operation, json!({ "name": name, "publish": [port], "command": ["true"] }))
+        };
+        assert!(is_denied(&publish("operator:shop-", "443:80")), "{operation}");
+        assert!(!is_denied(&publish("operator:shop-", "8080:80")), "{operation}");
+        assert!(!is_denied(&publish("operator:shop- operator:port/443/", "443:80")), "{operation}");
+    }
+}

@@ -179,6 +179,7 @@ impl World {
         authenticator: Arc<dyn rpc::Authenticator>,
     ) -> Pipeline<Ports> {
         let ports = Ports {
+            entrance_ports: [80, 443],
             decoder: Arc::new(crate::NoDecoder),
             core: Arc::clone(self) as Arc<dyn Core>,
             console: Arc::clone(self) as Arc<dyn ConsoleLog>,

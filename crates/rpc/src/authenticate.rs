@@ -79,6 +79,11 @@ pub trait Authenticator: Send + Sync {
         LoopbackOnly::check(credentials).map(drop)
     }
 
+    /// The name for which a caller needs a role to use the VM of this name. That of an app's replica is the app's.
+    fn owner_of_vm<'a>(&self, vm: &'a str) -> &'a str {
+        vm
+    }
+
     /// Ready once the caller has lost their login or a role. It ends streams and calls that wait.
     fn revoked(&self, _: &Principal, _: &Credentials) -> BoxFuture<'static, OpError> {
         Box::pin(std::future::pending())

@@ -4,7 +4,7 @@ use auth::{Grant, Principal, Role};
 use base::ErrorCode;
 use serde_json::Value;
 
-use crate::{OpError, Spec};
+use crate::{Authenticator, OpError, Spec};
 
 /// For which names the caller needs an operation's role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,13 +45,20 @@ pub fn require_still(admitted: &Principal, now: Option<&Principal>) -> Result<()
     })
 }
 
-pub(crate) fn check(principal: &Principal, spec: &Spec, input: &Value) -> Result<(), OpError> {
+pub(crate) fn check(
+    principal: &Principal,
+    spec: &Spec,
+    input: &Value,
+    owners: &dyn Authenticator,
+) -> Result<(), OpError> {
     let role = spec.permission.role();
     match spec.guard {
         Guard::Everything => require(principal, role, ""),
-        Guard::Names(fields) => {
-            fields.iter().try_for_each(|field| require(principal, role, input[field].as_str().unwrap_or_default()))
-        }
+        Guard::Names(fields) => fields.iter().try_for_each(|field| {
+            let name = input[field].as_str().unwrap_or_default();
+            let is_vm = spec.route.path.strip_prefix("/v1/vms/{").is_some_and(|rest| rest.starts_with(field));
+            require(principal, role, if is_vm { owners.owner_of_vm(name) } else { name })
+        }),
         Guard::Handler if !principal.may_somewhere(role) => Err(denied(principal.lacks(role.as_str()))),
         Guard::Handler | Guard::Login | Guard::Public => Ok(()),
     }

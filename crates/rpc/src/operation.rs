@@ -236,6 +236,18 @@ impl<C: Send + Sync + 'static> Operation<C> {
         self
     }
 
+    /// See [`Spec::hidden`].
+    pub fn hidden(mut self, fields: &'static [&'static str]) -> Self {
+        self.spec.hidden = fields;
+        self
+    }
+
+    /// See [`Spec::timeout_field`].
+    pub fn timeout_field(mut self, field: &'static str) -> Self {
+        self.spec.timeout_field = Some(field);
+        self
+    }
+
     pub fn follow_up(mut self, follow_up: FollowUp) -> Self {
         self.spec.follow_up = Some(follow_up);
         self
@@ -331,6 +343,8 @@ fn spec(
         positional: &[],
         short: &[],
         follow_up: None,
+        hidden: &[],
+        timeout_field: None,
         stdin: None,
         carries_records: false,
         trailing: None,

@@ -102,6 +102,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         account.record.stage = Stage::Validate;
         let once = once_of(spec, &principal, &invocation).map_err(|error| account.fail(error))?;
         check_deadline(spec, invocation.deadline).map_err(|error| account.fail(error))?;
+        let allowed = invocation.deadline.unwrap_or_else(|| spec.deadline_for(&invocation.input));
         let mut prepared = operation.prepare(invocation.input).map_err(|error| account.fail(error))?;
         if spec.waits_long() && spec.guard != Guard::Public {
             prepared = until_revoked(prepared, self.authenticator.revoked(&principal, &invocation.credentials));
@@ -123,7 +124,6 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
         }
 
         account.record.stage = Stage::Run;
-        let allowed = invocation.deadline.unwrap_or(spec.limits.deadline);
         let call = Call {
             context: Arc::clone(&self.context),
             clock: Arc::clone(&self.clock),
@@ -196,7 +196,7 @@ impl<C: Send + Sync + 'static> Pipeline<C> {
             let error = OpError::not_found(format!("there is no operation `{}`", account.record.operation));
             return Err(error.suggest(&invocation.operation, self.registry.specs().map(|spec| spec.name)));
         };
-        authorize::check(&principal, operation.spec(), &invocation.input)?;
+        authorize::check(&principal, operation.spec(), &invocation.input, &*self.authenticator)?;
         Ok((principal, operation))
     }
 

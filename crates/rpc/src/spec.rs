@@ -293,6 +293,10 @@ pub struct Spec {
     /// One-letter forms of flags: (input field, letter). A positional field with a letter can also be given as a flag.
     pub short: &'static [(&'static str, char)],
     pub follow_up: Option<FollowUp>,
+    /// Fields that the operation shares with others but always refuses. Help leaves their flags out.
+    pub hidden: &'static [&'static str],
+    /// The field with which a caller can name its deadline in seconds, if it cannot send a header.
+    pub timeout_field: Option<&'static str>,
     /// The input field that the command line reads from standard input if it is `-`.
     pub stdin: Option<&'static str>,
     /// Whether its request may be as large as a batch of records, which is more than other requests may be.
@@ -309,6 +313,14 @@ pub struct Spec {
 }
 
 impl Spec {
+    /// The deadline of a call whose caller names none beside this input.
+    #[must_use]
+    pub fn deadline_for(&self, input: &Value) -> Millis {
+        let seconds = self.timeout_field.and_then(|field| input[field].as_u64());
+        seconds
+            .map_or(self.limits.deadline, |seconds| Millis(seconds.saturating_mul(1_000)).min(self.limits.deadline_max))
+    }
+
     /// JSON Schema of the input: an object, without references.
     #[must_use]
     pub fn input(&self) -> &Value {

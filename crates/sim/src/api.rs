@@ -49,6 +49,7 @@ impl Api {
         };
         let port = Port { me, inside: Arc::new(Mutex::new(inside)) };
         let ports = Ports {
+            entrance_ports: [80, 443],
             decoder: Arc::new(operations::NoDecoder),
             core: Arc::new(port.clone()),
             console: Arc::new(port.clone()),

@@ -27,6 +27,8 @@ pub struct StartVm {
     pub lease: compute::VmLease,
     /// The active one. The guest gets no device that a node of the cluster could not restore.
     pub cluster_version: base::ClusterVersion,
+    /// It continues from its suspension, and so is no clone of another VM.
+    pub is_resumed: bool,
 }
 
 /// One thing that happened to one VM. Events of a VM come in the order in which they happened.

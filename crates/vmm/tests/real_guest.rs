@@ -167,6 +167,7 @@ fn spec(epoch: u64, incarnation: u64) -> StartVm {
         options: None,
         lease: compute::VmLease::Unlimited,
         cluster_version: base::ClusterVersion::NEWEST,
+        is_resumed: false,
     }
 }
 

@@ -11,7 +11,7 @@ use base::simulation::{Plant, planted};
 use base::{Millis, StartId};
 use compute::app::AppSpec;
 use compute::{Restart, VmPhase, VmRecord};
-use metadata::{AppChange, Command, Metadata};
+use metadata::{AppChange, Command, Endpoint, Metadata};
 use operations::Core;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -32,6 +32,8 @@ const CHECK_WITHIN: Millis = Millis(2_000);
 const FAILURES_REPORTED: u32 = 2;
 /// Without any check, a program counts as ready once it has run for this long.
 const UNCHECKED_READY_AFTER: Millis = Millis(2_000);
+/// How long the last replica of an app takes no connections, to see whether its open ones end.
+const LAST_REPLICA_CLOSED_FOR: Millis = Millis(1_000);
 const REPORT_WITHIN: Millis = Millis(3_000);
 
 /// Counts the connections of each replica on this node.
@@ -39,11 +41,12 @@ const REPORT_WITHIN: Millis = Millis(3_000);
 pub struct ReplicaGates(Mutex<BTreeMap<StartId, Weak<Semaphore>>>);
 
 impl ReplicaGates {
-    /// A place for one connection, unless the replica is retired or full.
+    /// A place for one connection, unless the replica is full, or is retired and not the last one.
     pub fn enter(&self, core: &dyn Core, guest: StartId) -> Option<OwnedSemaphorePermit> {
         // The place is taken before the tables are read, so a drain either waits for it or is seen here.
         let place = self.places(guest).try_acquire_owned().ok()?;
-        serves(&core.metadata(), guest).then_some(place)
+        let metadata = core.metadata();
+        (is_in_service(&metadata, guest) || is_last_resort(&metadata, guest)).then_some(place)
     }
 
     fn places(&self, guest: StartId) -> Arc<Semaphore> {
@@ -58,8 +61,13 @@ impl ReplicaGates {
     }
 }
 
-fn serves(metadata: &Metadata, guest: StartId) -> bool {
+fn is_in_service(metadata: &Metadata, guest: StartId) -> bool {
     metadata.vm_of_guest(guest).is_ok() && metadata.app_of(guest.vm).is_some_and(|(_, replica)| !replica.retired)
+}
+
+fn is_last_resort(metadata: &Metadata, guest: StartId) -> bool {
+    let found = metadata.vm_of_guest(guest).ok().zip(metadata.app_of(guest.vm));
+    found.is_some_and(|(vm, (app, _))| metadata.is_last_resort(app, vm))
 }
 
 pub(crate) async fn run(context: Context, ports: Ports) {
@@ -86,18 +94,45 @@ impl LocalReplica<'_> {
             self.check(&spec).await;
             pending().await
         };
-        race(self.context.until(|metadata| !serves(metadata, start)), checking).await;
-        if !planted(Plant::ReplicaNotDrained) {
-            // The semaphore is never closed.
-            let _ = self.ports.gates.places(start).acquire_many(CONNECTIONS_MAX).await;
-        }
+        race(self.context.until(|metadata| !is_in_service(metadata, start)), checking).await;
+        // No connection begins while the report is under way.
+        let _all_places = if planted(Plant::ReplicaNotDrained) { None } else { self.drain().await };
         self.report(AppChange::Drained(start)).await;
+    }
+
+    /// Waits until the replica has no connections, and returns the places for all.
+    ///
+    /// Waiting for the places keeps new clients out. The last replica of an app does that only briefly, while those clients still
+    /// wait. A connection that outlasts this, such as one of a pool, must not make the app unavailable until the timeout.
+    async fn drain(&self) -> Option<OwnedSemaphorePermit> {
+        let start = self.vm.start_id();
+        let places = self.ports.gates.places(start);
+        loop {
+            let gives_way = async {
+                self.context.sleep(LAST_REPLICA_CLOSED_FOR).await;
+                self.context.until(|metadata| is_last_resort(metadata, start)).await;
+                None
+            };
+            // The semaphore is never closed.
+            let all = async { places.clone().acquire_many_owned(CONNECTIONS_MAX).await.ok() };
+            if let Some(all) = race(all, gives_way).await {
+                return Some(all);
+            }
+            while places.available_permits() < CONNECTIONS_MAX as usize
+                && is_last_resort(&self.context.metadata(), start)
+            {
+                self.context.sleep(CHECK_SOON).await;
+            }
+        }
     }
 
     /// An open port is checked once: if it closes later, connections go to the other replicas anyway.
     async fn check(&self, spec: &AppSpec) {
         let start = self.vm.start_id();
         let Some(port) = spec.checked_port() else {
+            if let Some(port) = spec.expected_port {
+                self.await_expected_port(spec, port).await;
+            }
             if self.vm.health().is_none() {
                 // A program that runs once counts when it has succeeded.
                 if spec.vm.restart() == Restart::Never {
@@ -123,6 +158,27 @@ impl LocalReplica<'_> {
             let backoff = Millis(CHECK_SOON.0 * u64::from(1 + failures / 10)).min(CHECK_EVERY);
             self.context.sleep(if is_ready { CHECK_EVERY } else { backoff }).await;
         }
+    }
+
+    /// Waits until the port is open, if an older replica listens there. A port that the program never opens holds up nothing, and
+    /// one that it has given up must not fail the roll-out.
+    async fn await_expected_port(&self, spec: &AppSpec, port: u16) {
+        let older = {
+            let metadata = self.context.metadata();
+            let Some((app, _)) = metadata.app_of(self.vm.id) else { return };
+            let is_older = |endpoint: &Endpoint| endpoint.guest.vm < self.vm.id;
+            metadata.endpoints(app, |_| Some(port)).into_iter().find(is_older)
+        };
+        let waiting = async {
+            if let Some(older) = older
+                && self.ports.guests.accepts(older).await
+            {
+                while self.probe(port, None).await.is_some() {
+                    self.context.sleep(CHECK_SOON).await;
+                }
+            }
+        };
+        self.context.timeout(Millis(spec.ready_timeout_ms / 2), waiting).await;
     }
 
     async fn probe(&self, port: u16, path: Option<&str>) -> Option<String> {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use base::simulation::{Plant, planted};
-use base::{Millis, Mono};
+use base::{Millis, Mono, Wall};
 use metadata::Command;
 use metadata::acme::{ACCOUNT_PURPOSE, AcmeChange, Certificate, KEY_PURPOSE};
 
-use crate::ports::{OrderError, Ports};
+use crate::ports::{Order, OrderError, Ports, RenewalWindow};
 use crate::retry::Retry;
 use crate::runners::while_leading;
 use crate::{Context, Failure};
@@ -18,16 +18,37 @@ const COMMIT_WITHIN: Millis = Millis(5_000);
 /// The longest pause that an authority can ask for.
 const RETRY_AFTER_MAX_MS: u128 = 7 * 24 * 3_600_000;
 const REASON_CHARS_MAX: usize = 500;
+/// Bounds for the time between two questions about a certificate's renewal (RFC 9773, section 4.3).
+const ASK_EVERY_MIN: Millis = Millis(60_000);
+const ASK_EVERY_MAX: Millis = Millis(6 * 3_600_000);
+const ASK_WITHIN: Millis = Millis(10_000);
+/// An authority that wants every new certificate replaced at once is followed this rarely.
+const EARLY_RENEWAL_PAUSE: Millis = Millis(3_600_000);
+/// So often, the download of an issued certificate is tried before another one is ordered.
+const DOWNLOADS_MAX: u32 = 6;
 
 pub(crate) async fn run(context: Context, ports: Ports) {
-    while_leading(&context, || Renewer { context: &context, ports: &ports, not_before: BTreeMap::new() }.run()).await;
+    while_leading(&context, || Renewer { context: &context, ports: &ports, hosts: BTreeMap::new() }.run()).await;
 }
 
 struct Renewer<'a> {
     context: &'a Context,
     ports: &'a Ports,
+    hosts: BTreeMap<String, Host>,
+}
+
+/// What the leader knows of a host beside the replicated state.
+#[derive(Default)]
+struct Host {
     /// To a clock that is ahead, every new certificate looks old. This keeps it from using up the authority's limits.
-    not_before: BTreeMap<String, Mono>,
+    not_before: Mono,
+    /// How long an early renewal that the authority asks for is put off, because the last renewal was on its advice too.
+    early_pause: Millis,
+    /// The time that the authority has suggested for renewing the current certificate.
+    advised: Option<Wall>,
+    ask_at: Mono,
+    /// An order whose certificate has not been fetched yet, and how often that was tried.
+    unfinished: Option<(Box<dyn Order>, u32)>,
 }
 
 impl Renewer<'_> {
@@ -35,39 +56,85 @@ impl Renewer<'_> {
         loop {
             self.context.until(|metadata| !metadata.acme_hosts().is_empty()).await;
             self.context.sleep(LOOK_EVERY).await;
+            let metadata = self.context.metadata();
+            let wanted = metadata.acme_hosts().into_iter();
+            self.hosts = wanted.map(|name| (name.to_owned(), self.hosts.remove(name).unwrap_or_default())).collect();
             // A new leader may not have applied what its predecessor got.
             if self.next_host().is_some()
                 && self.context.latest(COMMIT_WITHIN).await.is_ok()
                 && let Some(host) = self.next_host()
             {
                 self.renew(host).await;
+            } else {
+                self.ask_for_advice().await;
             }
         }
     }
 
-    fn next_host(&mut self) -> Option<String> {
+    fn next_host(&self) -> Option<String> {
         let now = self.context.now();
         let metadata = self.context.metadata();
-        self.not_before.retain(|_, until| now.mono < *until);
-        let hosts = metadata.acme_hosts().into_iter().filter(|host| !self.not_before.contains_key(*host));
-        let (due, host) = hosts
-            .map(|host| {
-                (metadata.acme.due(host, self.ports.authority.directory(), metadata.newest_cluster_key()), host)
-            })
-            .min()?;
-        (due <= now.wall).then(|| host.to_owned())
+        let wanted = metadata.acme_hosts();
+        let hosts =
+            self.hosts.iter().filter(|(name, host)| host.not_before <= now.mono && wanted.contains(name.as_str()));
+        let due = |name, host: &Host| {
+            metadata.acme.due(name, self.ports.authority.directory(), metadata.newest_cluster_key(), host.advised)
+        };
+        let (due, name) = hosts.map(|(name, host)| (due(name, host), name)).min()?;
+        (due <= now.wall).then(|| name.clone())
+    }
+
+    /// The host's certificate, if this authority has issued it.
+    fn certificate(&self, host: &str) -> Option<Certificate> {
+        let certificate = self.context.metadata().acme.hosts.get(host)?.certificate.clone();
+        certificate.filter(|it| it.directory == self.ports.authority.directory())
+    }
+
+    /// Asks about one certificate whose turn it is. An authority that is about to revoke it names a time in the past.
+    async fn ask_for_advice(&mut self) {
+        let now = self.context.now().mono;
+        let mut due = self.hosts.iter().filter(|(_, host)| host.ask_at <= now);
+        let Some((name, certificate)) = due.find_map(|(name, _)| Some((name.clone(), self.certificate(name)?))) else {
+            return;
+        };
+        let window = match self.stored_account() {
+            Some(Ok(account)) => self
+                .context
+                .timeout(ASK_WITHIN, self.ports.authority.renewal_window(&account, &certificate.chain))
+                .await
+                .flatten(),
+            _ => None,
+        };
+        let host = self.hosts.entry(name).or_default();
+        let pause = window.as_ref().map_or(EARLY_RENEWAL_PAUSE, |window| window.ask_again_in);
+        host.ask_at = now.plus(pause.clamp(ASK_EVERY_MIN, ASK_EVERY_MAX));
+        let Some(RenewalWindow { start, end, .. }) = window.filter(|window| window.start < window.end) else { return };
+        // Each certificate has its own moment in the window, and keeps it when the question is repeated.
+        let draw = base::hash64(&[certificate.valid_from.0.cast_unsigned()]);
+        host.advised = Some(start.plus(Millis(draw % end.0.abs_diff(start.0))));
+        // The pause after an order is against a wrong clock. A window this early is the authority's wish by its own clock.
+        if start < certificate.valid_from.plus(Millis(certificate.lifetime().0 / 2)) {
+            host.not_before = host.not_before.min(now.plus(host.early_pause));
+        }
     }
 
     async fn renew(&mut self, host: String) {
-        let outcome = self.context.timeout(ORDER_WITHIN, self.order(&host)).await;
+        let mut unfinished = self.hosts.get_mut(&host).and_then(|host| host.unfinished.take());
+        let outcome = self.context.timeout(ORDER_WITHIN, self.order(&host, &mut unfinished)).await;
         let too_slow = || Err(OrderError::Other(format!("the authority did not finish within {ORDER_WITHIN}")));
+        let known = self.hosts.entry(host.clone()).or_default();
         let error = match outcome.unwrap_or_else(too_slow) {
             Ok(certificate) => {
-                self.not_before.insert(host.clone(), self.context.deadline(Millis(certificate.lifetime().0 / 10)));
+                *known = Host {
+                    not_before: self.context.deadline(Millis(certificate.lifetime().0 / 10)),
+                    early_pause: if known.advised.is_some() { EARLY_RENEWAL_PAUSE } else { Millis(0) },
+                    ..Host::default()
+                };
                 return self.commit(AcmeChange::Issued { host, certificate }).await;
             }
             Err(error) => error,
         };
+        known.unfinished = unfinished.filter(|(order, attempts)| order.is_finalized() && *attempts < DOWNLOADS_MAX);
         let mut retry_after_ms = None;
         match &error {
             OrderError::UnknownAccount => {
@@ -84,12 +151,21 @@ impl Renewer<'_> {
         self.commit(AcmeChange::Failed { host, reason, retry_after_ms }).await;
     }
 
-    async fn order(&self, host: &str) -> Result<Certificate, OrderError> {
+    /// Continues the `current` order, or places one there.
+    async fn order(&self, host: &str, current: &mut Option<(Box<dyn Order>, u32)>) -> Result<Certificate, OrderError> {
         let authority = &self.ports.authority;
-        let mut order = authority.order(&self.account().await?, host).await?;
-        if let Some(answer) = order.challenge().filter(|_| !planted(Plant::ChallengeNotReplicated)) {
-            self.commit(AcmeChange::Challenge { host: host.to_owned(), answer }).await;
-        }
+        let (order, attempts) = match current {
+            Some(current) => current,
+            None => {
+                let replaced = self.certificate(host).map(|certificate| certificate.chain);
+                let order = authority.order(&self.account().await?, host, replaced.as_deref()).await?;
+                if let Some(answer) = order.challenge().filter(|_| !planted(Plant::ChallengeNotReplicated)) {
+                    self.commit(AcmeChange::Challenge { host: host.to_owned(), answer }).await;
+                }
+                current.insert((order, 0))
+            }
+        };
+        *attempts += 1;
         let issued = order.finish().await?;
         let key = self.seal(KEY_PURPOSE, issued.key.as_bytes()).await?;
         Ok(Certificate {
@@ -101,14 +177,18 @@ impl Renewer<'_> {
         })
     }
 
-    async fn account(&self) -> Result<Vec<u8>, OrderError> {
-        let directory = self.ports.authority.directory().to_owned();
+    fn stored_account(&self) -> Option<Result<Vec<u8>, Failure>> {
         let metadata = self.context.metadata();
-        if let Some(sealed) =
-            metadata.acme.accounts.get(&directory).filter(|it| it.key >= metadata.newest_cluster_key())
-        {
-            return Ok(self.ports.secrets.open(ACCOUNT_PURPOSE, sealed).map_err(Failure::from)?);
+        let sealed = metadata.acme.accounts.get(self.ports.authority.directory())?;
+        (sealed.key >= metadata.newest_cluster_key())
+            .then(|| self.ports.secrets.open(ACCOUNT_PURPOSE, sealed).map_err(Failure::from))
+    }
+
+    async fn account(&self) -> Result<Vec<u8>, OrderError> {
+        if let Some(stored) = self.stored_account() {
+            return Ok(stored?);
         }
+        let directory = self.ports.authority.directory().to_owned();
         let plain = self.ports.authority.register().await?;
         let credentials = Some(self.seal(ACCOUNT_PURPOSE, &plain).await?);
         self.commit(AcmeChange::Account { directory, credentials }).await;

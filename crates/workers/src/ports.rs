@@ -180,6 +180,8 @@ pub trait Gauges: Send + Sync {
 pub trait Guests: Send + Sync {
     /// Connects to a TCP port. With a path, also sends an HTTP GET, which must be answered with a status below 400.
     async fn probe(&self, vm: base::VmId, port: u16, path: Option<&str>) -> Result<()>;
+    /// Whether a replica, on any node, accepts a connection.
+    async fn accepts(&self, endpoint: metadata::Endpoint) -> bool;
 }
 
 /// A certificate authority that speaks ACME.
@@ -188,14 +190,30 @@ pub trait Authority: Send + Sync {
     fn directory(&self) -> &str;
     /// Creates an account, and returns its credentials.
     async fn register(&self) -> std::result::Result<Vec<u8>, OrderError>;
-    async fn order(&self, credentials: &[u8], host: &str) -> std::result::Result<Box<dyn Order>, OrderError>;
+    /// `replaces` is the chain of the certificate that is being renewed, which exempts the order from some limits.
+    async fn order(
+        &self,
+        credentials: &[u8],
+        host: &str,
+        replaces: Option<&str>,
+    ) -> std::result::Result<Box<dyn Order>, OrderError>;
+    /// When the authority wants the certificate of this chain renewed (RFC 9773). `None` if it does not say.
+    async fn renewal_window(&self, credentials: &[u8], chain: &str) -> Option<RenewalWindow>;
+}
+
+pub struct RenewalWindow {
+    pub start: base::Wall,
+    pub end: base::Wall,
+    pub ask_again_in: base::Millis,
 }
 
 /// An order of a certificate.
 #[async_trait]
-pub trait Order: Send {
+pub trait Order: Send + Sync {
     /// The key authorization that the nodes must serve, unless the authority trusts an earlier one.
     fn challenge(&self) -> Option<String>;
+    /// Whether the authority may have issued the certificate. If so, [`Order::finish`] can be called again to fetch it.
+    fn is_finalized(&self) -> bool;
     /// Has the challenge checked, and waits for the certificate.
     async fn finish(&mut self) -> std::result::Result<IssuedCertificate, OrderError>;
 }

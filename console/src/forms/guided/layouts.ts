@@ -53,7 +53,22 @@ const vm = {
   hidden: ["attached", "owner", "unset"],
   looks: GUEST,
 };
-const app = { ...vm, main: vm.main.toSpliced(2, 0, "replicas") };
+const app = {
+  ...vm,
+  main: vm.main.toSpliced(2, 0, "replicas"),
+  folded: { ...vm.folded, "Limits of requests": /^(max_body|response_timeout|upload_timeout|replica_wait)$/ },
+  hidden: [...vm.hidden, "keep_root"],
+};
+const job = {
+  main: ["name", "image", "command", "schedule", "timezone", "retries", "timeout", "env"],
+  folded: {
+    Runs: /^(count|parallel|priority|after|overlap|missed)$/,
+    "For each record": /^(each|output_topic|dead_letters|batch|format)$/,
+    ...vm.folded,
+  },
+  hidden: [...vm.hidden, "keep_root", "restart"],
+  looks: GUEST,
+};
 
 const DEFAULT = "The cluster's default";
 const TIMES = { seconds: 1000, minutes: 60_000, hours: 3_600_000, days: 86_400_000 };
@@ -90,6 +105,8 @@ const backup = {
     topic: { label: "Only this topic", help: "", control: suggested(topics, "") },
     volume: { label: "Only this volume", help: "", control: suggested(volumes, "") },
     vm: { label: "Only this VM", help: "", control: suggested(vms, "") },
+    app: { label: "Only this app", help: "" },
+    job: { label: "Only this job", help: "" },
     as: { label: "Under the new name", help: "Needed if the old one still exists." },
   },
 };
@@ -105,7 +122,7 @@ const LAYOUTS: Record<string, Layout> = {
   "vm.update": {
     ...vm,
     title: "Edit the virtual machine",
-    intro: "A running VM restarts with the new settings.",
+    intro: "A running VM restarts with the new settings, unless only its egress rules change.",
     submit: "Save",
   },
   "app.deploy": {
@@ -114,6 +131,12 @@ const LAYOUTS: Record<string, Layout> = {
     intro: "Its replicas are spread over the nodes, and replaced when they fail.",
     submit: "Deploy",
     looks: NEW_GUEST,
+  },
+  "job.update": {
+    ...job,
+    title: "Edit the job",
+    intro: "All later attempts get the new settings, also those of open runs.",
+    submit: "Save",
   },
   "topic.create": {
     title: "Create a topic",
@@ -183,9 +206,9 @@ const LAYOUTS: Record<string, Layout> = {
     ...backup,
     title: "Restore a backup",
     intro:
-      "Name one topic, volume or VM. A new, empty cluster can restore everything. Nothing that exists is overwritten.",
+      "Name one topic, volume, VM, app or job. A new, empty cluster can restore everything. Nothing that exists is overwritten.",
     submit: "Restore",
-    main: ["name", "topic", "volume", "vm", "as"],
+    main: ["name", "topic", "volume", "vm", "app", "job", "as"],
     preset: { name: "latest" },
   },
 };

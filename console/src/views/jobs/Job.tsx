@@ -4,7 +4,6 @@ import { duration } from "../../format";
 import { href, navigate, useQuery } from "../../router";
 import { actionColumn, numberColumn, State, textColumn } from "../shared";
 import { LogLines } from "../shared/LogLines";
-import { MAIN_SETTINGS } from "./Jobs";
 
 type Inspected = Output<"job.inspect">;
 type Run = Output<"job.runs">["runs"][number];
@@ -128,7 +127,7 @@ export function Job({ name }: { name: string }) {
       <OperationButton operation={paused ? "job.resume" : "job.pause"} input={{ name }}>
         {paused ? "Resume" : "Pause"}
       </OperationButton>
-      <OperationButton operation="job.update" input={{ name }} fields={MAIN_SETTINGS}>
+      <OperationButton operation="job.update" input={{ name }}>
         Edit
       </OperationButton>
       <OperationButton class="danger" operation="job.delete" input={{ name }} onDone={() => navigate(href(["jobs"]))}>

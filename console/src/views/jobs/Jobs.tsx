@@ -4,7 +4,7 @@ import { count } from "../../format";
 import { href, navigate } from "../../router";
 import { NoRows, numberColumn, State, textColumn } from "../shared";
 
-export const MAIN_SETTINGS = ["image", "command", "schedule", "timezone", "retries", "timeout"];
+const MAIN_SETTINGS = ["image", "command", "schedule", "timezone", "retries", "timeout"];
 
 const COLUMNS: Column<Output<"job.list">["jobs"][number]>[] = [
   textColumn("Name", (it) => it.name, { cell: (it) => <Link to={["jobs", it.name]} />, width: 130 }),

@@ -11,7 +11,7 @@ mod route;
 
 use std::collections::BTreeMap;
 
-use base::{StartId, VmId, Wall};
+use base::{ClusterVersion, StartId, VmId, Wall};
 use minicbor::{Decode, Encode};
 
 pub use self::route::{Route, RouteError, Tls};
@@ -56,6 +56,28 @@ pub struct AppSpec {
     pub project: Option<String>,
     #[n(11)]
     pub aliases: Vec<String>,
+    /// `None` if all are the default ones. Since cluster version 5.
+    #[n(12)]
+    pub limits: Option<TrafficLimits>,
+    /// A port on which the program is expected to listen, if no other one is checked. Since cluster version 5.
+    #[n(13)]
+    pub expected_port: Option<u16>,
+}
+
+/// An app's own limits for its requests. `None` stands for the default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct TrafficLimits {
+    #[n(0)]
+    pub body_bytes_max: Option<u64>,
+    /// How long a replica may be silent during a request.
+    #[n(1)]
+    pub response_timeout_ms: Option<u64>,
+    /// How long a client has for a body, beside the time that its size earns.
+    #[n(2)]
+    pub upload_timeout_ms: Option<u64>,
+    /// How long a client waits while no replica is available.
+    #[n(3)]
+    pub replica_wait_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -90,7 +112,7 @@ pub struct Replica {
     /// Why the last check failed.
     #[n(2)]
     pub problem: Option<String>,
-    /// It gets no new connections. This is final.
+    /// It gets no new connections, unless no other replica could take them. This is final.
     #[n(3)]
     pub retired: bool,
     /// It has been ready at some time, which counts as progress of its roll-out.
@@ -154,6 +176,12 @@ impl VmSpec {
 }
 
 impl VmRecord {
+    /// The name by which roles cover it: that of its app or job, or else its own.
+    #[must_use]
+    pub fn owner_name(&self) -> &str {
+        self.spec.app().or_else(|| Some(&self.spec.attempt()?.job)).unwrap_or(&self.name)
+    }
+
     /// Whether its program has succeeded and is not meant to run again.
     #[must_use]
     pub fn has_completed(&self) -> bool {
@@ -179,7 +207,21 @@ impl AppSpec {
             after: Vec::new(),
             project: None,
             aliases: Vec::new(),
+            limits: None,
+            expected_port: None,
         }
+    }
+
+    /// The first cluster version at which every node can store it.
+    #[must_use]
+    pub fn since(&self) -> ClusterVersion {
+        let needs_version_5 = self.limits.is_some() || self.expected_port.is_some();
+        self.vm.since().max(if needs_version_5 { ClusterVersion::V5 } else { ClusterVersion::V4 })
+    }
+
+    #[must_use]
+    pub fn limits(&self) -> TrafficLimits {
+        self.limits.unwrap_or_default()
     }
 
     /// The guest's port that the readiness check connects to.

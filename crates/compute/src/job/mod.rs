@@ -6,6 +6,9 @@
 mod run;
 mod schedule;
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use base::Wall;
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
@@ -17,6 +20,7 @@ use crate::{Restart, VmSpec};
 
 /// The timeout for a batch of records unless one is set. Without any, one record could block its partition for good.
 const BATCH_TIMEOUT_MS: u64 = 300_000;
+const GROUP_SUFFIX: &str = ".job";
 
 /// The settings of a job. An attempt has those that hold when it starts.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -88,7 +92,39 @@ impl Each {
 /// The consumer group that holds a job's offsets.
 #[must_use]
 pub fn consumer_group(job: &str) -> String {
-    format!("{job}.job")
+    format!("{job}{GROUP_SUFFIX}")
+}
+
+/// The job whose [`consumer_group`] has this name.
+#[must_use]
+pub fn job_of_group(group: &str) -> Option<&str> {
+    group.strip_suffix(GROUP_SUFFIX)
+}
+
+/// Records that were deleted before their turn.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct MissedRecords {
+    /// Offsets, and so also transaction markers and what compaction had removed.
+    #[n(0)]
+    pub count: u64,
+    /// When the last of them were noticed.
+    #[n(1)]
+    pub at: Wall,
+    /// For each partition, the offset after the last one, so that a repeated report counts once.
+    #[n(2)]
+    pub ends: BTreeMap<u32, i64>,
+}
+
+impl MissedRecords {
+    /// Adds offsets of a partition, and returns how many of them are new.
+    pub fn add(&mut self, partition: u32, offsets: Range<i64>, now: Wall) -> u64 {
+        let known = self.ends.entry(partition).or_default();
+        let new = u64::try_from(offsets.end.saturating_sub(offsets.start.max(*known))).unwrap_or(0);
+        *known = offsets.end.max(*known);
+        self.count = self.count.saturating_add(new);
+        self.at = now;
+        new
+    }
 }
 
 /// A VM's place in its job.
@@ -144,6 +180,9 @@ pub struct JobRecord {
     pub failed: u64,
     #[n(14)]
     pub last_success: Option<Wall>,
+    /// Those since the job was last paused. Since cluster version 5.
+    #[n(15)]
+    pub missed_records: Option<MissedRecords>,
 }
 
 impl VmSpec {
@@ -204,6 +243,7 @@ impl JobRecord {
             succeeded: 0,
             failed: 0,
             last_success: None,
+            missed_records: None,
         }
     }
 

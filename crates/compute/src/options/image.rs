@@ -22,7 +22,8 @@ impl ImageRef {
     /// The first cluster version at which every node can store it.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        if self.config.template.as_ref().is_some_and(|template| template.cpu_features.is_some()) {
+        let template = self.config.template.as_ref();
+        if template.is_some_and(|template| template.cpu_features.is_some() || template.had_egress_rules.is_some()) {
             ClusterVersion::V5
         } else if self.config.health.is_some() || self.kind == ImageKind::Template {
             ClusterVersion::V4
@@ -92,6 +93,9 @@ pub struct Template {
     /// because every clone's record has a copy of this struct. Since cluster version 5.
     #[n(5)]
     pub cpu_features: Option<Extent>,
+    /// The VM that was saved had egress rules, which its clones do not inherit. Since cluster version 5.
+    #[n(6)]
+    pub had_egress_rules: Option<bool>,
 }
 
 /// A part of a file.

@@ -148,6 +148,15 @@ impl Proposal {
     }
 }
 
+/// Tools delete and reset the groups that they are shown as empty.
+fn shown_state(view: &View<'_>, group: &str, state: crate::GroupState) -> crate::GroupState {
+    if state == crate::GroupState::Empty && view.topics.has_running_job(group) {
+        crate::GroupState::Stable
+    } else {
+        state
+    }
+}
+
 impl Coordinator {
     /// Whether a group has members or a write under way, even if the tables do not show it yet.
     #[must_use]
@@ -290,6 +299,15 @@ impl Coordinator {
             return self.classic_request(view, ticket, request);
         }
         match request {
+            // The job itself commits only in transactions.
+            GroupsRequest::Commit(commit) if view.topics.has_running_job(&commit.member.group) => {
+                self.answers.refuse(ticket, GroupError::UnknownMemberId);
+            }
+            GroupsRequest::Delete { group } | GroupsRequest::DeleteOffsets { group, .. }
+                if view.topics.has_running_job(&group) =>
+            {
+                self.answers.refuse(ticket, GroupError::NonEmptyGroup);
+            }
             GroupsRequest::Join(join) => self.join(view, ticket, join),
             GroupsRequest::Sync(sync) => {
                 let group = sync.member.group.clone();
@@ -321,8 +339,11 @@ impl Coordinator {
             GroupsRequest::State => self.answers.send(ticket, GroupsReply::State(Box::new(view.groups.clone()))),
             GroupsRequest::Describe { group } => {
                 let known = view.groups.group(&group).map(|record| Group::restored(Some(record), view.now.mono));
-                let group = self.groups.get(&group).or(known.as_ref());
-                let described = group.map(|group| Box::new(group.described()));
+                let live = self.groups.get(&group).or(known.as_ref());
+                let mut described = live.map(|group| Box::new(group.described()));
+                if let Some(described) = &mut described {
+                    described.state = shown_state(view, &group, described.state);
+                }
                 self.answers.send(ticket, GroupsReply::Described(described));
             }
             GroupsRequest::Delete { group } => self.delete(view, ticket, group),
@@ -369,7 +390,7 @@ impl Coordinator {
         let listed = |(name, group): (&str, &Group)| Listed {
             group: name.to_owned(),
             protocol_type: group.protocol_type.clone(),
-            state: group.state(),
+            state: shown_state(view, name, group.state()),
             kind: GroupKind::Classic,
         };
         let consumers = view.groups.consumer_groups().filter(|(name, _)| !self.groups.contains_key(*name));

@@ -93,3 +93,32 @@ fn only_names_that_may_be_reached_are_resolved() {
     assert_eq!(resolved("*.a.test *.muster"), ["x.a.test", "db.muster"]);
     assert_eq!(resolved("*:443"), ["a.test", "x.a.test", "xa.test"]);
 }
+
+#[test]
+fn new_rules_apply_to_open_flows_and_known_names() {
+    let rules = |rules: &str| Some(rules.split_whitespace().map(|rule| rule.parse().unwrap()).collect());
+    let continues =
+        |policy: &Policy| ["192.0.2.3:443", "192.0.2.4:443"].map(|it| policy.may_continue(flow(it), |_| false));
+    let mut policy = policy(None);
+    policy.on_resolved(NOW, "a.test", "192.0.2.3".parse().unwrap(), NOW);
+    policy.on_egress(2, rules("a.test"));
+    assert_eq!(continues(&policy), [true, false]);
+    // A daemon that has just started may know only an earlier revision.
+    policy.on_egress(1, None);
+    assert_eq!(continues(&policy), [true, false]);
+    policy.on_egress(3, rules(""));
+    assert_eq!(continues(&policy), [false, false]);
+}
+
+#[test]
+fn a_guest_answers_other_vms_but_needs_a_rule_for_what_it_has_opened() {
+    let (mut policy, peer) = (policy(None), flow("240.0.0.1:80"));
+    policy.on_opened_to_vm(NOW, peer);
+    policy.on_egress(1, Some(Vec::new()));
+    policy.on_packet_from_vm(NOW, peer, false);
+    assert!(!policy.may_answer(NOW, peer));
+    policy.on_egress(2, None);
+    policy.on_packet_from_vm(NOW, peer, true);
+    policy.on_egress(3, Some(Vec::new()));
+    assert!(policy.may_answer(NOW, peer));
+}

@@ -1,5 +1,6 @@
 //! Who may log in, and with which roles.
 
+mod owners;
 mod rights;
 mod tokens;
 mod users;
@@ -13,7 +14,7 @@ use minicbor::{Decode, Encode};
 use crate::apply::{Applied, Context};
 use crate::{CommandResult, Metadata};
 
-pub use rights::topic_right;
+pub use owners::VmOwners;
 pub use tokens::{AccessToken, TokenHolder};
 pub use users::{UserChange, UserRecord};
 

@@ -4,7 +4,7 @@ use auth::{AccessMode, CertificateProof, Grant, Identity, Principal, Role};
 use base::Wall;
 
 use super::{TokenHolder, UserRecord};
-use crate::{Metadata, OwnTopic};
+use crate::Metadata;
 
 impl Metadata {
     /// The current rights of an identity; `None` if it has expired or was deleted.
@@ -61,21 +61,5 @@ impl Metadata {
                 Some(Identity::ExternalCertificate { user: user.clone(), id, expires: *expires })
             }
         }
-    }
-}
-
-/// The role that is needed, and for which name, to use `topic` as `role`. The empty name stands for everything.
-///
-/// A console belongs to its VM, and samples to their Erlang cluster, whatever the topic's name begins with.
-/// muster's other topics are about everything.
-#[must_use]
-pub fn topic_right(role: Role, topic: &str) -> (Role, &str) {
-    match OwnTopic::of(topic) {
-        Some(OwnTopic::Audit) => (Role::Admin, ""),
-        Some(OwnTopic::Console { vm }) => (role, vm),
-        Some(OwnTopic::Samples { cluster }) => (role, cluster),
-        Some(_) => (role, ""),
-        None if topic == crate::HISTORY_TOPIC => (role, ""),
-        None => (role, topic),
     }
 }

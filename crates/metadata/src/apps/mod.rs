@@ -1,11 +1,12 @@
 //! Apps in the replicated state. The rules of a roll-out are in [`compute::app::rollout`].
 
+pub mod balancing;
 mod checks;
 mod relations;
 mod replicas;
 
 use base::simulation::{Plant, planted};
-use base::{ErrorCode, StartId};
+use base::{ClusterVersion, ErrorCode, StartId};
 use compute::app::rollout::Step;
 use compute::app::{AppRecord, AppSpec, Revision};
 use compute::lifecycle;
@@ -109,6 +110,13 @@ impl Metadata {
             );
         }
         self.check_app(name, spec, count)?;
+        // Authorities allow few failures an hour, and only a restart or new hosts or TLS suggest that the cause is gone.
+        let is_unrelated_update = self.cluster_version >= ClusterVersion::V5
+            && self
+                .apps
+                .get(name)
+                .map(AppRecord::spec)
+                .is_some_and(|old| old != spec && old.routes == spec.routes && old.tls == spec.tls);
         let app = self.apps.entry(name.to_owned()).or_insert_with(|| {
             self.next.vm += 1;
             AppRecord { id: self.next.vm, name: name.to_owned(), created: context.now, ..AppRecord::default() }
@@ -118,7 +126,7 @@ impl Metadata {
         app.failed = None;
         app.revisions
             .insert(app.target, Revision { spec: spec.clone(), created: context.now, succeeded: false, failure: None });
-        for route in &spec.routes {
+        for route in spec.routes.iter().filter(|_| !is_unrelated_update) {
             self.retry_acme(&route.host);
         }
         self.publish_app(context, name, "deploying", "");

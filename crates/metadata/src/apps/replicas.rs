@@ -9,12 +9,14 @@ use compute::{VmDesired, VmPhase, VmRecord};
 use crate::apply::{Applied, Context, Refusal, not_found};
 use crate::{Metadata, NodeLifecycle, console_topic};
 
-/// A port of a ready replica.
+/// A port of a replica that gets traffic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Endpoint {
     pub node: NodeId,
     pub guest: StartId,
     pub port: u16,
+    /// It is waiting for its connections to end, so none should be kept open for later.
+    pub is_retired: bool,
 }
 
 impl Metadata {
@@ -29,14 +31,24 @@ impl Metadata {
         Some((app, app.replicas.get(&vm)?))
     }
 
-    /// The ready replicas for whose revision `port` finds a port.
+    /// The replicas that get traffic, and for whose revision `port` finds a port.
     pub fn endpoints(&self, app: &AppRecord, port: impl Fn(&AppSpec) -> Option<u16>) -> Vec<Endpoint> {
-        let ready = self.app_replicas(app).filter(|(replica, vm)| replica.is_ready(vm));
-        ready
+        let serving =
+            self.app_replicas(app).filter(|(replica, vm)| replica.is_ready(vm) || self.is_last_resort(app, vm));
+        serving
             .filter_map(|(replica, vm)| {
-                Some(Endpoint { node: vm.assignment?.node, guest: vm.start_id(), port: port(app.spec_of(replica))? })
+                let port = port(app.spec_of(replica))?;
+                Some(Endpoint { node: vm.assignment?.node, guest: vm.start_id(), port, is_retired: replica.retired })
             })
             .collect()
+    }
+
+    /// Whether a retired replica still takes new connections until it is stopped, because no other one could.
+    #[must_use]
+    pub fn is_last_resort(&self, app: &AppRecord, vm: &VmRecord) -> bool {
+        let was_ready = app.replicas.get(&vm.id).is_some_and(|it| it.retired && it.ready == Some(vm.start_id()));
+        let runs = vm.desired == VmDesired::Running && vm.is_well();
+        was_ready && runs && app.count > 0 && !self.app_replicas(app).any(|(replica, vm)| replica.is_ready(vm))
     }
 
     /// Whether the VM is a replica that its app replaces, because its node hands over its work.

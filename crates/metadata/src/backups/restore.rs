@@ -40,6 +40,9 @@ pub struct Restoring {
     /// Since cluster version 4.
     #[n(7)]
     pub jobs: Option<Vec<(String, Box<JobSpec>)>>,
+    /// Since cluster version 5.
+    #[n(8)]
+    pub proven_apps: Option<Vec<String>>,
 }
 
 /// One thing to be staged.
@@ -80,6 +83,9 @@ pub enum RestorePart {
     App(#[n(0)] String, #[n(1)] Box<AppSpec>),
     #[n(7)]
     Job(#[n(0)] String, #[n(1)] Box<JobSpec>),
+    /// The settings of this staged app are known to work, so a roll-out can return to them. Since cluster version 5.
+    #[n(8)]
+    ProvenApp(#[n(0)] String),
 }
 
 fn taken(what: &str, name: &str) -> Applied {
@@ -134,6 +140,7 @@ impl Metadata {
             RestorePart::Vm(name, _) if self.vm_names.contains_key(&name) => return taken("VM", &name),
             RestorePart::Vm(name, spec) => self.staged().vms.push((name, spec)),
             RestorePart::App(name, spec) => self.staged().apps.get_or_insert_default().push((name, spec)),
+            RestorePart::ProvenApp(name) => self.staged().proven_apps.get_or_insert_default().push(name),
             RestorePart::Job(name, spec) => self.staged().jobs.get_or_insert_default().push((name, spec)),
             RestorePart::State(bytes) => self.staged().state.push(bytes),
         }
@@ -183,6 +190,12 @@ impl Metadata {
         }
         for (name, spec) in apps {
             self.change_app(context, &name, &AppChange::Deploy { after: 0, spec, count: 0 })?;
+        }
+        for name in staged.proven_apps.unwrap_or_default() {
+            if let Some(app) = self.apps.get_mut(&name) {
+                app.stable = Some(app.target);
+                app.revisions.values_mut().for_each(|revision| revision.succeeded = true);
+            }
         }
         for (name, spec) in jobs {
             let starts_by_itself = spec.schedule.is_some() || spec.each.is_some();

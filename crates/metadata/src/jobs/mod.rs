@@ -81,6 +81,16 @@ pub enum JobChange {
         #[n(2)]
         reason: String,
     },
+    /// The leader of a partition reports that these offsets were deleted before their turn. Since cluster version 5.
+    #[n(11)]
+    Missed {
+        #[n(0)]
+        partition: u32,
+        #[n(1)]
+        first: i64,
+        #[n(2)]
+        end: i64,
+    },
 }
 
 /// A new run, and how it differs from its job's settings.
@@ -150,8 +160,23 @@ impl Metadata {
             JobChange::Finish { guest, code, reason } => {
                 self.finish_attempt(context, *guest, &Outcome::of_exit(*code, reason, context.now))?
             }
+            JobChange::Missed { partition, first, end } => {
+                let missed = self.job_mut(name)?.missed_records.get_or_insert_default();
+                if missed.add(*partition, *first..*end, context.now) > 0 {
+                    let event = json!({ "event": "job.missed", "job": name, "partition": partition, "first": first, "end": end });
+                    self.publish(context, name, event);
+                }
+            }
         }
         Ok(CommandResult::Done)
+    }
+
+    /// The job that is reading records, and commits its offsets to this consumer group.
+    #[must_use]
+    pub fn running_job_of_group(&self, group: &str) -> Option<&JobRecord> {
+        let job = self.jobs.get(compute::job::job_of_group(group)?)?;
+        // A restore brings the offsets of a missing topic back before the topic.
+        (!job.paused && self.topics.contains_key(&job.spec.each.as_ref()?.topic)).then_some(job)
     }
 
     fn job_mut(&mut self, name: &str) -> Result<&mut JobRecord, Refusal> {
@@ -182,6 +207,7 @@ impl Metadata {
             return Ok(());
         }
         job.paused = paused;
+        job.missed_records = None;
         job.next_tick = None;
         job.version = context.index;
         if job.spec.each.is_some() {

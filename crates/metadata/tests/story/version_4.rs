@@ -37,6 +37,15 @@ pub fn tell(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResult, &M
     story.state
 }
 
+/// The event that comes with version 5.
+pub fn with_missed_records(state: &Metadata) -> Metadata {
+    let mut story = Story { state: state.clone(), heard: &mut |_, _, _| {} };
+    story.state.cluster_version = ClusterVersion::V5;
+    story.change_job(JobChange::Put { version: None, spec: Box::new(JobSpec::new(vm_spec())) });
+    story.change_job(JobChange::Missed { partition: 0, first: 2, end: 5 });
+    story.state
+}
+
 pub fn vm_spec() -> VmSpec {
     VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options: Some(Box::default()) }
 }

@@ -16,7 +16,7 @@ pub(super) fn add(all: Command, registry: &Registry<Ports>, detail: Detail<'_>) 
         operation.map(|operation| frontends::cli::arguments(operation.spec())).unwrap_or_default()
     };
     let exec = |command: Command| {
-        let is_for_http = |arg: &Arg| arg.get_id() == "stdin" || arg.get_id() == "encoding";
+        let is_for_http = |arg: &Arg| ["stdin", "encoding", "timeout_s"].contains(&arg.get_id().as_str());
         Command::new("exec")
             .about(command.get_about().cloned().unwrap_or_default())
             .long_about(command.get_long_about().cloned().unwrap_or_default())

@@ -19,6 +19,10 @@ const RECHECK: Duration = Duration::from_secs(2);
 const JOINING_WAIT: Duration = Duration::from_secs(5);
 
 impl Authenticator for NodeHandle {
+    fn owner_of_vm<'a>(&self, vm: &'a str) -> &'a str {
+        self.metadata().vm_owners().of(vm)
+    }
+
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Principal, OpError>> {
         Box::pin(async move {
             self.await_joining(credentials).await?;

@@ -32,7 +32,7 @@ impl NodeHandle {
     }
 
     /// A user or token may have been created through another node a moment ago. Without a leader, the local state decides.
-    pub(crate) async fn catch_up(&self) {
-        let _ = self.request_within(CATCH_UP_WITHIN, Target::Here, Request::Barrier).await;
+    pub(crate) async fn catch_up(&self) -> bool {
+        self.request_within(CATCH_UP_WITHIN, Target::Here, Request::Barrier).await.is_ok()
     }
 }

@@ -1,5 +1,5 @@
-//! Connects a client to one of an app's ready replicas. No byte is sent before a replica has accepted, so trying the next one is
-//! always safe.
+//! Connects a client to the replica that [`metadata::balancing`] chooses. No byte is sent before a replica has accepted, so trying
+//! the next one is always safe.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,23 +8,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::{StartId, hash64};
+use base::{ClusterVersion, Millis, NodeId, StartId};
 use compute::Protocol;
 use compute::app::AppSpec;
-use guestnet::protocol::{self, Connect, Tunnel};
+use guestnet::protocol::{self, Connect, DirectRequest, Tunnel};
 use metadata::Endpoint;
+use metadata::balancing::{Choice, NotConnected, REPLICA_WAIT_DEFAULT, ReplicaSearch};
 use tokio::time::{Instant, sleep, timeout};
 use workers::Services;
 
-use super::local::{Dial, LocalReplicas, NotConnected, SERVICE, THE_NODE};
+use super::local::{Dial, LocalReplicas, SERVICE, THE_NODE, is_running};
 use crate::handle::NodeHandle;
 use crate::tunnels::{Tunnels, Upstream};
 
 /// How long one replica may take to accept a connection. It allows for one repeated SYN.
 const ATTEMPT_WITHIN: Duration = Duration::from_millis(1_500);
-/// How long a client waits while no replica is available.
-const PATIENCE: Duration = Duration::from_secs(5);
-const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 pub(crate) struct Balancer {
     pub handle: NodeHandle,
@@ -47,62 +45,81 @@ impl Balancer {
         })
     }
 
-    /// Connects a guest that has called the address of the app with this id.
-    pub async fn connect_guest(&self, guest: StartId, app: u64, request: Connect) -> io::Result<Upstream> {
+    /// Connects a guest that has called the address of the app with this id. Names the replica if the connection is a direct one.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the replica of a direct connection may still be there, although its node does not answer.
+    pub async fn connect_guest(
+        &self,
+        guest: StartId,
+        app: u64,
+        request: Connect,
+    ) -> io::Result<(Upstream, Option<StartId>)> {
         let metadata = self.handle.metadata();
+        let dial = |guest, direct| {
+            let tunnel = Tunnel::Open { client: THE_NODE, port: request.to.port(), protocol: request.protocol };
+            Dial { guest, tunnel, direct }
+        };
+        if let Some(DirectRequest::Resume(replica)) = request.direct {
+            // A daemon that has just started may not know the replica yet.
+            if !is_running(&metadata, replica) && !self.handle.catch_up().await {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            let metadata = self.handle.metadata();
+            let node =
+                metadata.vms.get(&replica.vm).and_then(|vm| vm.assignment).filter(|_| is_running(&metadata, replica));
+            let node = node.ok_or(io::ErrorKind::ConnectionRefused)?.node;
+            let upstream =
+                self.dial(node, dial(replica, request.direct)).await.map_err(|_| io::ErrorKind::WouldBlock)?;
+            return Ok((upstream, Some(replica)));
+        }
         metadata.vm_of_guest(guest).map_err(io::Error::other)?;
         let app = metadata.apps.values().find(|it| it.id == app).ok_or(io::ErrorKind::HostUnreachable)?;
-        self.connect(&app.name, |_| Some(request.to.port()), request.protocol, THE_NODE).await
+        // Only such a replica must keep its connections while a daemon restarts: it cannot be moved away first.
+        let stays = app.spec().vm.writable_volume().is_some() && metadata.cluster_version >= ClusterVersion::V5;
+        let direct = request.direct.filter(|_| stays && request.protocol == Protocol::Tcp);
+        // A guest's packets to itself would come back as those of the same connection.
+        let direct_to = |replica: StartId| direct.filter(|_| replica.vm != guest.vm);
+        let port = |_: &AppSpec| Some(request.to.port());
+        let (upstream, replica) =
+            self.search(&app.name, port, |endpoint| dial(endpoint.guest, direct_to(endpoint.guest))).await?;
+        Ok((upstream, direct_to(replica).map(|_| replica)))
     }
 
     /// `port` finds the guest's port in the settings of each revision.
-    pub async fn connect(
+    async fn search(
         &self,
         app: &str,
         port: impl Fn(&AppSpec) -> Option<u16>,
-        protocol: Protocol,
-        client: SocketAddr,
-    ) -> io::Result<Upstream> {
-        let deadline = Instant::now() + PATIENCE;
-        while Instant::now() < deadline {
+        dial: impl Fn(Endpoint) -> Dial,
+    ) -> io::Result<(Upstream, StartId)> {
+        let began = Instant::now();
+        let patience = self.handle.metadata().apps.get(app).and_then(|app| app.spec().limits().replica_wait_ms);
+        let salt = self.choices.fetch_add(1, Ordering::Relaxed);
+        let mut search = ReplicaSearch::new(patience.map_or(REPLICA_WAIT_DEFAULT, Millis), salt);
+        loop {
             let metadata = self.handle.metadata();
             let Some(app) = metadata.apps.get(app).filter(|app| app.count > 0) else { break };
-            let mut endpoints = metadata.endpoints(app, &port);
-            endpoints.retain(|endpoint| self.handle.views.is_up(endpoint.node));
-            // A hash, because clients that call several apps in turn would keep in step with a counter.
-            let first = hash64(&[self.choices.fetch_add(1, Ordering::Relaxed)]) as usize % endpoints.len().max(1);
-            endpoints.rotate_left(first);
-            let mut all_refused = !endpoints.is_empty();
-            for endpoint in endpoints {
-                match self.dial(endpoint, protocol, client).await {
-                    Ok(upstream) => return Ok(upstream),
-                    Err(reason) => all_refused &= reason == NotConnected::Refused,
-                }
+            let candidates = metadata.endpoints(app, &port).into_iter().filter(|it| self.handle.views.is_up(it.node));
+            match search.next(Millis(began.elapsed().as_millis() as u64), candidates.map(|endpoint| (endpoint, 0))) {
+                Choice::Try(endpoint) => match self.dial(endpoint.node, dial(endpoint)).await {
+                    Ok(upstream) => return Ok((upstream, endpoint.guest)),
+                    Err(why) => search.missed(endpoint, why),
+                },
+                Choice::Wait(pause) => sleep(Duration::from_millis(pause.0)).await,
+                Choice::GiveUp(_) => break,
             }
-            if all_refused {
-                break;
-            }
-            sleep(RETRY_AFTER).await;
         }
         Err(io::ErrorKind::ConnectionRefused.into())
     }
 
-    pub(super) async fn dial(
-        &self,
-        endpoint: Endpoint,
-        protocol: Protocol,
-        client: SocketAddr,
-    ) -> Result<Upstream, NotConnected> {
-        let dial = Dial { guest: endpoint.guest, tunnel: Tunnel::Open { client, port: endpoint.port, protocol } };
+    pub(super) async fn dial(&self, node: NodeId, dial: Dial) -> Result<Upstream, NotConnected> {
         let attempt = async {
-            if endpoint.node == self.handle.me() {
+            if node == self.handle.me() {
                 return self.local.dial(dial).await;
             }
-            let mut upstream = self
-                .tunnels
-                .open(endpoint.node, endpoint.guest, SERVICE, dial)
-                .await
-                .map_err(|_| NotConnected::Unavailable)?;
+            let mut upstream =
+                self.tunnels.open(node, dial.guest, SERVICE, dial).await.map_err(|_| NotConnected::Unavailable)?;
             match protocol::read(&mut upstream.stream).await {
                 Ok(None) => Ok(upstream),
                 Ok(Some(reason)) => Err(reason),
@@ -110,6 +127,17 @@ impl Balancer {
             }
         };
         timeout(ATTEMPT_WITHIN, attempt).await.unwrap_or(Err(NotConnected::Unavailable))
+    }
+}
+
+#[async_trait::async_trait]
+impl workers::ports::Guests for Balancer {
+    async fn probe(&self, vm: base::VmId, port: u16, path: Option<&str>) -> workers::Result<()> {
+        self.local.probe(vm, port, path).await
+    }
+
+    async fn accepts(&self, endpoint: Endpoint) -> bool {
+        self.dial(endpoint.node, Dial::relayed(endpoint, Protocol::Tcp, THE_NODE)).await.is_ok()
     }
 }
 
@@ -128,6 +156,6 @@ impl AppPort {
             // While a roll-out moves the port to or from 0.0.0.0, the old socket serves both revisions.
             Some(spec.vm.published_ports().iter().find(|port| port.conflicts_with(&this))?.guest)
         };
-        balancer.connect(&self.app, guest_port, self.protocol, client).await
+        Ok(balancer.search(&self.app, guest_port, |endpoint| Dial::relayed(endpoint, self.protocol, client)).await?.0)
     }
 }

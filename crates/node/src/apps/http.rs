@@ -8,13 +8,14 @@ use async_trait::async_trait;
 use base::NodeId;
 use compute::Protocol;
 use compute::app::{AppRecord, Route, Tls};
-use entrance::{Cluster, Connection, DialError, Entrance, RouteConfig};
+use entrance::{Cluster, Connection, Entrance, RouteConfig};
+use metadata::balancing::NotConnected;
 use metadata::{Endpoint, Metadata, acme, secret_purpose};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::balancer::Balancer;
-use super::local::{NotConnected, THE_NODE};
+use super::local::{Dial, THE_NODE};
 use crate::addresses::bind_tcp;
 use crate::vault::Vault;
 
@@ -31,12 +32,9 @@ struct Replicas {
 
 #[async_trait]
 impl Cluster for Replicas {
-    async fn dial(&self, endpoint: Endpoint) -> Result<Connection, DialError> {
-        match self.balancer.dial(endpoint, Protocol::Tcp, THE_NODE).await {
-            Ok(upstream) => Ok(Connection::new(Box::new(upstream.stream), upstream.places)),
-            Err(NotConnected::Unavailable) => Err(DialError::Unavailable),
-            Err(NotConnected::Refused) => Err(DialError::Refused),
-        }
+    async fn dial(&self, endpoint: Endpoint) -> Result<Connection, NotConnected> {
+        let upstream = self.balancer.dial(endpoint.node, Dial::relayed(endpoint, Protocol::Tcp, THE_NODE)).await?;
+        Ok(Connection::new(Box::new(upstream.stream), upstream.places))
     }
 
     fn is_up(&self, node: NodeId) -> bool {
@@ -83,6 +81,7 @@ impl HttpEntrance {
         vault: Vault,
         registry: runtime::Registry,
         [http, https]: [SocketAddr; 2],
+        trusted_proxies: Vec<ipnet::IpNet>,
     ) -> HttpEntrance {
         let replicas = Arc::new(Replicas { balancer, catch_ups: Semaphore::new(CATCH_UPS_MAX) });
         let listeners = [
@@ -90,7 +89,7 @@ impl HttpEntrance {
             Listener { address: https, is_encrypted: true, task: None },
         ];
         HttpEntrance {
-            entrance: Arc::new(Entrance::new(replicas, registry, https.port())),
+            entrance: Arc::new(Entrance::new(replicas, registry, https.port(), trusted_proxies)),
             vault,
             listeners,
             certificates: BTreeMap::new(),
@@ -118,6 +117,7 @@ impl HttpEntrance {
                     endpoints,
                     https_only,
                     certificate,
+                    limits: app.spec().limits(),
                 });
             }
         }

@@ -5,10 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use base::{ErrorCode, StartId, VmId};
-use compute::Protocol;
-use guestnet::protocol::{self, Tunnel};
+use compute::{Protocol, VmPhase};
+use guestnet::protocol::{self, DirectRequest, Tunnel};
+use metadata::Metadata;
+use metadata::balancing::NotConnected;
 use minicbor::{Decode, Encode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use workers::{Failure, ReplicaGates, Stream};
@@ -29,16 +30,16 @@ pub(super) struct Dial {
     pub guest: StartId,
     #[n(1)]
     pub tunnel: Tunnel,
+    /// The stream carries nothing, and only stands for a direct connection. Since cluster version 5.
+    #[n(2)]
+    pub direct: Option<DirectRequest>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub(super) enum NotConnected {
-    /// The replica is retired or full, or its node does not answer. Another one may be ready soon.
-    #[n(0)]
-    Unavailable,
-    /// Nothing listens on the port.
-    #[n(1)]
-    Refused,
+impl Dial {
+    /// For a connection whose bytes the stream carries.
+    pub fn relayed(endpoint: metadata::Endpoint, protocol: Protocol, client: SocketAddr) -> Dial {
+        Dial { guest: endpoint.guest, tunnel: Tunnel::Open { client, port: endpoint.port, protocol }, direct: None }
+    }
 }
 
 pub(crate) struct LocalReplicas {
@@ -49,13 +50,35 @@ pub(crate) struct LocalReplicas {
 }
 
 impl LocalReplicas {
-    pub(super) async fn dial(&self, Dial { guest, tunnel }: Dial) -> Result<Upstream, NotConnected> {
+    pub(super) async fn dial(&self, Dial { guest, tunnel, direct }: Dial) -> Result<Upstream, NotConnected> {
+        if let Some(direct) = direct {
+            return self.count_direct(guest, direct);
+        }
         let place = self.gates.enter(&self.handle, guest).ok_or(NotConnected::Unavailable)?;
         let stream = protocol::open_tunnel(&self.directory.join(guest.vm.to_string()), tunnel).await;
         // A UDP flow has no end that a drain could wait for.
         let is_udp = matches!(tunnel, Tunnel::Open { protocol: Protocol::Udp, .. });
         let places = if is_udp { Vec::new() } else { vec![place] };
         Ok(Upstream { stream: Box::new(stream.map_err(|_| NotConnected::Refused)?), places })
+    }
+
+    /// A stream that counts as a connection of the replica, and ends with it.
+    fn count_direct(&self, guest: StartId, direct: DirectRequest) -> Result<Upstream, NotConnected> {
+        let place = self.gates.enter(&self.handle, guest);
+        // A connection that is open already goes on even if it cannot be counted.
+        if place.is_none() && direct == DirectRequest::New {
+            return Err(NotConnected::Unavailable);
+        }
+        let (near, mut far) = tokio::io::duplex(1);
+        let mut metadata = self.handle.metadata.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = far.read_u8() => {}
+                _ = metadata.wait_for(|metadata| !is_running(metadata, guest)) => {}
+            }
+            drop(place);
+        });
+        Ok(Upstream { stream: Box::new(near), places: Vec::new() })
     }
 
     pub(super) async fn serve_node(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
@@ -69,9 +92,17 @@ impl LocalReplicas {
     }
 }
 
-#[async_trait]
-impl workers::ports::Guests for LocalReplicas {
-    async fn probe(&self, vm: VmId, port: u16, path: Option<&str>) -> workers::Result<()> {
+/// Whether this start of a replica may still have connections.
+pub(super) fn is_running(metadata: &Metadata, guest: StartId) -> bool {
+    metadata
+        .vms
+        .get(&guest.vm)
+        .is_some_and(|vm| vm.start_id() == guest && matches!(vm.phase, VmPhase::Running | VmPhase::Stopping))
+}
+
+impl LocalReplicas {
+    /// See [`workers::ports::Guests::probe`].
+    pub(super) async fn probe(&self, vm: VmId, port: u16, path: Option<&str>) -> workers::Result<()> {
         let failed = |message: String| Failure::new(ErrorCode::Unreachable, message);
         let tunnel = Tunnel::Open { client: THE_NODE, port, protocol: Protocol::Tcp };
         let stream = protocol::open_tunnel(&self.directory.join(vm.to_string()), tunnel).await;

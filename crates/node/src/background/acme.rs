@@ -4,14 +4,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use base::{Millis, Wall};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use hyper::{Request, Response, StatusCode, header};
 use instant_acme::{
-    Account, AccountBuilder, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient,
-    Identifier, NewAccount, NewOrder, OrderStatus, RetryPolicy,
+    Account, AccountBuilder, AuthorizationStatus, BodyWrapper, BytesResponse, CertificateIdentifier, ChallengeType,
+    Error, ExternalAccountKey, HttpClient, Identifier, NewAccount, NewOrder, OrderStatus, RetryPolicy,
 };
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use workers::ports::{self, IssuedCertificate, OrderError};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
@@ -22,12 +25,17 @@ const LIMITED_FOR: Duration = Duration::from_secs(3_600);
 pub(super) struct Directory {
     pub url: String,
     pub authorities: Option<PathBuf>,
+    pub email: Option<String>,
+    pub eab_key_id: Option<String>,
+    pub eab_key_file: Option<PathBuf>,
 }
 
 struct Order {
     order: instant_acme::Order,
     host: String,
     challenge: Option<String>,
+    /// The certificate's key, once the authority has the request for it.
+    key: Option<String>,
 }
 
 struct Http(reqwest::Client);
@@ -40,6 +48,11 @@ fn failed(error: Error) -> OrderError {
     match error {
         Error::Api(problem) if problem.r#type.as_ref().is_some_and(|it| it.ends_with(":accountDoesNotExist")) => {
             OrderError::UnknownAccount
+        }
+        Error::Api(problem) if problem.r#type.as_ref().is_some_and(|it| it.ends_with(":externalAccountRequired")) => {
+            other(
+                "the authority requires external account binding: set `acme_eab_key_id` and `acme_eab_key_file` on all nodes",
+            )
         }
         Error::Api(problem) => other(problem.detail.as_ref().unwrap_or(&problem.to_string())),
         Error::Other(cause) => cause.downcast().map_or_else(other, |error| *error),
@@ -57,6 +70,35 @@ impl Directory {
         }
         Ok(Account::builder_with_http(Box::new(Http(client.build().map_err(other)?))))
     }
+
+    async fn log_in(&self, credentials: &[u8]) -> Result<Account, OrderError> {
+        let credentials = serde_json::from_slice(credentials).map_err(|_| OrderError::UnknownAccount)?;
+        self.account()?.from_credentials(credentials).await.map_err(failed)
+    }
+
+    fn external_account(&self) -> Result<Option<ExternalAccountKey>, OrderError> {
+        let (id, path) = match (&self.eab_key_id, &self.eab_key_file) {
+            (None, None) => return Ok(None),
+            (Some(id), Some(path)) => (id, path),
+            _ => return Err(other("`acme_eab_key_id` and `acme_eab_key_file` must be set together")),
+        };
+        let text = crate::read_pem(path).map_err(other)?;
+        // Authorities differ in padding and alphabet.
+        let text = text
+            .trim_matches(|c: char| c.is_whitespace() || c == '=' || c == '\u{feff}')
+            .replace('+', "-")
+            .replace('/', "_");
+        let key = data_encoding::BASE64URL_NOPAD.decode(text.as_bytes());
+        let key = key.map_err(|_| other(format!("{} has no key in base64url", path.display())))?;
+        Ok(Some(ExternalAccountKey::new(id.clone(), &key)))
+    }
+}
+
+/// The name of a chain's first certificate in RFC 9773.
+fn identifier(chain: &str) -> Option<CertificateIdentifier<'static>> {
+    CertificateIdentifier::try_from(&CertificateDer::from_pem_slice(chain.as_bytes()).ok()?)
+        .ok()
+        .map(CertificateIdentifier::into_owned)
 }
 
 #[async_trait]
@@ -68,15 +110,40 @@ impl ports::Authority for Directory {
     async fn register(&self) -> Result<Vec<u8>, OrderError> {
         // The library panics on a malformed URL.
         self.url.parse::<hyper::Uri>().map_err(|error| other(format!("`acme_directory` is no URL: {error}")))?;
-        let account = NewAccount { contact: &[], terms_of_service_agreed: true, only_return_existing: false };
-        let (_, credentials) = self.account()?.create(&account, self.url.clone(), None).await.map_err(failed)?;
+        let contact = self.email.as_ref().map(|email| format!("mailto:{email}"));
+        let contact = Vec::from_iter(contact.as_deref());
+        let account = NewAccount { contact: &contact, terms_of_service_agreed: true, only_return_existing: false };
+        let external = self.external_account()?;
+        let (_, credentials) =
+            self.account()?.create(&account, self.url.clone(), external.as_ref()).await.map_err(failed)?;
         serde_json::to_vec(&credentials).map_err(other)
     }
 
-    async fn order(&self, credentials: &[u8], host: &str) -> Result<Box<dyn ports::Order>, OrderError> {
-        let credentials = serde_json::from_slice(credentials).map_err(|_| OrderError::UnknownAccount)?;
-        let account = self.account()?.from_credentials(credentials).await.map_err(failed)?;
-        let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(host.to_owned())])).await.map_err(failed)?;
+    async fn renewal_window(&self, credentials: &[u8], chain: &str) -> Option<ports::RenewalWindow> {
+        let (info, pause) = self.log_in(credentials).await.ok()?.renewal_info(&identifier(chain)?).await.ok()?;
+        let [start, end] =
+            [info.suggested_window.start, info.suggested_window.end].map(|at| Wall(at.unix_timestamp() * 1_000));
+        Some(ports::RenewalWindow { start, end, ask_again_in: Millis(pause.as_secs().saturating_mul(1_000)) })
+    }
+
+    async fn order(
+        &self,
+        credentials: &[u8],
+        host: &str,
+        replaces: Option<&str>,
+    ) -> Result<Box<dyn ports::Order>, OrderError> {
+        let account = self.log_in(credentials).await?;
+        let names = [Identifier::Dns(host.to_owned())];
+        let renewal = match replaces.and_then(identifier) {
+            Some(old) => Some(account.new_order(&NewOrder::new(&names).replaces(old)).await.map_err(failed)),
+            None => None,
+        };
+        let mut order = match renewal {
+            Some(Ok(order)) => order,
+            Some(Err(limited @ OrderError::Limited { .. })) => return Err(limited),
+            // The authority may not know RFC 9773, or the certificate is another account's, or has been replaced before.
+            _ => account.new_order(&NewOrder::new(&names)).await.map_err(failed)?,
+        };
         let mut challenge = None;
         if let Some(mut authorization) = order.authorizations().next().await.transpose().map_err(failed)?
             && authorization.status != AuthorizationStatus::Valid
@@ -86,7 +153,7 @@ impl ports::Authority for Directory {
                 .ok_or_else(|| other("the authority offers no HTTP challenge"))?;
             challenge = Some(offered.key_authorization().as_str().to_owned());
         }
-        Ok(Box::new(Order { order, host: host.to_owned(), challenge }))
+        Ok(Box::new(Order { order, host: host.to_owned(), challenge, key: None }))
     }
 }
 
@@ -96,11 +163,27 @@ impl ports::Order for Order {
         self.challenge.clone()
     }
 
+    fn is_finalized(&self) -> bool {
+        self.key.is_some()
+    }
+
     async fn finish(&mut self) -> Result<IssuedCertificate, OrderError> {
         let polling = RetryPolicy::new().timeout(3 * ANSWER_WITHIN);
-        self.validate(&polling).await.map_err(failed)?;
-        let key = self.order.finalize().await.map_err(failed)?;
-        let chain = self.order.poll_certificate(&polling).await.map_err(failed)?;
+        if self.key.is_none() {
+            self.validate(&polling).await.map_err(failed)?;
+            self.key = Some(self.order.finalize().await.map_err(failed)?);
+        }
+        let chain = match self.order.poll_certificate(&polling).await {
+            Ok(chain) => chain,
+            Err(error) => {
+                // Only an order that the authority has given up is worthless.
+                if self.order.state().status == OrderStatus::Invalid {
+                    self.key = None;
+                }
+                return Err(failed(error));
+            }
+        };
+        let key = self.key.take().expect("the order was finalized above");
         let identity = tls::Identity::from_pem(&chain, &key).map_err(other)?;
         if !identity.covers(&self.host) {
             return Err(other("the authority has issued a certificate for another name"));

@@ -51,9 +51,16 @@ pub struct Config {
     /// TCP, for the HTTP entrance of apps: see [`Config::entrance`].
     pub http_listen: Option<SocketAddr>,
     pub https_listen: Option<SocketAddr>,
+    /// The peers of the HTTP entrance whose forwarding headers are believed.
+    pub trusted_proxies: Vec<ipnet::IpNet>,
     pub acme_directory: String,
     /// The authority of the ACME server's own certificate, if the system does not trust it.
     pub acme_ca: Option<PathBuf>,
+    /// The contact of the ACME account.
+    pub acme_email: Option<String>,
+    /// The id and the key that bind the ACME account to one that the user has with the authority.
+    pub acme_eab_key_id: Option<String>,
+    pub acme_eab_key_file: Option<PathBuf>,
     /// UDP and TCP, for peers.
     pub peer_listen: SocketAddr,
     /// Whether bulk data goes to and from peers over TCP, where it can.
@@ -162,8 +169,12 @@ impl Config {
             query_engine: Default::default(),
             http_listen: None,
             https_listen: None,
+            trusted_proxies: Vec::new(),
             acme_directory: instant_acme::LetsEncrypt::Production.url().to_owned(),
             acme_ca: None,
+            acme_email: None,
+            acme_eab_key_id: None,
+            acme_eab_key_file: None,
             peer_listen: loopback(PEER_PORT),
             peer_tcp: true,
             io_uring: true,

@@ -165,6 +165,21 @@ impl<'a> Input<'a> {
         transport::check_relay(self.text).map(|()| self.text.to_owned()).map_err(|error| unusable(self.told, error))
     }
 
+    /// Networks such as `10.0.0.0/8`, or single addresses, which commas may separate.
+    pub fn networks(self) -> Result<Vec<ipnet::IpNet>, SettingError> {
+        let network = |text: &str| text.parse().ok().or_else(|| Some(text.parse::<IpAddr>().ok()?.into()));
+        let networks = self.text.split(',').map(str::trim).map(network).collect::<Option<_>>();
+        networks.ok_or_else(|| self.must_be("an address, or a network such as 10.0.0.0/8"))
+    }
+
+    /// A dialect of PostgreSQL's port.
+    pub fn is_strict(self) -> Result<bool, SettingError> {
+        ["muster", "strict"]
+            .contains(&self.text)
+            .then_some(self.text == "strict")
+            .ok_or_else(|| self.must_be("`muster` or `strict`"))
+    }
+
     /// A name or address for a certificate.
     pub fn host(self) -> Result<String, SettingError> {
         let host = self.text.trim().trim_matches(['[', ']']);

@@ -40,7 +40,9 @@ impl Imports {
     async fn save(&self, vmm: &Vmm, vm: &VmRecord, name: String, stays_halted: bool) -> Result<ImageRef> {
         let scratch = self.store.on_disk(images::Store::scratch).await?;
         let version = self.handle.metadata().cluster_version;
-        let template = vmm.save(vm.id, &vm.spec, scratch.file(), stays_halted, version).await?;
+        let mut template = vmm.save(vm.id, &vm.spec, scratch.file(), stays_halted, version).await?;
+        let has_rules = vm.spec.options.as_ref().is_some_and(|options| options.network.egress.is_some());
+        template.had_egress_rules = (has_rules && version >= base::ClusterVersion::V5).then_some(true);
         // A guest that was restarted meanwhile may have had other settings.
         self.handle
             .metadata()

@@ -324,7 +324,12 @@ impl Parts {
         vms::serve(&host)?;
         let background::Background { attachments, consoles, imports } =
             background::start(&host, &vault, &resources.registry)?;
-        let health = Health { handle: handle.clone(), services: services.clone(), attachments: attachments.clone() };
+        let health = Health {
+            handle: handle.clone(),
+            services: services.clone(),
+            attachments: attachments.clone(),
+            vault: vault.clone(),
+        };
         health.serve();
         crate::access::report::serve(handle, &services, config);
         tasks::start(&tree, "sso/keys", crate::sso::refresh_keys(handle.clone()))?;
@@ -365,6 +370,7 @@ impl Parts {
             vault.clone(),
             resources.registry.clone(),
             config.entrance(),
+            config.trusted_proxies.clone(),
         );
         tasks::start(&tree, "apps/ports", crate::apps::publish(balancer.clone(), http, services.clone()))?;
         let kafka = listeners.kafka_address;

@@ -147,6 +147,7 @@ async fn run_in_order(
                     image: start.spec.image,
                     options: start.spec.options,
                     lease: start.lease,
+                    is_resumed: start.is_resumed,
                     cluster_version: handle.metadata().cluster_version,
                 };
                 let Err(error) = unless_busy(|| vmm.start(spec.clone())).await else { continue };

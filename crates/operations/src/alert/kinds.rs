@@ -33,6 +33,7 @@ pub(super) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     workloads::apps_down,
     workloads::failed_jobs,
     workloads::certificates_of_apps,
+    workloads::own_certificates_of_apps,
     workloads::lost_volumes,
     workloads::beam_problems,
     workloads::damaged_records,
@@ -55,6 +56,7 @@ fn unreachable_nodes(facts: &Facts<'_>) -> Vec<Alert> {
         let record = facts.metadata.nodes.get(node)?;
         let severity = match record.lifecycle {
             NodeLifecycle::Removing => return None,
+            NodeLifecycle::Active if facts.metadata.is_joining(record, facts.now) => return None,
             NodeLifecycle::Draining => Warning,
             NodeLifecycle::Active | NodeLifecycle::Lost | NodeLifecycle::Leaving => Critical,
         };

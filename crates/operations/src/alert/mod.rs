@@ -68,6 +68,10 @@ pub struct HealthReport {
     #[n(8)]
     #[cbor(default)]
     pub largest: Vec<crate::DiskItem>,
+    /// For each secret with an app's own certificate that is not valid for much longer: from when and until when it is.
+    #[n(9)]
+    #[cbor(default)]
+    pub expiring_secrets: BTreeMap<String, (Wall, Wall)>,
 }
 
 impl HealthReport {
@@ -162,7 +166,9 @@ pub(crate) async fn views(call: &Call<Ports>, metadata: &Metadata, asked: &[Node
 /// A role that is limited to some names learns no others from alerts.
 fn is_visible(call: &Call<Ports>, key: &metadata::AlertKey) -> bool {
     match key.kind.as_str() {
-        "vm_down" | "volume_lost" | "beam_problem" => call.principal.sees(&key.subject),
+        "vm_down" => call.principal.sees(call.context.core.metadata().vm_owners().of(&key.subject)),
+        "volume_lost" | "beam_problem" => call.principal.sees(&key.subject),
+        "certificate_expiring" if let Some(app) = key.subject.strip_prefix("app ") => call.principal.sees(app),
         "records_damaged" => crate::rights::sees_topic(call, key.subject.split('/').next().unwrap_or_default()),
         "node_unreachable"
         | "disk_filling"

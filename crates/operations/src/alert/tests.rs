@@ -1,6 +1,7 @@
 //! What is announced, as facts change and time passes.
 
 use base::{Millis, ReplicaId};
+use compute::app::{AppRecord, AppSpec, Revision, Tls};
 use metadata::{AlertChange, AuthorityRecord, Command, CommandEnvelope, NodeLifecycle, NodeRecord};
 use rpc::human;
 use serde_json::Value;
@@ -27,7 +28,8 @@ impl Leader {
         metadata.cluster_version = ClusterVersion::V3;
         let member = Member { node: NODE, name: "node2".into(), ..Member::default() };
         let lifecycle = NodeLifecycle::Active;
-        let record = NodeRecord { member, meta_replica: ReplicaId(2), joined: Wall(0), lifecycle, successor: None };
+        let record =
+            NodeRecord { member, meta_replica: ReplicaId(2), joined: Wall(-DAY_MS), lifecycle, successor: None };
         metadata.nodes.insert(NODE, record);
         Leader { metadata, watch: AlertWatch::new(DELAY), now: Mono(0), day: 0 }
     }
@@ -264,5 +266,30 @@ fn a_vm_with_an_owner_alerts_unless_a_client_is_attached() {
         let id = with_vm(&mut leader, options);
         leader.metadata.vms[&id].phase = compute::VmPhase::Failed;
         assert_eq!(leader.watch_for(40, Some(&disk(1))).len(), alerts);
+    }
+}
+
+#[test]
+fn a_node_has_time_to_join() {
+    let mut leader = Leader::new();
+    leader.metadata.nodes[&NODE].joined = Wall(0);
+    assert_eq!(leader.watch_for(100, None), NOTHING);
+    leader.day = 1;
+    assert_eq!(leader.watch_for(100, None), ["alert.raised node_unreachable critical"]);
+}
+
+#[test]
+fn an_apps_own_certificate_warns_before_it_expires() {
+    let mut leader = Leader::new();
+    let vm = compute::VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options: None };
+    let spec = AppSpec { tls: Some(Tls::Secret("own".into())), ..AppSpec::new(vm) };
+    let mut app = AppRecord { name: "shop".into(), ..AppRecord::default() };
+    app.revisions.insert(app.target, Revision { spec, created: Wall(0), succeeded: true, failure: None });
+    leader.metadata.apps.insert("shop".into(), app);
+    let report =
+        HealthReport { expiring_secrets: [("own".to_owned(), (Wall(0), Wall(90 * DAY_MS)))].into(), ..disk(1) };
+    for (day, severity) in [(89, "warning"), (91, "critical")] {
+        leader.day = day;
+        assert_eq!(leader.watch_for(100, Some(&report)), [format!("alert.raised certificate_expiring {severity}")]);
     }
 }

@@ -102,6 +102,19 @@ pub(super) fn certificates_of_apps(facts: &Facts<'_>) -> Vec<Alert> {
     facts.metadata.acme_hosts().into_iter().filter_map(one).collect()
 }
 
+pub(super) fn own_certificates_of_apps(facts: &Facts<'_>) -> Vec<Alert> {
+    let one = |app: &compute::app::AppRecord| {
+        let secret = app.spec().tls_secret()?;
+        let &(valid_from, expires) = facts.reports.values().find_map(|report| report.expiring_secrets.get(secret))?;
+        let summary =
+            format!("the certificate of app {} {}", app.name, crate::tls::expiry(valid_from, expires, facts.now)?);
+        let severity = if (valid_from..expires).contains(&facts.now) { Warning } else { Critical };
+        let remedy = format!("store a new one: `cat chain.pem key.pem | muster secret put {secret} -`");
+        Some(alert("certificate_expiring", &format!("app {}", app.name), severity, &summary, &remedy))
+    };
+    facts.metadata.apps.values().filter_map(one).collect()
+}
+
 pub(super) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |volume: &compute::VolumeRecord| {
         let name = &volume.name;

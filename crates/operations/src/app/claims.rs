@@ -1,6 +1,7 @@
 //! The rights for what an app takes for itself in the whole cluster.
 
 use compute::app::{AppRecord, AppSpec};
+use compute::{Protocol, VmSpec};
 use metadata::Metadata;
 use rpc::{Call, OpError, Role, require};
 
@@ -49,6 +50,22 @@ pub(super) fn authorize(
         }
     }
     Ok(())
+}
+
+/// A VM that has a port of the HTTP entrance gets the requests for all host names, and so needs the right to that port.
+pub(crate) fn authorize_entrance_ports(
+    call: &Call<Ports>,
+    current: Option<&VmSpec>,
+    spec: &VmSpec,
+) -> Result<(), OpError> {
+    let held = current.map_or(&[][..], VmSpec::published_ports);
+    let new = spec
+        .published_ports()
+        .iter()
+        .filter(|port| port.protocol == Protocol::Tcp && held.iter().all(|old| old.host != port.host));
+    new.map(|port| port.host.port())
+        .filter(|number| call.context.entrance_ports.contains(number))
+        .try_for_each(|number| claim(call, &format!("port/{number}/")))
 }
 
 /// The host is reversed, so that a prefix covers a domain with all names below it.

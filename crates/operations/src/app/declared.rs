@@ -22,7 +22,7 @@ fn schema() -> Value {
 }
 
 /// The settings that a VM lacks, or for which it has another default. Those with their default are null or empty.
-fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 12] {
+fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
     let AppSpec {
         vm,
         ready_port,
@@ -36,7 +36,10 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 12] {
         after,
         project,
         aliases,
+        limits,
+        expected_port,
     } = spec;
+    let limits = limits.unwrap_or_default();
     let default = AppSpec::new(vm.clone());
     let time = |ms: u64, default| json!((ms != default).then(|| exact_time(ms)));
     let restart = match vm.restart() {
@@ -57,6 +60,11 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 12] {
         ("after", json!(after)),
         ("project", json!(project)),
         ("alias", json!(aliases)),
+        ("expected_port", json!(expected_port)),
+        ("max_body", json!(limits.body_bytes_max.map(crate::manifest::exact_size))),
+        ("response_timeout", json!(limits.response_timeout_ms.map(exact_time))),
+        ("upload_timeout", json!(limits.upload_timeout_ms.map(exact_time))),
+        ("replica_wait", json!(limits.replica_wait_ms.map(exact_time))),
     ]
 }
 
@@ -103,11 +111,38 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
         (Some(app), _) if app.failed.is_some() => Some("its failed roll-out is dismissed".into()),
         _ => None,
     };
+    if let AppChange::Deploy { spec, .. } = &planned {
+        check_not_of_other_projects(&planner.state, existing.as_ref(), spec)?;
+        change.add_notes(super::deploy::idle_warning(spec));
+    }
     change.step("app.deploy", input);
     planner.rehearse(Command::ChangeApp { name: change.name.clone(), change: planned })?;
     let after = describe(&planner.state, super::find(&planner.state, &change.name)?);
     change.compare(&existing.map(|_| comparable(before)).unwrap_or_default(), &comparable(after));
     change.hide(&SENSITIVE);
+    Ok(())
+}
+
+/// The volume `api-data` of the project `shop` and the volume `data` of `shop-api` get the same name, and so do secrets.
+fn check_not_of_other_projects(metadata: &Metadata, app: Option<&AppRecord>, spec: &AppSpec) -> Result<(), OpError> {
+    let Some(project) = &spec.project else { return Ok(()) };
+    let objects = |spec: &AppSpec| -> Vec<(&str, String)> {
+        let volumes =
+            spec.vm.options.iter().flat_map(|options| &options.disks.volumes).map(|it| ("volume", it.name.clone()));
+        volumes.chain(spec.vm.secrets().map(|name| ("secret", name.to_owned()))).collect()
+    };
+    let is_named_for = |project: &str, name: &str| name.strip_prefix(project).is_some_and(|rest| rest.starts_with('-'));
+    let held: Vec<_> = app.into_iter().flat_map(AppRecord::specs_in_use).flat_map(objects).collect();
+    for object in objects(spec).into_iter().filter(|object| is_named_for(project, &object.1) && !held.contains(object))
+    {
+        let (kind, name) = &object;
+        let others = metadata.app_specs().filter(|(_, theirs)| objects(theirs).contains(&object));
+        let mut owners = others.filter_map(|(_, theirs)| theirs.project.as_ref());
+        if let Some(owner) = owners.find(|owner| *owner != project && is_named_for(owner, name)) {
+            return Err(OpError::failed_precondition(format!("{kind} {name} belongs to the project {owner}"))
+                .hint(format!("rename the {kind} or its project")));
+        }
+    }
     Ok(())
 }
 

@@ -1,7 +1,8 @@
 //! `app.deploy`: creates an app, or rolls out new settings.
 
 use base::{ClusterVersion, ErrorCode};
-use compute::app::AppRecord;
+use compute::ImageKind;
+use compute::app::{AppRecord, AppSpec};
 use metadata::{AppChange, Metadata};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
@@ -11,7 +12,8 @@ use super::settings::{AppSettings, unset};
 use super::{AppView, WAIT, claims};
 use crate::Ports;
 use crate::common::{count, latest};
-use crate::vm::settings::with_flags;
+use crate::vm::settings::{names_a_program, with_flags};
+use crate::warned::Warned;
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Input {
@@ -54,20 +56,33 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .changes_state(Permission::Operate, Idempotency::Idempotent)
         .positional_names(&["name"])
-        .text(text);
-    with_flags(operation).follow_up(WAIT)
+        .text(|output: Warned<Output>| output.text(text));
+    with_flags(operation).follow_up(WAIT).hidden(&["keep_root"])
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<Warned<Output>, OpError> {
     let metadata = latest(&call).await?;
     let name = input.name.clone();
+    let current = metadata.apps.get(&name).map(AppRecord::spec);
+    let of_clone = input.settings.vm.open_clone_warning(&metadata, current.map(|spec| &spec.vm));
     let change = plan(&call, &metadata, input)?;
+    let spec = if let Some(AppChange::Deploy { spec, .. }) = &change { Some(&**spec) } else { current };
+    let warnings = of_clone.into_iter().chain(spec.and_then(idle_warning)).collect();
     let changed = matches!(change, Some(AppChange::Deploy { .. }));
     let app = match change {
         Some(change) => super::change(&call, &name, change).await?,
         None => AppView::current(&call, &metadata, super::find(&metadata, &name)?).await,
     };
-    Ok(Output { changed, app })
+    Ok(Warned { result: Output { changed, app }, warnings })
+}
+
+/// The warning for replicas that would count as ready although they run nothing.
+pub(super) fn idle_warning(spec: &AppSpec) -> Option<String> {
+    let options = spec.vm.options.as_deref()?;
+    let brings_its_own = options.image.as_ref().is_some_and(|image| image.kind != ImageKind::Container);
+    (!brings_its_own && !names_a_program(options)).then(|| {
+        format!("the replicas run no program, because image {} has no command; give one after `--`", spec.vm.image)
+    })
 }
 
 /// The change that gives the app these settings, unless it has them.
@@ -86,8 +101,12 @@ pub(super) fn plan(call: &Call<Ports>, metadata: &Metadata, input: Input) -> Res
     if let Some(project) = spec.project.as_ref().filter(|project| !input.name.starts_with(&format!("{project}-"))) {
         return Err(OpError::field("name", format!("must begin with `{project}-` in that project")));
     }
+    // Earlier releases did not note `expose`, which alone is no reason to replace the replicas of a Compose project.
+    let is_same = |old: &AppSpec| {
+        *old == spec || (old.project.is_some() && *old == AppSpec { expected_port: None, ..spec.clone() })
+    };
     // Deploying a revision that has failed tries it again.
-    if let Some(app) = app.filter(|app| *app.spec() == spec && app.failed != Some(app.target) && !app.deleting) {
+    if let Some(app) = app.filter(|app| is_same(app.spec()) && app.failed != Some(app.target) && !app.deleting) {
         return Ok((count != app.count || app.failed.is_some()).then_some(AppChange::Scale(count)));
     }
     claims::authorize(call, metadata, app, &spec)?;

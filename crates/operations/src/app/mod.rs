@@ -1,7 +1,7 @@
 //! Apps: replicas behind one address.
 
 pub(crate) mod certificates;
-mod claims;
+pub(crate) mod claims;
 pub(crate) mod declared;
 mod delete;
 mod deploy;

@@ -1,7 +1,8 @@
 //! The settings of an app: those of a VM, and how its replicas are checked and replaced.
 
+use base::ClusterVersion;
 use compute::Restart;
-use compute::app::{AppSpec, Route, SPREAD_REQUIRED, Tls};
+use compute::app::{AppSpec, Route, SPREAD_REQUIRED, Tls, TrafficLimits};
 use metadata::Metadata;
 use rpc::OpError;
 use schemars::JsonSchema;
@@ -18,10 +19,10 @@ pub(super) struct AppSettings {
     pub replicas: Option<u32>,
     #[serde(flatten)]
     pub vm: Settings,
-    /// HTTP requests for these go to the app, at every node: each `HOST[/PATH]`.
+    /// Route HTTP requests for `HOST[/PATH]` to this app, at every node.
     #[schemars(length(max = 32))]
     host: Option<Vec<String>>,
-    /// The replicas' port for those requests; by default the first published one, or 80.
+    /// The port in the replicas that `host` routes to; by default the first published one, or 80.
     #[schemars(range(min = 1, max = 65_535))]
     http_port: Option<u16>,
     /// Serve the hosts by HTTPS: `acme` (which accepts the authority's terms), or `secret:NAME` with your certificate and key.
@@ -30,16 +31,27 @@ pub(super) struct AppSettings {
     /// A replica gets traffic once this port of it accepts connections; by default the first that gets any.
     #[schemars(range(min = 1, max = 65_535))]
     ready_port: Option<u16>,
-    /// A replica gets traffic only while an HTTP GET of this path on that port succeeds.
+    /// HTTP path of the readiness check, on `ready_port`. A replica gets traffic only while a GET of it succeeds.
     #[schemars(length(min = 1, max = 255))]
     ready_path: Option<String>,
+    /// Without any other checked port: an update keeps the old replicas until this port opens, if it has opened in them.
+    #[schemars(range(min = 1, max = 65_535))]
+    expected_port: Option<u16>,
+    /// The largest body of an HTTP request, such as `10M`; by default `100G`.
+    max_body: Option<String>,
+    /// Answer 504 if a replica is silent for this long during an HTTP request; by default `15m`. Event streams are exempt.
+    response_timeout: Option<String>,
+    /// The time for the body of an HTTP request, beside a second for every 1,000 bytes; by default `1m`.
+    upload_timeout: Option<String>,
+    /// How long a request or connection waits while no replica is ready; by default `5s`.
+    replica_wait: Option<String>,
     /// Roll back if no further replica becomes ready for this long; by default `3m`.
     ready_timeout: Option<String>,
     /// How long a replica that is replaced may finish its connections; by default `30s`.
     drain_timeout: Option<String>,
     /// Stop each old replica before its replacement starts.
     stop_first: Option<bool>,
-    /// Begin each roll-out only after those of these apps have succeeded.
+    /// Wait for these apps to finish rolling out first.
     #[schemars(length(max = 32), inner(length(min = 1, max = 50)))]
     after: Option<Vec<String>>,
     /// The project to which it belongs. Its name must begin with that and a `-`.
@@ -74,6 +86,24 @@ impl AppSettings {
         set(&mut spec.ready_path, self.ready_path.map(Some));
         set(&mut spec.ready_timeout_ms, duration("ready_timeout", self.ready_timeout.as_deref(), 1_000)?);
         set(&mut spec.drain_timeout_ms, duration("drain_timeout", self.drain_timeout.as_deref(), 0)?);
+        // Compose files name it, and must also work until every node is upgraded.
+        set(
+            &mut spec.expected_port,
+            self.expected_port.filter(|_| metadata.cluster_version >= ClusterVersion::V5).map(Some),
+        );
+        let body_bytes = self.max_body.as_deref().map(|text| {
+            rpc::parse_size(text).ok_or_else(|| must_be("max_body", "a size with its unit, such as 10M", text))
+        });
+        let current = spec.limits();
+        let limits = TrafficLimits {
+            body_bytes_max: body_bytes.transpose()?.or(current.body_bytes_max),
+            response_timeout_ms: duration("response_timeout", self.response_timeout.as_deref(), 1_000)?
+                .or(current.response_timeout_ms),
+            upload_timeout_ms: duration("upload_timeout", self.upload_timeout.as_deref(), 1_000)?
+                .or(current.upload_timeout_ms),
+            replica_wait_ms: duration("replica_wait", self.replica_wait.as_deref(), 0)?.or(current.replica_wait_ms),
+        };
+        set_limits(&mut spec, limits);
         set(&mut spec.stop_first, self.stop_first);
         set(&mut spec.after, self.after);
         set(&mut spec.project, self.project.map(Some));
@@ -81,6 +111,11 @@ impl AppSettings {
         check(&spec)?;
         Ok(spec)
     }
+}
+
+/// An app without limits of its own needs no cluster version 5.
+fn set_limits(spec: &mut AppSpec, limits: TrafficLimits) {
+    spec.limits = (limits != TrafficLimits::default()).then_some(limits);
 }
 
 fn parse_tls(text: &str) -> Result<Tls, OpError> {
@@ -137,6 +172,11 @@ pub(super) fn unset(spec: &mut AppSpec, setting: &str) -> Result<(), OpError> {
         "ready-path" => spec.ready_path = None,
         "ready-timeout" => spec.ready_timeout_ms = default.ready_timeout_ms,
         "drain-timeout" => spec.drain_timeout_ms = default.drain_timeout_ms,
+        "expected-port" => spec.expected_port = None,
+        "max-body" => set_limits(spec, TrafficLimits { body_bytes_max: None, ..spec.limits() }),
+        "response-timeout" => set_limits(spec, TrafficLimits { response_timeout_ms: None, ..spec.limits() }),
+        "upload-timeout" => set_limits(spec, TrafficLimits { upload_timeout_ms: None, ..spec.limits() }),
+        "replica-wait" => set_limits(spec, TrafficLimits { replica_wait_ms: None, ..spec.limits() }),
         "stop-first" => spec.stop_first = false,
         "restart" => spec.vm.options.get_or_insert_default().policy.restart = Restart::Always,
         _ => return crate::vm::update::unset(&mut spec.vm, setting),

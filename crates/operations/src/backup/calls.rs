@@ -96,6 +96,8 @@ pub enum Restored {
     Topic(String),
     Volume(String),
     Vm(String),
+    App(String),
+    Job(String),
 }
 
 /// Progress, or the result.

@@ -25,7 +25,13 @@ struct Input {
     /// Only this VM, with its image and its volumes.
     #[schemars(length(min = 1, max = 63))]
     vm: Option<String>,
-    /// The name that the topic, volume or VM gets. The volumes of a VM are then called NAME-VOLUME.
+    /// Only this app, with its image and its volumes. It has no replicas until you scale it.
+    #[schemars(length(min = 1, max = 50))]
+    app: Option<String>,
+    /// Only this job, with its image and its volumes.
+    #[schemars(length(min = 1, max = 50))]
+    job: Option<String>,
+    /// The name that the restored object gets. The volumes of a VM, app or job are then called NAME-VOLUME.
     #[serde(rename = "as")]
     #[schemars(length(min = 1, max = 249))]
     new_name: Option<String>,
@@ -36,38 +42,51 @@ struct Input {
 
 pub(super) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/backups/restore");
-    on_store(Operation::streaming("backup.restore", "Restore a cluster, or one topic, volume or VM", route, run))
-        .docs(
-            "A whole backup is restored only onto a new cluster, and nothing is ever overwritten. What is restored \
+    on_store(Operation::streaming(
+        "backup.restore",
+        "Restore a cluster, or one topic, volume, VM, app or job",
+        route,
+        run,
+    ))
+    .docs(
+        "A whole backup is restored only onto a new cluster, and nothing is ever overwritten. What is restored \
              appears all at once at the end; after a failure, or if the call is ended earlier, nothing of it remains. \
              VMs come back stopped.",
-        )
-        .examples(&[
-            Example {
-                command: "muster backup restore latest --topic orders --as orders-old",
-                says: "a copy of a topic",
-            },
-            Example {
-                command: "muster backup restore latest --store /var/backups/muster",
-                says: "everything, onto a new cluster",
-            },
-        ])
-        .idempotency(Idempotency::Idempotent)
-        .audited(&["name", "topic", "volume", "vm", "as"])
-        .positional(&["name"])
-        .text(|step| text(step, |_| String::new()))
+    )
+    .examples(&[
+        Example { command: "muster backup restore latest --topic orders --as orders-old", says: "a copy of a topic" },
+        Example {
+            command: "muster backup restore latest --store /var/backups/muster",
+            says: "everything, onto a new cluster",
+        },
+    ])
+    .idempotency(Idempotency::Idempotent)
+    .audited(&["name", "topic", "volume", "vm", "app", "job", "as"])
+    .positional(&["name"])
+    .text(|step| text(step, |_| String::new()))
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpError> {
-    let what = match (input.topic, input.volume, input.vm) {
-        (None, None, None) if input.new_name.is_some() => {
-            return Err(OpError::field("as", "needs `topic`, `volume` or `vm`"));
+    let named = [
+        input.topic.map(Restored::Topic),
+        input.volume.map(Restored::Volume),
+        input.vm.map(Restored::Vm),
+        input.app.map(Restored::App),
+        input.job.map(Restored::Job),
+    ];
+    let mut named = named.into_iter().flatten();
+    let what = match (named.next(), named.next()) {
+        (None, _) if input.new_name.is_some() => {
+            return Err(OpError::field("as", "needs `topic`, `volume`, `vm`, `app` or `job`"));
         }
-        (None, None, None) => Restored::Cluster,
-        (Some(topic), None, None) => Restored::Topic(topic),
-        (None, Some(volume), None) => Restored::Volume(volume),
-        (None, None, Some(vm)) => Restored::Vm(vm),
-        _ => return Err(OpError::field("topic", "and `volume` and `vm` exclude each other: restore one at a time")),
+        (None, _) => Restored::Cluster,
+        (Some(one), None) => one,
+        _ => {
+            return Err(OpError::field(
+                "topic",
+                "and `volume`, `vm`, `app` and `job` exclude each other: restore one at a time",
+            ));
+        }
     };
     let (backup, new_name, without_groups) = (backup_name(input.name), input.new_name, input.without_groups);
     let action = BackupAction::Restore(RestoreOptions { backup, what, new_name, without_groups });

@@ -134,7 +134,7 @@ fn vm_views(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Ve
         .vm_names
         .values()
         .filter_map(|id| metadata.vms.get(id))
-        .filter(|vm| call.principal.sees(&vm.name))
+        .filter(|vm| call.principal.sees(vm.owner_name()))
         .map(|vm| crate::vm::view(call, metadata, vm, &silent))
         .collect()
 }

@@ -97,9 +97,12 @@ fn missing(name: &str) -> OpError {
 }
 
 fn refusal(name: &str, refused: &GroupError) -> OpError {
-    let in_use = || {
-        OpError::failed_precondition(format!("consumer group {name:?} has members"))
-            .hint("stop its consumers first: `muster group describe` shows where they run")
+    let in_use = || match compute::job::job_of_group(name) {
+        Some(job) => OpError::failed_precondition(format!("consumer group {name:?} is in use")).hint(format!(
+            "if it belongs to the job {job}, run `muster job pause {job}` first; otherwise stop its consumers"
+        )),
+        None => OpError::failed_precondition(format!("consumer group {name:?} has members"))
+            .hint("stop its consumers first: `muster group describe` shows where they run"),
     };
     match refused {
         GroupError::GroupIdNotFound => missing(name),

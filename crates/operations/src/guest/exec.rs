@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::Ports;
 use crate::kv::Encoding;
 
+/// The error of a command that has run out of time quotes so much of the end of each stream.
+const QUOTED_BYTES_MAX: usize = 4 << 10;
+
 #[derive(Deserialize, JsonSchema)]
 struct Input {
     /// The VM.
@@ -24,6 +27,10 @@ struct Input {
     /// How the data is written. Text loses what is not UTF-8.
     #[serde(default)]
     encoding: Encoding,
+    /// Kill the command after so many seconds; by default 30.
+    #[schemars(range(min = 1, max = 600))]
+    #[expect(dead_code, reason = "the pipeline makes it the call's deadline")]
+    timeout_s: Option<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -41,13 +48,14 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("vm.exec", "Run a command in a virtual machine", route, run)
         .docs(
             "The command line streams input and output, passes signals on and ends with the exit code of the command. \
-             Over HTTP, the call returns once the command has ended, and kills it at the deadline; `command start` is \
+             Over HTTP, the call returns once the command has ended, and kills it after `timeout_s`; `command start` is \
              for longer ones.",
         )
         .examples(&[Example { command: "muster vm exec web -- ps", says: "list its processes" }])
         .idempotency(Idempotency::Keyed)
         .positional(&["name"])
         .trailing("command")
+        .timeout_field("timeout_s")
         .short(&[("env", 'e'), ("user", 'u'), ("workdir", 'w')])
         .local(&[("env", rpc::Local::Environment)])
 }
@@ -80,10 +88,13 @@ async fn feed(call: &Call<Ports>, name: &str, id: &str, stdin: &[u8]) -> Result<
 
 async fn collect(call: &Call<Ports>, name: &str, id: &str, encoding: Encoding) -> Result<Output, OpError> {
     let (mut streams, mut offsets) = ([Vec::new(), Vec::new()], [0; 2]);
+    let mut tails = [Vec::new(), Vec::new()];
     while super::wait_within(call, WAIT_MS_MAX) > 0 {
         let (chunks, exit_code) = super::read(call, name, id, offsets, WAIT_MS_MAX).await?;
         offsets = chunks.each_ref().map(Chunk::end);
-        for (stream, chunk) in streams.iter_mut().zip(chunks) {
+        for ((stream, tail), chunk) in streams.iter_mut().zip(&mut tails).zip(chunks) {
+            tail.extend_from_slice(&chunk.bytes);
+            tail.drain(..tail.len().saturating_sub(QUOTED_BYTES_MAX));
             stream.extend(chunk.bytes);
             stream.truncate(COLLECTED_BYTES_MAX);
         }
@@ -93,6 +104,9 @@ async fn collect(call: &Call<Ports>, name: &str, id: &str, encoding: Encoding) -
             return Ok(Output { exit_code, stdout, stderr, truncated });
         }
     }
-    Err(OpError::new(ErrorCode::DeadlineExceeded, "the command did not end in time and is killed")
-        .hint("allow more time with the header muster-deadline-ms"))
+    let quoted = ["stdout", "stderr"].into_iter().zip(tails).filter(|(_, tail)| !tail.is_empty());
+    let quoted: String =
+        quoted.map(|(name, tail)| format!("; its {name} ends with {:?}", super::encode(&tail, encoding))).collect();
+    Err(OpError::new(ErrorCode::DeadlineExceeded, format!("the command did not end in time and is killed{quoted}"))
+        .hint("allow up to 600 s with `timeout_s`, or use `command start`, which has no limit"))
 }

@@ -81,7 +81,7 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, name: &str, record: 
 fn users(call: &Call<Ports>, metadata: &Metadata, image: &ImageRef) -> Vec<String> {
     metadata
         .image_users()
-        .filter(|(vm, used)| used.digest == image.digest && call.principal.sees(&vm.name))
+        .filter(|(vm, used)| used.digest == image.digest && call.principal.sees(vm.owner_name()))
         .map(|(vm, _)| vm.name.clone())
         .collect()
 }

@@ -21,7 +21,7 @@ pub struct Step {
     total_bytes: Option<u64>,
     /// Only in the last item.
     pub image: Option<ImageView>,
-    /// In the last item: why the image is not on two nodes yet.
+    /// In the last item: why the image is not on two nodes yet, and which jobs and apps keep an earlier one.
     pub warning: Option<String>,
 }
 
@@ -44,12 +44,29 @@ pub(super) async fn follow(call: Call<Ports>, import: ImageImport) -> Result<Typ
         }
         Ok(ImportStep::Done { changed, warning }) => {
             let metadata = call.context.core.metadata();
-            let image = Some(super::view(&call, &metadata, &name, super::find(&metadata, &name)?));
+            let record = super::find(&metadata, &name)?;
+            let image = Some(super::view(&call, &metadata, &name, record));
+            let outdated = outdated_users(&call, &metadata, &name, &record.image.digest);
+            let warning = warning.into_iter().chain(outdated).reduce(|all, next| format!("{all}; {next}"));
             Ok(Step { step: if changed { "imported" } else { "up to date" }.into(), image, warning, ..Step::default() })
         }
         Err(error) => Err(OpError { message: format!("cannot import {source}: {}", error.message), ..error }),
     });
     Ok(steps.boxed())
+}
+
+/// A warning for each job and app whose new VMs still get what the image's name meant before.
+fn outdated_users(call: &Call<Ports>, metadata: &metadata::Metadata, image: &str, digest: &str) -> Vec<String> {
+    let jobs = metadata.jobs.values().map(|job| ("job", "update", &job.name, &job.spec.vm));
+    let apps = metadata.apps.values().map(|app| ("app", "deploy", &app.name, &app.spec().vm));
+    let is_outdated =
+        |spec: &compute::VmSpec| spec.image == image && spec.imported_image().is_some_and(|it| it.digest != digest);
+    jobs.chain(apps)
+        .filter(|(.., name, spec)| is_outdated(spec) && call.principal.sees(name))
+        .map(|(kind, verb, name, _)| {
+            format!("{kind} {name} keeps the earlier image until you run `muster {kind} {verb} {name} --image {image}`")
+        })
+        .collect()
 }
 
 pub(super) fn check_name(field: &str, name: &str) -> Result<(), OpError> {

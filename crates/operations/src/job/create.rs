@@ -6,10 +6,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::JobView;
-use super::settings::JobSettings;
+use super::settings::{JobSettings, REFUSED_FLAGS};
 use crate::Ports;
 use crate::common::latest;
 use crate::vm::settings::with_setting_flags;
+use crate::warned::Warned;
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Input {
@@ -42,14 +43,16 @@ pub(super) fn operation() -> Operation<Ports> {
         ])
         .changes_state(Permission::Operate, Idempotency::Keyed)
         .positional_names(&["name"])
-        .text(|job: JobView| job.confirmation("is created"));
-    with_setting_flags(operation)
+        .text(|job: Warned<JobView>| job.text(|job| job.confirmation("is created")));
+    with_setting_flags(operation).hidden(REFUSED_FLAGS)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<JobView, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<Warned<JobView>, OpError> {
     let name = input.name.clone();
-    let change = plan(&call, &*latest(&call).await?, input)?;
-    super::change(&call, &name, change).await
+    let metadata = latest(&call).await?;
+    let warnings = input.settings.warnings(&metadata, &name);
+    let change = plan(&call, &metadata, input)?;
+    Ok(Warned { result: super::change(&call, &name, change).await?, warnings })
 }
 
 pub(super) fn plan(call: &Call<Ports>, metadata: &Metadata, input: Input) -> Result<JobChange, OpError> {

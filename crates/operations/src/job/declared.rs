@@ -69,6 +69,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     if let Some(image) = entry["image"].as_str().filter(|image| before["image"] != *image) {
         pull_if_missing(planner, change, image)?;
     }
+    let warnings = typed::<JobSettings>(&input)?.warnings(&planner.state, &change.name);
     let (operation, planned) = match &existing {
         None => ("job.create", super::create::plan(planner.call, &planner.state, typed(&input)?)?),
         Some(job) => {
@@ -83,6 +84,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     let job = super::find(&planner.state, &change.name)?;
     if existing.as_ref().is_none_or(|old| old.spec != job.spec) {
         change.step(operation, input);
+        change.add_notes(warnings);
         let mut before = existing.as_ref().map(|_| comparable(before)).unwrap_or_default();
         let mut after = comparable(describe(&planner.state, job));
         if let Some((old, new)) =

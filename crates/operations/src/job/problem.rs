@@ -11,14 +11,42 @@ const RECORD_FAILURE_SHOWN: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(86_400_000);
 
 pub(crate) fn find(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {
-    stuck_records(metadata, job, now).or_else(|| failed_record(job, now)).or_else(|| stuck_schedule(job, now)).or_else(
-        || {
-            let (run, outcome) = job.last_result.as_ref()?;
-            (outcome.ending == Ending::Failed
-                && (job.spec.each.is_none() || now < outcome.at.plus(RECORD_FAILURE_SHOWN)))
-            .then(|| format!("run {run} failed: {}", outcome.reason))
-        },
-    )
+    stuck_records(metadata, job, now)
+        .or_else(|| missed_records(job, now))
+        .or_else(|| failed_record(job, now))
+        .or_else(|| stuck_schedule(job, now))
+        .or_else(|| blocked_schedule(metadata, job, now))
+        .or_else(|| failed_run(job, now))
+}
+
+fn failed_run(job: &JobRecord, now: Wall) -> Option<String> {
+    let (run, outcome) = job.last_result.as_ref()?;
+    let is_news = job.spec.each.is_none() || now < outcome.at.plus(RECORD_FAILURE_SHOWN);
+    (outcome.ending == Ending::Failed && is_news).then(|| format!("run {run} failed: {}", outcome.reason))
+}
+
+fn missed_records(job: &JobRecord, now: Wall) -> Option<String> {
+    let missed = job.missed_records.as_ref().filter(|missed| now < missed.at.plus(DAY))?;
+    let records = crate::common::count(missed.count as usize, "record");
+    Some(format!(
+        "it missed up to {records}, which retention or a user had deleted from {}; keep them longer, and pause and resume \
+         the job to clear this",
+        job.spec.each.as_ref()?.topic
+    ))
+}
+
+/// A run that cannot start makes all later ticks wait, or has them skipped.
+fn blocked_schedule(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {
+    job.spec.schedule.as_ref()?;
+    let oldest = job.open.values().next().filter(|run| run.started.is_none())?;
+    let skips_ticks = job.last_tick.is_some_and(|tick| tick > oldest.due());
+    // A run of a pipeline may wait for long, as long as it holds up no further tick.
+    if now < oldest.created.plus(STUCK_AFTER) || !(skips_ticks || job.spec.after.is_empty()) {
+        return None;
+    }
+    let waiting = metadata.admit_runs(|_| true).waiting.remove(&job.name);
+    let reason = waiting.map_or_else(|| "no node that could run it answers".to_owned(), |(_, reason)| reason);
+    Some(format!("run {} cannot start, and holds up its schedule: {reason}", oldest.number))
 }
 
 fn stuck_records(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<String> {

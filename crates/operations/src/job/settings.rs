@@ -1,20 +1,23 @@
 //! The settings of a job: those of a VM, and when and how often it runs.
 
+use compute::Restart;
 use compute::job::{Each, JobSpec, Missed, Overlap, Schedule, ScheduleError};
-use compute::{ImageKind, Restart};
+
 use metadata::Metadata;
 use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::common::not_valid;
-use crate::vm::settings::{Settings, default_options, must_be, set};
+use crate::vm::settings::{Settings, default_options, must_be, names_a_program, set};
 use crate::{Ports, rights};
 
 const TIMEOUT_MS_MAX: u64 = 30 * 86_400_000;
 /// The defaults with `each`.
 const EACH_RETRIES: u32 = 2;
 const EACH_PARALLEL: u32 = 4;
+/// The settings of a VM that a job cannot have.
+pub(super) const REFUSED_FLAGS: &[&str] = &["keep_root", "restart"];
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct JobSettings {
@@ -100,8 +103,29 @@ impl JobSettings {
         set(&mut spec.overlap, choice("overlap", self.overlap.as_deref())?.map(Some));
         check(&spec)?;
         crate::vm::roles::require_all(call, &spec.vm)?;
+        crate::app::claims::authorize_entrance_ports(call, metadata.jobs.get(name).map(|job| &job.spec.vm), &spec.vm)?;
         spec.each.iter().try_for_each(|each| check_topics(call, metadata, name, each))?;
         Ok(spec)
+    }
+
+    /// What these settings do differently from what they seem to say.
+    pub fn warnings(&self, metadata: &Metadata, name: &str) -> Vec<String> {
+        let current = metadata.jobs.get(name).map(|job| &job.spec);
+        let has_network = self.each.is_none() && current.is_none_or(|spec| spec.each.is_none());
+        let of_network = if has_network {
+            self.vm.open_clone_warning(metadata, current.map(|spec| &spec.vm))
+        } else {
+            self.vm
+                .allows_all_egress()
+                .then(|| "`--egress all` has no effect: the VMs of `--each` have no network".to_owned())
+        };
+        let of_schedule = self.schedule.clone().and_then(|cron| {
+            let both = Schedule { cron, timezone: String::new(), missed: Missed::Latest }.crontab_meaning()?;
+            Some(format!(
+                "the job runs when either the day or the weekday matches, but a crontab would require both; for that, write \"{both}\""
+            ))
+        });
+        of_network.into_iter().chain(of_schedule).collect()
     }
 
     fn schedule(&self, call: &Call<Ports>, current: Option<Schedule>) -> Result<Option<Schedule>, OpError> {
@@ -170,14 +194,7 @@ fn refuse_any<const N: usize>(problem: &str, fields: [(&str, bool); N]) -> Resul
 
 fn check(spec: &JobSpec) -> Result<(), OpError> {
     let options = spec.vm.options.as_deref().expect("settings always give options");
-    let image = options.image.as_ref().filter(|image| image.kind == ImageKind::Container).map(|image| &image.config);
-    // A manifest is planned before its images are pulled.
-    let is_unknown = options.image.as_ref().is_some_and(|image| image.bytes == 0);
-    let of_image =
-        is_unknown || image.is_some_and(|config| !config.command.is_empty() || !config.entrypoint.is_empty());
-    if options.program.command.is_empty()
-        && !options.program.entrypoint.as_ref().map_or(of_image, |words| !words.is_empty())
-    {
+    if !names_a_program(options) {
         return Err(
             OpError::field("command", "is required, unless a container image has one").hint("give it after `--`")
         );

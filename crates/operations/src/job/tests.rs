@@ -154,3 +154,46 @@ fn skipped_ticks_leave_older_results_and_a_wrong_clock_is_reported() {
     shows(&world, "slow", "succeeded");
     assert!(world.shown("job.list", json!({})).contains("the clock has gone back"));
 }
+
+#[test]
+fn settings_that_mislead_get_a_warning() {
+    let world = one_host();
+    world.value("topic.create", json!({ "name": "in" })).unwrap();
+    for (name, settings, warning) in [
+        ("a", json!({ "schedule": "0 0 1-7 * */7" }), "write \"0 0 1-7 * +*/7\""),
+        ("b", json!({ "each": "in", "egress": ["all"] }), "`--egress all` has no effect"),
+    ] {
+        let job = create(&world, name, settings).unwrap();
+        assert!(job["warnings"][0].as_str().unwrap().contains(warning), "{job}");
+    }
+    assert_eq!(create(&world, "c", json!({ "schedule": "0 0 1-7 * 5" })).unwrap().get("warnings"), None);
+    let deleted = world.shown("topic.delete", json!({ "name": "in" }));
+    assert!(deleted.contains("warning: job b reads it"), "{deleted}");
+}
+
+#[test]
+fn missed_records_count_once_until_the_job_is_paused() {
+    let world = one_host();
+    world.value("topic.create", json!({ "name": "in" })).unwrap();
+    create(&world, "bill", json!({ "each": "in" })).unwrap();
+    for (partition, first, end) in [(0, 2, 5), (0, 2, 6), (1, 0, 1)] {
+        let change = metadata::JobChange::Missed { partition, first, end };
+        world.apply(metadata::Command::ChangeJob { name: "bill".into(), change });
+    }
+    let says_so = || world.shown("job.list", json!({})).contains("it missed up to 5 records");
+    assert!(says_so() && world.metadata().running_job_of_group("bill.job").is_some());
+    world.value("job.pause", json!({ "name": "bill" })).unwrap();
+    assert!(!says_so() && world.metadata().running_job_of_group("bill.job").is_none());
+}
+
+#[test]
+fn a_run_that_holds_up_its_schedule_is_a_problem() {
+    let world = one_host();
+    create(&world, "dump", json!({ "schedule": "@daily", "memory_mib": 32 << 10 })).unwrap();
+    tick(&world, "dump", 1);
+    let metadata = world.metadata();
+    let job = &metadata.jobs["dump"];
+    let problem_after = |ms| super::problem::find(&metadata, job, job.open[&1].created.plus(base::Millis(ms)));
+    assert_eq!(problem_after(1_000), None);
+    assert!(problem_after(3_600_000).is_some_and(|it| it.contains("holds up its schedule") && it.contains("MiB")));
+}

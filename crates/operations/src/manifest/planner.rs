@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::acl::Acl;
-use base::NodeId;
+use base::{ErrorCode, NodeId};
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata};
 use rpc::{Call, OpError, human};
 use serde_json::Value;
 
 use super::yaml::Node;
-use super::{Change, KINDS, Kind, name_of};
+use super::{Change, KINDS, Kind, name_of, typed};
 use crate::Ports;
+use crate::vm::settings::Settings;
+
+const ERRORS_NAMED_MAX: usize = 20;
 
 pub(crate) struct Planner<'a> {
     pub call: &'a Call<Ports>,
@@ -46,6 +49,7 @@ impl Planner<'_> {
         let mut entries: Vec<_> = KINDS.into_iter().flat_map(of_kind).collect();
         entries.sort_by_key(|(kind, (_, entry))| self.phase(kind, entry));
         let (mut changes, mut seen) = (Vec::new(), BTreeMap::new());
+        let mut errors = Vec::new();
         for (kind, (index, entry)) in entries {
             let (path, name) = if kind.is_single() {
                 (kind.list.to_owned(), "settings")
@@ -58,14 +62,33 @@ impl Planner<'_> {
                 Some(line) => Err(OpError::invalid_argument(format!("it is also declared in line {line}"))),
                 None => self.plan_entry(kind, &mut change, entry),
             };
-            planned.map_err(|error| {
-                let line = file.line_of(&format!("{path}.{}", error.field.as_deref().unwrap_or_default()));
-                let message = format!("line {line}: {} {}: {}", kind.noun, human::shorten(name, 80), error.message);
-                OpError { message, field: None, ..error }
-            })?;
-            changes.push(change);
+            let Err(error) = planned else {
+                changes.push(change);
+                continue;
+            };
+            let line = file.line_of(&format!("{path}.{}", error.field.as_deref().unwrap_or_default()));
+            let also = self.also_missing(kind, entry, &error);
+            let message = format!("line {line}: {} {}: {}{also}", kind.noun, human::shorten(name, 80), error.message);
+            // Without a role, every later entry would fail for the same reason.
+            let ends_all = crate::revocation::check(self.call, &self.state).is_err();
+            errors.push(OpError { message, field: None, ..error });
+            if ends_all || errors.len() == ERRORS_NAMED_MAX {
+                break;
+            }
         }
-        Ok(changes)
+        joined(errors).map_or(Ok(changes), Err)
+    }
+
+    /// The end of a sentence about what else an entry needs, beside the cause of its `error`.
+    fn also_missing(&self, kind: &Kind, entry: &Value, error: &OpError) -> String {
+        let settings = Some(entry)
+            .filter(|_| error.code != ErrorCode::PermissionDenied && ["vm", "app", "job"].contains(&kind.noun));
+        let settings = settings.and_then(|entry| typed::<Settings>(entry).ok());
+        let mut missing = settings.map(|settings| settings.missing(&self.state)).unwrap_or_default();
+        let named: Vec<_> = error.message.split([' ', '"', ';', ':', ',']).collect();
+        let is_news = |name: &str| !named.contains(&name) && self.call.principal.sees(name);
+        missing.retain(|object| object.rsplit(' ').next().is_some_and(is_news));
+        if missing.is_empty() { String::new() } else { format!("; also missing: {}", missing.join(", ")) }
     }
 
     fn plan_entry(&mut self, kind: &Kind, change: &mut Change, entry: &Value) -> Result<(), OpError> {
@@ -74,6 +97,9 @@ impl Planner<'_> {
             change.action = "delete".into();
         } else {
             (kind.present)(self, change, entry)?;
+            if ["vm", "app"].contains(&kind.noun) && !change.steps.is_empty() {
+                change.add_notes(typed::<Settings>(entry).ok().and_then(|it| it.open_clone_warning(&self.state, None)));
+            }
         }
         crate::revocation::check(self.call, &self.state).map_err(|_| {
             OpError::failed_precondition("you would lose your own role before the file is applied")
@@ -93,4 +119,24 @@ impl Planner<'_> {
             _ => 5,
         }
     }
+}
+
+/// One error with a line for each of these, and the code of the first.
+fn joined(mut errors: Vec<OpError>) -> Option<OpError> {
+    if errors.len() < 2 {
+        return errors.pop();
+    }
+    let more = if errors.len() == ERRORS_NAMED_MAX {
+        "
+later entries were not checked"
+    } else {
+        ""
+    };
+    let lines: Vec<_> = errors.iter().map(|error| error.message.as_str()).collect();
+    let mut hints: Vec<_> = errors.iter().filter_map(|error| error.hint.as_deref()).collect();
+    hints.dedup();
+    Some(OpError {
+        hint: (!hints.is_empty()).then(|| hints.join("; ")),
+        ..OpError::new(errors[0].code, lines.join("\n") + more)
+    })
 }

@@ -396,3 +396,57 @@ fn a_project_cannot_replace_the_app_of_another() {
     let refusal = changes(&world, "apps: [{name: shop-api-db, project: shop-api}]").unwrap_err();
     assert!(refusal.message.contains("belongs to the project shop"), "{refusal}");
 }
+
+#[test]
+fn a_project_cannot_take_the_volume_of_another() {
+    let world = cluster();
+    let file = |app, project| {
+        format!(
+            "{{volumes: [{{name: shop-api-data, size: 64M, node: node1}}], apps: [{{name: {app}, project: {project}, volume: 'shop-api-data:/d:ro'}}]}}"
+        )
+    };
+    apply(&world, &file("shop-db", "shop"));
+    let refusal = changes(&world, &file("shop-api-db", "shop-api")).unwrap_err();
+    assert!(refusal.message.contains("volume shop-api-data belongs to the project shop"), "{refusal}");
+}
+
+#[test]
+fn all_that_is_missing_is_named_at_once() {
+    let file = "vms:\n- {name: a, image: base, secret: [one, two]}\n- {name: b, volume: 'gone:/d'}";
+    let refusal = changes(&cluster(), file).unwrap_err().message;
+    for missing in ["line 2: vm a", "base", "secret one", "secret two", "line 3: vm b", "gone"] {
+        assert!(refusal.contains(missing), "{missing}: {refusal}");
+    }
+}
+
+#[test]
+fn the_node_of_an_exported_volume_is_a_preference() {
+    let world = cluster();
+    let file = |more| {
+        format!("{{volumes: [{{name: data, size: 64M, {more}}}], vms: [{{name: db, node: node2, volume: 'data:/d'}}]}}")
+    };
+    assert!(changes(&world, &file("node: elsewhere")).is_err());
+    apply(&world, &file("node: elsewhere, node_optional: true"));
+    assert!(world.shown("manifest.export", json!({})).contains("node_optional: true"));
+}
+
+#[test]
+fn an_apps_limits_are_exported_and_reset() {
+    let world = cluster();
+    let limits =
+        ["max_body: 10M", "response_timeout: 2h", "upload_timeout: 5s", "replica_wait: 30s", "expected_port: 81"];
+    apply(&world, &format!("apps: [{{name: web, {}}}]", limits.join(", ")));
+    let exported = world.shown("manifest.export", json!({}));
+    assert!(limits.iter().all(|limit| exported.contains(limit)), "{exported}");
+    apply(&world, "apps: [{name: web}]");
+    assert_eq!(world.metadata().apps["web"].spec().since(), base::ClusterVersion::V4);
+}
+
+#[test]
+fn an_app_without_a_program_gets_a_warning() {
+    let world = cluster();
+    let warnings = |input| ask(&world, "app.deploy", input).unwrap()["warnings"].to_string();
+    assert!(warnings(json!({ "name": "idle" })).contains("the replicas run no program"));
+    assert_eq!(warnings(json!({ "name": "idle", "command": ["true"] })), "null");
+    assert_eq!(warnings(json!({ "name": "whole", "image": "system" })), "null");
+}

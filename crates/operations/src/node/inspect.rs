@@ -87,15 +87,16 @@ async fn run(call: Call<Ports>, input: ByNode) -> Result<Output, OpError> {
     };
     disk.retain(|item| item.is_visible(&call));
     let silent = SilentNodes::from_answers(&asked);
-    let vms = metadata.vms.values().filter(|vm| vm.is_on(id) && call.principal.sees(&vm.name)).map(|vm| VmUsage {
-        name: vm.name.clone(),
-        state: crate::vm::view(&call, &metadata, vm, &silent).state,
-        cpus: vm.spec.cpus,
-        cpu_percent: load.as_ref().and_then(|load| load.now.vm_cpu_percent(load.before.as_ref(), vm.id.0)),
-        memory_mib: vm.spec.memory_mib,
-        memory_used_bytes: load.as_ref().and_then(|load| Some(load.now.vms.get(&vm.id.0)?.memory_bytes)),
-        disk_used_bytes: files.as_ref().and_then(|files| files.vms.get(&vm.id).copied()),
-    });
+    let vms =
+        metadata.vms.values().filter(|vm| vm.is_on(id) && call.principal.sees(vm.owner_name())).map(|vm| VmUsage {
+            name: vm.name.clone(),
+            state: crate::vm::view(&call, &metadata, vm, &silent).state,
+            cpus: vm.spec.cpus,
+            cpu_percent: load.as_ref().and_then(|load| load.now.vm_cpu_percent(load.before.as_ref(), vm.id.0)),
+            memory_mib: vm.spec.memory_mib,
+            memory_used_bytes: load.as_ref().and_then(|load| Some(load.now.vms.get(&vm.id.0)?.memory_bytes)),
+            disk_used_bytes: files.as_ref().and_then(|files| files.vms.get(&vm.id).copied()),
+        });
     let node = views(&metadata, &asked).into_iter().find(|view| view.id == id.0).ok_or_else(unexpected)?;
     Ok(Output { node: NodeView { usage: load.as_ref().map(Load::usage), ..node }, vms: vms.collect(), disk })
 }

@@ -90,7 +90,8 @@ impl DiskItem {
     pub(crate) fn is_visible(&self, call: &Call<Ports>) -> bool {
         match self.kind {
             DiskItemKind::Topic => rights::sees_topic(call, &self.name),
-            DiskItemKind::Volume | DiskItemKind::Vm | DiskItemKind::Image => call.principal.sees(&self.name),
+            DiskItemKind::Vm => call.principal.sees(call.context.core.metadata().vm_owners().of(&self.name)),
+            DiskItemKind::Volume | DiskItemKind::Image => call.principal.sees(&self.name),
             DiskItemKind::Journal | DiskItemKind::Other => true,
         }
     }

@@ -16,6 +16,7 @@ use super::settings::{Settings, default_options, with_flags};
 use crate::Ports;
 use crate::common::{before_deadline, command, command_again, latest, node_name};
 use crate::rights;
+use crate::warned::Warned;
 
 /// How much of a call's time is kept for the creation itself, when it has to wait for a deletion.
 const CREATE_RESERVE: Millis = Millis(1_000);
@@ -50,11 +51,15 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .changes_state(Permission::Operate, Idempotency::Keyed)
         .positional_names(&["name"])
-        .text(|vm: VmView| format!("vm {} is created; its console is the topic {}", vm.name, vm.console_topic));
+        .text(text);
     with_flags(operation)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
+fn text(vm: Warned<VmView>) -> String {
+    vm.text(|vm| format!("vm {} is created; its console is the topic {}", vm.name, vm.console_topic))
+}
+
+async fn run(call: Call<Ports>, input: Input) -> Result<Warned<VmView>, OpError> {
     let name = input.name;
     metadata::valid_vm_name(&name).map_err(|reason| OpError::field("name", format!("is refused: {reason}")))?;
     let metadata = latest(&call).await?;
@@ -66,8 +71,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
     let mut options = default_options();
     options.program.attached = input.attached;
     options.policy.owner = input.owner;
+    let warnings = input.settings.open_clone_warning(&metadata, None).into_iter().collect();
     let mut spec = input.settings.create(&metadata, options)?;
     super::roles::require_all(&call, &spec)?;
+    crate::app::claims::authorize_entrance_ports(&call, None, &spec)?;
     if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
         // Older nodes cannot store options, so only the default ones are accepted, and are left out of the command.
         if spec.options != Some(default_options()) {
@@ -92,7 +99,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VmView, OpError> {
     let hint = format!("`muster vm inspect {name}` shows it; choose another name for a new one");
     let (_, metadata) = created.map_err(|error| error.hint_if(ErrorCode::AlreadyExists, hint))?;
     let vm = super::find(&metadata, &name)?;
-    Ok(super::current_view(&call, &metadata, vm).await)
+    Ok(Warned { result: super::current_view(&call, &metadata, vm).await, warnings })
 }
 
 /// The time at which a call stops waiting for the deletion of a VM, so that it can still do its own work.

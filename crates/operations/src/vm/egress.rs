@@ -1,13 +1,48 @@
-//! Refuses egress rules that would open nothing, because all that they name is closed to every guest.
+//! Refuses egress rules that would open nothing, and waits until a running guest has its new ones.
 
 use std::net::Ipv4Addr;
 
-use compute::{EgressHosts, EgressRule, is_closed_to_guests};
+use base::VmId;
+use compute::{EgressHosts, EgressRule, VmPhase, VmRecord, is_closed_to_guests};
 use metadata::Metadata;
-use rpc::OpError;
+use minicbor::{Decode, Encode};
+use rpc::{Call, OpError};
+
+use crate::common::{fan_out_deadline, node_name};
+use crate::{HostCall, Ports};
 
 /// VMs have their addresses from here on.
 const VM_ADDRESS_FIRST: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
+
+/// Asks a node whether the network of a guest has the egress rules of this revision. The node waits for a few seconds.
+#[derive(Encode, Decode)]
+pub struct AwaitEgress {
+    #[n(0)]
+    pub vm: VmId,
+    #[n(1)]
+    pub revision: u64,
+}
+
+impl HostCall for AwaitEgress {
+    const SERVICE: &'static str = "network.egress";
+    type Answer = bool;
+}
+
+/// Waits until the guest of an updated VM has its new rules, and otherwise returns a warning.
+pub(super) async fn confirm(call: &Call<Ports>, before: &VmRecord) -> Option<String> {
+    let metadata = call.context.core.metadata();
+    let vm =
+        metadata.vms.get(&before.id).filter(|vm| vm.phase == VmPhase::Running && vm.start_id() == before.start_id())?;
+    let rules = |vm: &VmRecord| vm.spec.options.as_ref().and_then(|options| options.network.egress.clone());
+    let node = vm.assignment.filter(|_| rules(vm) != rules(before))?.node;
+    let request = AwaitEgress { vm: vm.id, revision: vm.revision() };
+    let is_applied =
+        call.context.hosts.call(node, fan_out_deadline(call), request).await.is_ok_and(|is_applied| is_applied);
+    (!is_applied).then(|| {
+        let node = node_name(&metadata, node);
+        format!("{node} has not confirmed the new egress rules; the old ones hold until it answers again")
+    })
+}
 
 /// Checks the rules that a VM does not have yet.
 pub(super) fn check_new(metadata: &Metadata, before: &[String], after: &[String]) -> Result<(), OpError> {

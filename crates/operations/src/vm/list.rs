@@ -55,7 +55,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = read(&call, input.stale).await?;
     let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node).collect();
     let silent = super::SilentNodes::among(&call, hosts).await;
-    let visible = metadata.vm_names.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
+    let owners = metadata.vm_owners();
+    let visible =
+        metadata.vm_names.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(owners.of(name)));
     let vms = visible.filter_map(|(_, id)| metadata.vms.get(id));
     let size =
         |vm: &VmView| 1_024 + vm.reason.len() + vm.exit_reason.as_ref().map_or(0, String::len) + vm.placement.len();

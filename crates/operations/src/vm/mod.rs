@@ -16,7 +16,7 @@ pub(crate) mod confinement;
 pub(crate) mod create;
 pub(crate) mod declared;
 pub(crate) mod delete;
-mod egress;
+pub(crate) mod egress;
 pub(crate) mod entry;
 pub(crate) mod explain;
 mod history;

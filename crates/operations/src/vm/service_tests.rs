@@ -375,3 +375,15 @@ fn a_vm_with_a_lease_is_unknown_without_a_majority() {
         }
     }
 }
+
+#[test]
+fn new_egress_rules_restart_only_a_guest_that_cannot_take_them() {
+    let world = running(json!({}));
+    let vm = update(&world, json!({ "egress": ["none"] }));
+    // The test plays no network, so nothing confirms the rules.
+    assert!(vm["phase"] == "Running" && vm["warnings"].to_string().contains("has not confirmed"), "{vm}");
+    let mut metadata = (*Core::metadata(&*world)).clone();
+    metadata.vms[&web(&world).id].service.as_mut().unwrap().takes_egress_changes = None;
+    world.restore(&metadata);
+    assert_eq!(update(&world, json!({ "egress": ["all"] }))["phase"], "Stopping");
+}

@@ -145,6 +145,32 @@ impl Settings {
         self.image.iter().chain(&self.template).try_for_each(|image| crate::image::authorize(call, metadata, image))
     }
 
+    /// The warning for a clone that may connect anywhere, although the VM that its programs come from could not.
+    pub fn open_clone_warning(&self, metadata: &Metadata, current: Option<&VmSpec>) -> Option<String> {
+        let name = self.template.as_ref().or(self.image.as_ref())?;
+        let template = metadata.images.get(name)?.image.config.template.as_ref()?;
+        let has_rules = current.and_then(|spec| spec.options.as_ref()).is_some_and(|it| it.network.egress.is_some());
+        (template.had_egress_rules == Some(true) && self.egress.is_none() && !has_rules).then(|| {
+            format!(
+                "template {name} was saved from a VM with egress rules, but its clones may connect anywhere; give `--egress none` or \
+                 rules, or `--egress all` if you mean that"
+            )
+        })
+    }
+
+    /// Whether the guest is explicitly allowed to connect anywhere.
+    pub fn allows_all_egress(&self) -> bool {
+        self.egress.as_deref().is_some_and(|rules| !rules.is_empty() && Network::parse_egress(rules) == Ok(None))
+    }
+
+    /// The secrets and volumes that these settings name and the cluster lacks, such as `secret db-password`.
+    pub fn missing(&self, metadata: &Metadata) -> Vec<String> {
+        let secrets = self.program.secrets().filter(|name| !metadata.secrets.contains_key(*name));
+        let volumes = self.volume.iter().flatten().filter_map(|mount| mount.split(':').next());
+        let volumes = volumes.filter(|name| !metadata.volumes.contains_key(*name));
+        secrets.map(|name| format!("secret {name}")).chain(volumes.map(|name| format!("volume {name}"))).collect()
+    }
+
     /// Whether `setting` gets a value that is checked against the current one, which must not be unset first.
     pub fn replaces(&self, setting: &str) -> bool {
         match setting {
@@ -273,6 +299,17 @@ fn size(field: &str, text: &str, least: u64) -> Result<u64, OpError> {
     rpc::parse_size(text)
         .filter(|bytes| (least..=SIZE_BYTES_MAX).contains(bytes))
         .ok_or_else(|| must_be(field, &what, text))
+}
+
+/// Whether the settings or the image name a program. A whole system and a template bring their own, which does not count here.
+pub(crate) fn names_a_program(options: &VmOptions) -> bool {
+    let image = options.image.as_ref().filter(|image| image.kind == ImageKind::Container).map(|image| &image.config);
+    // A manifest is planned before its images are pulled.
+    let is_unknown = options.image.as_ref().is_some_and(|image| image.bytes == 0);
+    let of_image =
+        is_unknown || image.is_some_and(|config| !config.command.is_empty() || !config.entrypoint.is_empty());
+    !options.program.command.is_empty()
+        || options.program.entrypoint.as_ref().map_or(of_image, |words| !words.is_empty())
 }
 
 fn image_kind(options: &VmOptions) -> Option<ImageKind> {

@@ -14,6 +14,7 @@ use super::program::variable_name;
 use super::settings::{Settings, default_options, must_be, with_flags};
 use crate::Ports;
 use crate::common::latest;
+use crate::warned::Warned;
 
 pub(super) const WAIT: FollowUp = FollowUp {
     flag: "wait",
@@ -43,13 +44,17 @@ pub(super) struct Output {
     changed: bool,
     #[serde(flatten)]
     vm: VmView,
+    /// Consequences that you may not expect, each with what to do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
     let operation = Operation::new("vm.update", "Change the image or settings of a virtual machine", (Method::Post, "/v1/vms/{name}/update"), run)
         .docs(
             "Settings that are not given stay as they are. Environment variables and files are added; any other list is \
-             replaced. A running VM is stopped and started again, on another node if it no longer fits on its own. Give the \
+             replaced. A running VM is stopped and started again, on another node if it no longer fits on its own. New egress \
+             rules alone need no restart, and also end open connections. Give the \
              same image again to get what its name means now. `vm rollback` undoes an update.",
         )
         .examples(&[
@@ -69,8 +74,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let mut spec = vm.spec.clone();
     let mut removed = input.unset.iter().filter(|setting| !input.settings.replaces(setting));
     removed.try_for_each(|setting| unset(&mut spec, setting))?;
+    let of_clone = input.settings.open_clone_warning(&metadata, Some(&spec));
     let spec = input.settings.apply(&metadata, spec)?;
     let mut output = replace_spec(&call, &metadata, vm, spec).await?;
+    output.warnings.extend(of_clone);
     // Earlier cluster versions keep no settings.
     if input.forget_previous && metadata.too_early(ClusterVersion::V4).is_none() {
         super::change(&call, &vm.name, Command::ForgetPreviousVmSpec { vm: vm.id }).await?;
@@ -86,13 +93,15 @@ pub(super) async fn replace_spec(
     spec: VmSpec,
 ) -> Result<Output, OpError> {
     if spec == vm.spec {
-        return Ok(Output { changed: false, vm: super::current_view(call, metadata, vm).await });
+        return Ok(Output { changed: false, vm: super::current_view(call, metadata, vm).await, warnings: Vec::new() });
     }
     super::roles::require_all(call, &spec)?;
+    crate::app::claims::authorize_entrance_ports(call, Some(&vm.spec), &spec)?;
     let stay_on = stay_on(metadata, vm, &spec)?;
     let update = Command::UpdateVm { vm: vm.id, revision: vm.revision(), spec, stay_on };
     let updated = super::change(call, &vm.name, update).await?;
-    Ok(Output { changed: true, vm: updated.ok_or_else(|| super::missing(metadata, &vm.name))? })
+    let warnings = super::egress::confirm(call, vm).await.into_iter().collect();
+    Ok(Output { changed: true, vm: updated.ok_or_else(|| super::missing(metadata, &vm.name))?, warnings })
 }
 
 /// Its node, if the new settings fit there. Refuses to stop a VM for settings that fit nowhere.
@@ -158,9 +167,11 @@ pub(crate) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
 
 pub(super) fn text(output: Output, done: &str) -> String {
     let name = human::one_line(&output.vm.name);
-    if output.changed {
-        format!("vm {name} {done} (now {})", output.vm.state_text())
-    } else {
-        format!("vm {name} has these settings already")
-    }
+    Warned { result: output.vm, warnings: output.warnings }.text(|vm| {
+        if output.changed {
+            format!("vm {name} {done} (now {})", vm.state_text())
+        } else {
+            format!("vm {name} has these settings already")
+        }
+    })
 }

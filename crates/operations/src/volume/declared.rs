@@ -21,6 +21,9 @@ struct Entry {
     name: String,
     size: Option<String>,
     node: Option<String>,
+    /// `node` is only a preference: another one is used if there is no such node, or if the volume exists elsewhere.
+    #[serde(default)]
+    node_optional: bool,
 }
 
 fn size(mib: u64) -> String {
@@ -29,8 +32,8 @@ fn size(mib: u64) -> String {
 
 fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
     let is_shown = |it: &&VolumeRecord| call.principal.sees(&it.name) && unusable(call, metadata, it).is_none();
-    let entry =
-        |it: &VolumeRecord| json!({ "name": it.name, "size": size(it.size_mib), "node": node_name(metadata, it.node) });
+    // The record does not say whether somebody chose the node.
+    let entry = |it: &VolumeRecord| json!({ "name": it.name, "size": size(it.size_mib), "node": node_name(metadata, it.node), "node_optional": true });
     metadata.volumes.values().filter(is_shown).map(entry).collect()
 }
 
@@ -47,8 +50,14 @@ pub(crate) async fn default_node(call: &Call<Ports>, metadata: &Metadata, manife
 }
 
 fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Result<(), OpError> {
-    let entry: Entry = typed(entry)?;
+    let mut entry: Entry = typed(entry)?;
     require(&planner.call.principal, Role::Operator, &entry.name)?;
+    let exists = planner.state.volumes.contains_key(&entry.name);
+    let passed_over =
+        entry.node.take_if(|wanted| entry.node_optional && (exists || find_node(&planner.state, wanted).is_err()));
+    change.add_notes(
+        passed_over.filter(|_| !exists).map(|wanted| format!("there is no node {wanted}, so another one is chosen")),
+    );
     let node = entry.node.as_ref().map(|wanted| find_node(&planner.state, wanted)).transpose()?;
     let Some(volume) = planner.state.volumes.get(&entry.name).cloned() else {
         return create(planner, change, entry, node);

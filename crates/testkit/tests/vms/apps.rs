@@ -118,3 +118,53 @@ fn an_app_with_a_volume_is_updated_and_restored() {
         Ok(())
     });
 }
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn connections_to_an_app_with_a_volume_outlast_the_daemons_but_not_the_replica() {
+    Folder::scenario("app-direct", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let talk =
+            "while echo $((i=i+1)); do sleep 0.2; done | nc db 7 >/tmp/echoes; echo ended >/tmp/echoes; sleep 999";
+        shell.run(&format!(
+            "muster volume create data --size 32M --node node2
+             muster app deploy db -v data:/data --ready-port 7 --drain-timeout 5s --wait -- nc -ll -p 7 -e cat
+             muster vm create client --node node3 --wait -- sh -c '{talk}'"
+        ))?;
+        let goes_on =
+            "muster vm exec client -- sh -c 'a=$(tail -1 /tmp/echoes); sleep 1; [ $(tail -1 /tmp/echoes) -gt $a ]'";
+        for node in &mut cluster.nodes[1..] {
+            shell.soon_says(goes_on, "")?;
+            node.kill()?;
+            node.start(&testkit::Start::Up)?;
+        }
+        shell.soon_says(goes_on, "")?;
+        shell
+            .says("muster vm exec client -- awk '$1 != NR { exit 1 } END { print \"whole\" }' /tmp/echoes", "whole")?;
+        shell.says("muster vm exec client -- sh -c 'head -c 4000000 /dev/zero | nc db 7 | wc -c'", "4000000")?;
+        shell.fails("muster vm exec client -- nc db 8", "refused")?;
+        shell.run("muster app restart db --wait")?;
+        shell.soon_says("muster vm exec client -- cat /tmp/echoes", "ended")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn one_app_is_restored_beside_its_original_and_can_roll_back() {
+    Folder::scenario("app-restored", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run(&format!(
+            "muster volume create data --size 32M
+             muster app deploy db -v data:/srv -p {}:80 --wait -- sh -c 'echo start >>/srv/index.html; sync; exec httpd -f -h /srv'
+             muster app scale db 0 --wait; muster backup create --store $PWD/store",
+            free_port()?
+        ))?;
+        let restore = "muster backup restore latest --store $PWD/store --app db";
+        shell.fails(restore, "choose another name with `--as`")?;
+        shell.says(&format!("{restore} --as copy"), "does not get the host names, published ports")?;
+        shell.run("muster app deploy copy --replicas 1 -- /no-such-program; muster app rollback copy --wait")?;
+        shell.says("muster run -n minimal -- wget -qO- copy", "start\nstart")
+    });
+}

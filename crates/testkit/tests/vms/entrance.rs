@@ -18,7 +18,7 @@ fn start(folder: &Folder, size: usize, scheme: &str) -> anyhow::Result<(Cluster,
     let mut cluster = Cluster::prepare(folder, size)?;
     let acme = free_port()?;
     let mut shell = Shell::new(folder, &cluster.nodes[0]).with(CERTIFY).with(&format!("ACME={acme}"));
-    shell.run("certify acme IP:127.0.0.1")?;
+    shell.run("certify acme IP:127.0.0.1; openssl rand -base64 32 >eab.key")?;
     for (number, node) in (1..).zip(&mut cluster.nodes) {
         let [http, https] = [free_port()?, free_port()?];
         shell = shell.with(&format!("HTTP{number}={http} HTTPS{number}={https}"));
@@ -28,6 +28,8 @@ fn start(folder: &Folder, size: usize, scheme: &str) -> anyhow::Result<(Cluster,
             format!("--https-listen=127.0.0.1:{https}"),
             format!("--acme-directory={scheme}://127.0.0.1:{acme}/dir"),
             format!("--acme-ca={}/acme.pem", folder.path().display()),
+            "--acme-eab-key-id=team".to_owned(),
+            format!("--acme-eab-key-file={}/eab.key", folder.path().display()),
         ]);
     }
     cluster.form()?;
@@ -74,10 +76,11 @@ fn every_node_routes_during_an_update_and_a_flood() {
     });
 }
 
-/// Certificates last for 20 s, and the third node is asked for the challenges.
+/// Accounts need an external binding, certificates last for 20 s, and the third node is asked for the challenges.
 const PEBBLE: &str = r#"cat >pebble.json <<END
 {"pebble": {"listenAddress": "127.0.0.1:$ACME", "managementListenAddress": "127.0.0.1:$ROOTS", "httpPort": $HTTP3,
- "certificate": "acme.pem", "privateKey": "acme.key", "certificateValidityPeriod": 20}}
+ "certificate": "acme.pem", "privateKey": "acme.key", "certificateValidityPeriod": 20,
+ "externalAccountBindingRequired": true, "externalAccountMACKeys": {"team": "$(sed 'y|+/|-_|; s/=//' eab.key)"}}}
 END
 PEBBLE_VA_NOSLEEP=1 exec pebble -config pebble.json -dnsserver 127.0.0.1:$DNS"#;
 

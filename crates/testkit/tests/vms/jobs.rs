@@ -111,3 +111,39 @@ fn the_vm_of_a_record_answers_nobody_and_its_deletion_is_no_fault_of_the_record(
         shell.soon_says("muster topic consume out", "fine")
     });
 }
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_jobs_place_is_protected_and_the_records_that_it_missed_are_told() {
+    on_one_node("job-missed", |shell| {
+        shell.run(
+            "muster topic create in; muster topic create out; muster topic produce in first
+                   muster job create copy --each in --output out -- cat",
+        )?;
+        shell.soon_says("muster topic consume out", "first")?;
+        shell.says("muster group list", "Stable")?;
+        shell.fails("muster group delete copy.job", "muster job pause copy")?;
+        shell.fails("muster group reset copy.job --topic in --to earliest", "muster job pause copy")?;
+
+        shell.run(
+            "muster job pause copy; seq 3 | muster topic produce in - --lines
+                   muster topic configure in --config retention.ms=1000",
+        )?;
+        shell.soon_says("echo [$(muster topic consume in --format '{value}' 2>/dev/null)]", "[]")?;
+        shell.run("muster topic configure in --config retention.ms=-1; muster job resume copy")?;
+        shell.soon_says("muster status", "job copy: it missed up to 3 records")?;
+        shell.says("muster topic consume muster.events", "job.missed")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn an_import_names_the_job_that_keeps_the_earlier_image() {
+    Folder::scenario("job-image", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let root = testkit::guest_image::busybox(folder).display().to_string();
+        let import = format!("muster image import box {root}");
+        let script = format!("{import}; muster job create nightly --image box -- true; touch {root}/new; {import}");
+        Shell::new(folder, &cluster.nodes[0]).says(&script, "muster job update nightly --image box")
+    });
+}

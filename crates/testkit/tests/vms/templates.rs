@@ -56,6 +56,9 @@ fn a_suspended_vm_continues_on_another_node() {
         shell.run(&format!(
             "muster vm create book --image {root} --wait -- {COUNTER}; muster vm exec book -- sh -c 'echo kept >/note'"
         ))?;
+        shell.run(
+            "muster command start book --id reader -- sh -c 'until [ -e /end ]; do sleep 0.1; done; echo still here'",
+        )?;
         for _ in 0..2 {
             let host = &cluster.nodes.iter().find(|node| !node.hypervisors().is_empty()).expect("it runs").name;
             shell.says("muster vm suspend book; muster vm wait book --until stopped; muster vm list", "Suspended")?;
@@ -69,6 +72,7 @@ fn a_suspended_vm_continues_on_another_node() {
                 "[booted kept]",
             )?;
         }
+        shell.soon_says("muster vm exec book -- touch /end; muster command output book reader", "still here")?;
         shell.run("muster vm suspend book; muster vm stop book; muster vm start book; muster vm wait book")?;
         shell.fails("muster vm exec book -- cat /note", "No such file")
     });
@@ -97,5 +101,32 @@ fn another_qemu_refuses_a_template_and_loses_no_suspended_vm() {
         node.start(&Start::Up)?;
         shell.soon_says("muster vm list", "warm")?;
         shell.says("muster vm resume warm --wait; muster vm exec warm -- cat /etc/hosts", "10.9.9.9 kept")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_sandbox_is_closed_while_it_runs_and_its_clones_are_called_open() {
+    Folder::scenario("closed-later", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let talk = "while echo x; do sleep 0.2; done | nc server 7 >/tmp/echoes; touch /tmp/ended";
+        shell.run("muster vm create server --wait -- nc -ll -p 7 -e cat; muster vm create box --wait")?;
+        shell.soon_says("muster vm exec box -- sh -c 'echo hello | nc server 7'", "hello")?;
+        shell.run(&format!("muster command start box -- sh -c '{talk}'"))?;
+        shell.soon_says("muster vm exec box -- cat /tmp/echoes", "x")?;
+        ensure!(!shell.run("muster vm update box --egress none")?.contains("warning"));
+        shell.soon_says("muster vm exec box -- ls /tmp/ended", "ended")?;
+        shell.fails("muster vm exec box -- nc server 7", "bad address")?;
+
+        shell.run("muster template create base --from box; muster vm update box --egress server.muster:7")?;
+        shell.says("muster vm exec box -- sh -c 'ls /tmp/ended | nc server 7'", "ended")?;
+        shell.says("muster vm create clone --template base", "its clones may connect anywhere")?;
+
+        let slow = r#"{"command": ["sh", "-c", "echo begun; sleep 99"], "timeout_s": 5}"#;
+        shell.says(
+            &format!("curl -s $MUSTER_API/v1/vms/box/exec -H content-type:application/json -d '{slow}'"),
+            "ends with \\\"begun",
+        )
     });
 }

@@ -71,6 +71,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
         hostname: hostname.clone(),
         aliases: program.aliases,
         clone_seed: options.template().map(|_| random_seed()).transpose()?,
+        resumed: spec.is_resumed.then_some(true),
         root: match options.image.as_ref().map(|image| image.kind) {
             None => Root::Initrd,
             Some(ImageKind::Container | ImageKind::Template) => Root::Overlay,
@@ -156,6 +157,7 @@ mod tests {
             options: None,
             lease: compute::VmLease::Unlimited,
             cluster_version: base::ClusterVersion::NEWEST,
+            is_resumed: false,
         };
         for conventions in [None, Some(compute::Conventions::Docker)] {
             let setup = plan(&start, &VmOptions { conventions, ..options.clone() }, "node1").unwrap();

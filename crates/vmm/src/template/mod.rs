@@ -162,7 +162,15 @@ impl Vmm {
                 cpu_features = Some(append(file, io::Cursor::new(features.encode())).await?);
             }
             let platform = platform(&hypervisor);
-            Ok(Template { cpus: spec.cpus, memory_mib: spec.memory_mib, platform, state, disks, cpu_features })
+            Ok(Template {
+                cpus: spec.cpus,
+                memory_mib: spec.memory_mib,
+                platform,
+                state,
+                disks,
+                cpu_features,
+                had_egress_rules: None,
+            })
         };
         let outcome = packed.await;
         if outcome.is_err() {

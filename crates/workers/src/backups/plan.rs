@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{ErrorCode, NodeId};
 use compute::app::{AppRecord, AppSpec};
-use compute::job::JobSpec;
+use compute::job::{JobRecord, JobSpec};
 use compute::{ImageRef, VmDesired, VmRecord, VmSpec, VolumeRecord};
 use metadata::{ImageRecord, Metadata};
 use operations::{RestoreOptions, Restored};
@@ -31,6 +31,8 @@ pub(super) struct Plan<'a> {
     pub image_names: Vec<(&'a String, &'a ImageRecord)>,
     pub vms: Vec<(String, VmSpec)>,
     pub apps: Vec<(String, AppSpec)>,
+    /// Those of `apps` whose settings had been rolled out completely.
+    pub proven_apps: Vec<String>,
     pub jobs: Vec<(String, JobSpec)>,
     pub notes: Vec<String>,
 }
@@ -90,14 +92,43 @@ impl<'a> Planner<'a> {
             }
             Restored::Vm(name) => {
                 let vm = self.saved.vm(name).ok_or_else(|| missing("VM", name, self.saved.vm_names.keys()))?;
-                metadata::valid_vm_name(&named(name)).map_err(|error| invalid(error.to_string()))?;
-                if let Some(secret) = vm.spec.secrets().find(|secret| !self.here.secrets.contains_key(*secret)) {
-                    return Err(refused(format!("VM {name} needs a secret: {}", metadata::no_secret(secret))));
-                }
+                self.check_single("VM", &named(name), vm.spec.secrets())?;
                 self.vm(&mut plan, vm, named(name))?;
+            }
+            Restored::App(name) => {
+                let app = self.saved.apps.get(name).ok_or_else(|| missing("app", name, self.saved.apps.keys()))?;
+                let spec = app.stable_spec();
+                self.check_single("app", &named(name), spec.vm.secrets().chain(spec.tls_secret()))?;
+                self.app(&mut plan, app, named(name))?;
+            }
+            Restored::Job(name) => {
+                let job = self.saved.jobs.get(name).ok_or_else(|| missing("job", name, self.saved.jobs.keys()))?;
+                self.check_single("job", &named(name), job.spec.vm.secrets())?;
+                self.job(&mut plan, job, named(name))?;
+                plan.notes.extend(job.spec.each.as_ref().map(|each| {
+                    let (topic, group) = (&each.topic, compute::job::consumer_group(&named(name)));
+                    format!(
+                        "its place in {topic} is not restored: unless the group {group} has one, it would process all records again; \
+                         to choose it, run `muster group reset {group} --topic {topic} --to latest` first"
+                    )
+                }));
             }
         }
         Ok(plan)
+    }
+
+    /// Refuses a VM, app or job that could not join this cluster, before its data is copied.
+    fn check_single<'s>(&self, noun: &str, name: &str, mut secrets: impl Iterator<Item = &'s str>) -> Result<()> {
+        metadata::valid_vm_name(name).map_err(|error| Failure::new(ErrorCode::InvalidArgument, error.to_string()))?;
+        if self.here.apps.contains_key(name) || self.here.jobs.contains_key(name) {
+            let message =
+                format!("an app or a job is called {name}: delete it first, or choose another name with `--as`");
+            return Err(Failure::new(ErrorCode::AlreadyExists, message));
+        }
+        match secrets.find(|secret| !self.here.secrets.contains_key(*secret)) {
+            Some(secret) => Err(refused(format!("{noun} {name} needs a secret: {}", metadata::no_secret(secret)))),
+            None => Ok(()),
+        }
     }
 
     fn cluster(&self, plan: &mut Plan<'a>) -> Result<()> {
@@ -133,42 +164,55 @@ impl<'a> Planner<'a> {
             }
         }
         for app in self.saved.apps.values().filter(|app| !app.deleting) {
-            let AppRecord { name, count, .. } = app;
-            match self.settings(plan, "app", &app.stable_spec().vm, name, name) {
-                Ok(vm) => {
-                    plan.apps.push((name.clone(), AppSpec { vm, ..app.stable_spec().clone() }));
-                    if app.count > 0 {
-                        plan.notes.push(format!(
-                        "app {name} is stopped; run `muster app scale {name} {count}` once its original no longer runs"
-                    ));
-                    }
-                }
-                Err(failure) => plan.notes.push(failure.message),
+            if let Err(failure) = self.app(plan, app, app.name.clone()) {
+                plan.notes.push(failure.message);
             }
         }
-        self.jobs(plan);
+        for job in self.saved.jobs.values().filter(|job| !job.deleting) {
+            if let Err(failure) = self.job(plan, job, job.name.clone()) {
+                plan.notes.push(failure.message);
+            }
+        }
+        Ok(())
+    }
+
+    fn app(&self, plan: &mut Plan<'a>, app: &'a AppRecord, name: String) -> Result<()> {
+        let vm = self.settings(plan, "app", &app.stable_spec().vm, &app.name, &name)?;
+        let mut spec = AppSpec { vm, ..app.stable_spec().clone() };
+        // A copy cannot have what only one app in a cluster can.
+        if name != app.name
+            && (!spec.routes.is_empty() || !spec.vm.published_ports().is_empty() || spec.project.is_some())
+        {
+            spec =
+                AppSpec { routes: Vec::new(), http_port: None, tls: None, project: None, aliases: Vec::new(), ..spec };
+            spec.ready_port = app.stable_spec().checked_port();
+            spec.vm.options.iter_mut().for_each(|options| options.network.publish.clear());
+            plan.notes
+                .push(format!("app {name} does not get the host names, published ports and project of {}", app.name));
+        }
+        if app.count > 0 {
+            let count = app.count;
+            plan.notes.push(format!(
+                "app {name} is stopped; run `muster app scale {name} {count}` once its original no longer runs"
+            ));
+        }
+        plan.proven_apps.extend(app.stable.map(|_| name.clone()));
+        plan.apps.push((name, spec));
         Ok(())
     }
 
     /// Runs are left out, because the original cluster may have carried them out since.
-    fn jobs(&self, plan: &mut Plan<'a>) {
-        for (name, job) in self.saved.jobs.iter().filter(|(_, job)| !job.deleting) {
-            match self.settings(plan, "job", &job.spec.vm, name, name) {
-                Ok(vm) => plan.jobs.push((name.clone(), JobSpec { vm, ..job.spec.clone() })),
-                Err(failure) => {
-                    plan.notes.push(failure.message);
-                    continue;
-                }
-            }
-            if job.spec.schedule.is_some() || job.spec.each.is_some() {
-                plan.notes.push(format!(
-                    "job {name} is paused; run `muster job resume {name}` once its original no longer runs"
-                ));
-            }
-            if !job.open.is_empty() && job.spec.each.is_none() {
-                plan.notes.push(format!("the open runs of job {name} ({}) are not restored", job.open.len()));
-            }
+    fn job(&self, plan: &mut Plan<'a>, job: &'a JobRecord, name: String) -> Result<()> {
+        let vm = self.settings(plan, "job", &job.spec.vm, &job.name, &name)?;
+        if job.spec.schedule.is_some() || job.spec.each.is_some() {
+            plan.notes
+                .push(format!("job {name} is paused; run `muster job resume {name}` once its original no longer runs"));
         }
+        if !job.open.is_empty() && job.spec.each.is_none() {
+            plan.notes.push(format!("the open runs of job {name} ({}) are not restored", job.open.len()));
+        }
+        plan.jobs.push((name, JobSpec { vm, ..job.spec.clone() }));
+        Ok(())
     }
 
     fn vm(&self, plan: &mut Plan<'a>, vm: &'a VmRecord, name: String) -> Result<()> {

@@ -155,6 +155,11 @@ impl Restore<'_> {
             remount(&mut spec.vm);
             self.stage(RestorePart::App(name, Box::new(spec))).await?;
         }
+        if self.backups.context.metadata().cluster_version >= base::ClusterVersion::V5 {
+            for name in &self.plan.proven_apps {
+                self.stage(RestorePart::ProvenApp(name.clone())).await?;
+            }
+        }
         for (name, mut spec) in self.plan.jobs.clone() {
             remount(&mut spec.vm);
             self.stage(RestorePart::Job(name, Box::new(spec))).await?;
@@ -257,6 +262,8 @@ impl Restore<'_> {
             Restored::Topic(name) => ("topic", name),
             Restored::Volume(name) => ("volume", name),
             Restored::Vm(name) => ("VM", name),
+            Restored::App(name) => ("app", name),
+            Restored::Job(name) => ("job", name),
         };
         format!("{kind} {}", self.options.new_name.as_ref().unwrap_or(name))
     }

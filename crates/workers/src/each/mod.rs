@@ -10,8 +10,9 @@ mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::ops::Range;
 
-use base::{ErrorCode, GroupId, Millis, TopicId};
+use base::{ClusterVersion, ErrorCode, GroupId, Millis, TopicId};
 use compute::job::{Each, Outcome, consumer_group};
 use coordinator::{Commit, CommittedOffset, GroupsReply, GroupsRequest, Member, TopicCommit};
 use engine::{Reply, Request};
@@ -110,7 +111,10 @@ impl Processor<'_> {
         self.change(JobChange::Cancel(RunSelection::Partition(*partition))).await?;
         self.each.output.iter().try_for_each(|topic| self.partitions_of(topic).map(drop))?;
         let committed = self.committed().await?;
-        let offset = committed.as_ref().map_or(0, |committed| committed.offset);
+        let offset = match &committed {
+            Some(committed) => committed.offset,
+            None => Source::log_start(self.context, *group).await?,
+        };
         if committed.is_none_or(|committed| committed.expires.is_none()) {
             producer.commit(&BTreeMap::new(), self.offsets(offset)).await?;
         }
@@ -133,10 +137,23 @@ impl Processor<'_> {
                 source.next(self.context, &self.each).await.map(|batch| (place, batch))
             };
             let (place, batch) = race(keep_running(&mut running), next).await?;
+            if let Some(missed) = batch.missed.clone() {
+                race(keep_running(&mut running), self.report_missed(missed)).await?;
+            }
             let (run, processed) = self.execute(batch.clone()).remote_handle();
             running.push(run);
             place.send((batch, processed));
         }
+    }
+
+    /// The report comes before the commit that passes these offsets, so no failure loses it.
+    async fn report_missed(&self, Range { start: first, end }: Range<i64>) -> Result<()> {
+        let Assignment { job, partition, .. } = self.assignment;
+        tracing::warn!(job, partition, first, end, "records were deleted before the job could process them");
+        if self.context.metadata().cluster_version >= ClusterVersion::V5 {
+            self.change(JobChange::Missed { partition: *partition, first, end }).await?;
+        }
+        Ok(())
     }
 
     /// Commits a batch. One that has failed is halved until single records fail, and only those become dead letters.

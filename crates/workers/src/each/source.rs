@@ -1,6 +1,7 @@
 //! Cuts the committed records of a partition into batches for VMs.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use base::{GroupId, Millis};
 use compute::job::Each;
@@ -22,12 +23,15 @@ pub(super) struct Batch {
     pub records: Vec<(i64, Record)>,
     /// The offset to commit afterwards.
     pub end: i64,
+    /// The offsets before these records that were deleted before they could be read.
+    pub missed: Option<Range<i64>>,
 }
 
 impl Batch {
     pub fn halves(mut self) -> [Batch; 2] {
         let second = self.records.split_off(self.records.len() / 2);
-        [Batch { records: self.records, end: second[0].0 }, Batch { records: second, end: self.end }]
+        let first = Batch { records: self.records, end: second[0].0, missed: self.missed };
+        [first, Batch { records: second, end: self.end, missed: None }]
     }
 }
 
@@ -36,11 +40,18 @@ pub(super) struct Source {
     /// The offset after those that were read.
     offset: i64,
     unread: VecDeque<(i64, Record)>,
+    missed: Option<Range<i64>>,
 }
 
 impl Source {
     pub fn new(group: GroupId, offset: i64) -> Source {
-        Source { group, offset, unread: VecDeque::new() }
+        Source { group, offset, unread: VecDeque::new(), missed: None }
+    }
+
+    /// The first offset that the partition still has.
+    pub async fn log_start(context: &Context, group: GroupId) -> Result<i64> {
+        let read = ReadPartition { group, offset: 0, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
+        Ok(context.read_partition(ANSWER_WITHIN, read).await?.log_start_offset)
     }
 
     /// Waits for records, but not for a full batch.
@@ -58,7 +69,8 @@ impl Source {
         };
         let count = self.unread.iter().take(each.batch as usize).take_while(fits).count();
         let records = self.unread.drain(..count.max(1).min(self.unread.len())).collect();
-        Ok(Batch { records, end: self.unread.front().map_or(self.offset, |(offset, _)| *offset) })
+        let end = self.unread.front().map_or(self.offset, |(offset, _)| *offset);
+        Ok(Batch { records, end, missed: self.missed.take() })
     }
 
     /// Returns whether it got any further.
@@ -73,6 +85,13 @@ impl Source {
             read_committed: Some(true),
         };
         let read = context.read_partition(ANSWER_WITHIN, read).await?;
+        // The log's start may have moved again since these batches were read.
+        let first_read = read.batches.first().map(|batch| BatchHeader::parse(batch)).transpose()?;
+        let start = first_read.map_or(read.log_start_offset, |header| header.base_offset.min(read.log_start_offset));
+        if start > offset {
+            self.missed = Some(offset..start);
+            self.offset = start;
+        }
         let mut bytes = 0;
         for batch in &read.batches {
             let header = BatchHeader::parse(batch)?;

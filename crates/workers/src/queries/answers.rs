@@ -7,7 +7,7 @@ use auth::{Principal, Role};
 use base::GroupId;
 use bytes::Bytes;
 use futures::StreamExt;
-use metadata::{Metadata, topic_right};
+use metadata::Metadata;
 use query_protocol::{Answer, Error, Partition, Question, Topic};
 use rpc::OpError;
 
@@ -72,7 +72,7 @@ impl<'a> Answers<'a> {
     }
 
     fn check_right(&self, topic: &str) -> Result<(), OpError> {
-        let (role, name) = topic_right(Role::Viewer, topic);
+        let (role, name) = self.metadata.vm_owners().topic_right(Role::Viewer, topic);
         rpc::require(&self.caller, role, name)
     }
 

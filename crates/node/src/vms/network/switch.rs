@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{NodeId, StartId, VmEpoch, VmId};
-use compute::Assignment;
 use compute::addresses::app_at;
+use compute::{Assignment, VmPhase};
 use guestnet::limits::{BATCH_BYTES, CLUSTER_CONNECTIONS_MAX};
-use guestnet::protocol::{self, Connect, Guard, Payload, ToDaemon, ToShim, Tunnel};
+use guestnet::protocol::{self, Connect, Egress, Guard, Payload, ToDaemon, ToShim, Tunnel};
 use guestnet::queue::{self, Budget};
+use metadata::Metadata;
 use minicbor::{Decode, Encode};
+use operations::AwaitEgress;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Semaphore, watch};
@@ -28,6 +30,8 @@ use workers::{Services, Stream};
 const SERVICE: &str = "network.packets";
 /// Between attempts to reach a shim or a node.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+const EGRESS_APPLIED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A packet between two daemons.
 #[derive(Encode, Decode)]
@@ -68,10 +72,16 @@ impl Shim {
         let guest = StartId { vm: self.vm, epoch: self.epoch, incarnation: request.incarnation };
         let opened = match app_at(*request.to.ip()) {
             Some(app) => balancer.connect_guest(guest, app, request).await,
-            None => balancer.tunnels.open_to_cluster(guest, request, &self.cluster_places).await,
+            None => balancer.tunnels.open_to_cluster(guest, request, &self.cluster_places).await.map(|it| (it, None)),
         };
-        let mut upstream = opened.inspect_err(|_| self.answer(&ToShim::Refused(request.id)))?;
-        let mut tunnel = protocol::open_tunnel(&self.directory, Tunnel::Accept(request.id)).await?;
+        let (mut upstream, replica) = opened.inspect_err(|error| {
+            // The shim asks again for a connection whose replica may still be there.
+            if error.kind() != io::ErrorKind::WouldBlock {
+                self.answer(&ToShim::Refused(request.id));
+            }
+        })?;
+        let accept = replica.map_or(Tunnel::Accept(request.id), |replica| Tunnel::Direct(request.id, replica));
+        let mut tunnel = protocol::open_tunnel(&self.directory, accept).await?;
         splice(&mut tunnel, &mut upstream.stream).await
     }
 }
@@ -83,6 +93,8 @@ pub(super) struct Switch {
     /// By the epoch that the shim itself has named.
     shims: Mutex<BTreeMap<(VmId, VmEpoch), (queue::Sender, Budget)>>,
     nodes: Mutex<BTreeMap<NodeId, queue::Sender>>,
+    /// For each VM with a shim, the revision whose egress rules that has confirmed.
+    egress_applied: watch::Sender<BTreeMap<VmId, u64>>,
 }
 
 impl Switch {
@@ -94,6 +106,15 @@ impl Switch {
             services,
             shims: Mutex::default(),
             nodes: Mutex::default(),
+            egress_applied: watch::Sender::default(),
+        });
+        let applied = switch.egress_applied.subscribe();
+        host.services.answer(move |AwaitEgress { vm, revision }| {
+            let mut applied = applied.clone();
+            async move {
+                let confirmed = applied.wait_for(|applied| applied.get(&vm).is_some_and(|it| *it >= revision));
+                Ok(tokio::time::timeout(EGRESS_APPLIED_WITHIN, confirmed).await.is_ok_and(|seen| seen.is_ok()))
+            }
         });
         // The services must not keep themselves alive.
         let weak = Arc::downgrade(&switch);
@@ -108,6 +129,7 @@ impl Switch {
     pub async fn attach(self: Arc<Self>, vm: VmId, directory: PathBuf, guard: watch::Receiver<Option<Guard>>) {
         loop {
             let ended = self.serve_shim(vm, &directory, guard.clone()).await;
+            self.egress_applied.send_if_modified(|applied| applied.remove(&vm).is_some());
             tracing::trace!(%vm, ?ended, "the guest's network is not running");
             tokio::time::sleep(RETRY_AFTER).await;
         }
@@ -136,9 +158,17 @@ impl Switch {
             cluster_places: Arc::new(Semaphore::new(CLUSTER_CONNECTIONS_MAX)),
         });
         guard.mark_changed();
+        let mut metadata = self.handle.metadata.clone();
+        let mut sent_revision = None;
         let write = async {
             loop {
                 let bytes = tokio::select! {
+                    // New rules come before the first guard, without which the guest reaches nothing outside.
+                    biased;
+                    Some(egress) = next_egress(&mut metadata, (vm, epoch), sent_revision) => {
+                        sent_revision = Some(egress.revision);
+                        Some(protocol::encode(&ToShim::Egress(egress)))
+                    }
                     Ok(()) = guard.changed() => guard.borrow().clone().map(|guard| protocol::encode(&ToShim::Guard(guard))),
                     batch = protocol::next_batch(&mut queued) => batch,
                 };
@@ -160,6 +190,9 @@ impl Switch {
             tokio::task::coop::consume_budget().await;
             match protocol::read(&mut reader).await? {
                 ToDaemon::Hello(_) => return Err(io::ErrorKind::InvalidData.into()),
+                ToDaemon::EgressApplied(revision) => {
+                    self.egress_applied.send_modify(|all| all.extend([(shim.vm, revision)]))
+                }
                 ToDaemon::Lookup(name) => shim.answer(&self.look_up(shim.vm, name)),
                 // The task ends with the tunnel, and so delivers what a guest sent just before it powered off.
                 ToDaemon::Connect(request) => drop(tokio::spawn(shim.clone().carry(self.balancer.clone(), request))),
@@ -224,6 +257,21 @@ impl Switch {
         nodes.insert(node, queue.clone());
         queue
     }
+}
+
+/// Waits until the VM has another revision than `sent`. A guest that is being stopped for new settings keeps its old rules.
+async fn next_egress(
+    metadata: &mut watch::Receiver<Arc<Metadata>>,
+    (vm, epoch): (VmId, VmEpoch),
+    sent: Option<u64>,
+) -> Option<Egress> {
+    let egress = |metadata: &Metadata| {
+        let vm = metadata.vms.get(&vm).filter(|vm| vm.epoch == epoch && vm.phase != VmPhase::Stopping)?;
+        let options = vm.spec.options.as_ref().filter(|_| Some(vm.revision()) != sent)?;
+        Some(Egress { revision: vm.revision(), rules: options.network.egress.clone() })
+    };
+    let changed = metadata.wait_for(|metadata| egress(metadata).is_some()).await.ok()?;
+    egress(&changed)
 }
 
 async fn write_node(services: &Services, node: NodeId, queued: &mut queue::Receiver) -> io::Result<()> {

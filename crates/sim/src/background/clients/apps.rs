@@ -1,17 +1,20 @@
 //! Updates and scales an app and drains nodes, while clients connect to its replicas.
 
-use base::ClusterVersion;
+use base::{ClusterVersion, Millis, NodeId};
 use compute::app::{AppRecord, AppSpec, Route, Tls};
 use compute::{Policy, Restart, VmOptions, VmSpec};
 use futures::FutureExt;
+use metadata::balancing::{Choice, NotConnected, ReplicaSearch};
 use metadata::{AppChange, Command, Metadata, NodeLifecycle};
 use operations::Core;
 use workers::ports::Node;
 
 use super::Client;
+use crate::background::process::ProcessHandle;
 use crate::check::background::apps::{BROKEN_PATH, CERTIFIED, CONVERGES, ready};
 
 const NAME: &str = "shop";
+const PATIENCE: Millis = Millis(1_500);
 
 fn command(change: AppChange) -> Command {
     Command::ChangeApp { name: NAME.into(), change }
@@ -106,26 +109,51 @@ pub(super) async fn drain_a_node(client: &Client) {
     client.reach(|state| is_draining(state).then_some(Command::DrainNode { node, drain: false })).await;
 }
 
-/// Each connection goes where the tables of some node send it, and lives in the process of the replica's node.
+/// Each client enters at some node, which sends it to a replica by its own tables.
 pub async fn connect(client: Client) {
     while !client.is_closing() {
-        client.pause(20, 200).await;
-        let process_of = |node| client.with(|outside| outside.processes.get(&node).cloned());
-        let Some(entrance) = client.some_member().and_then(process_of) else { continue };
-        let tables = entrance.port.metadata();
-        for endpoint in tables.apps.values().flat_map(|app| tables.endpoints(app, |_| Some(80))) {
-            let Some(host) = process_of(endpoint.node) else { continue };
-            let Some(place) = host.gates.enter(&*host.port, endpoint.guest) else { continue };
-            client.count("connections to replicas");
-            let connection = client.with(|outside| outside.apps.connections.entry(endpoint.guest).or_default().clone());
-            let outside = client.0.clone();
-            host.port.spawn(
-                async move {
-                    outside.pause(1, 600).await;
-                    drop((connection, place));
-                }
-                .boxed(),
-            );
+        client.pause(10, 100).await;
+        let Some(entrance) = client.some_member().and_then(|node| process_of(&client, node)) else { continue };
+        if entrance.port.metadata().apps.contains_key(NAME) {
+            entrance.port.spawn(find_replica(Client(client.0.clone()), entrance.clone()).boxed());
         }
+    }
+}
+
+fn process_of(client: &Client, node: NodeId) -> Option<ProcessHandle> {
+    client.with(|outside| outside.processes.get(&node).cloned())
+}
+
+/// The connection lives in the process of the replica's node.
+async fn find_replica(client: Client, entrance: ProcessHandle) {
+    let mut search = ReplicaSearch::new(PATIENCE, client.below(u64::MAX));
+    let mut waited = Millis(0);
+    loop {
+        let tables = entrance.port.metadata();
+        let endpoints = tables.apps.get(NAME).map(|app| tables.endpoints(app, |_| Some(80))).unwrap_or_default();
+        let endpoint = match search.next(waited, endpoints.into_iter().map(|endpoint| (endpoint, 0))) {
+            Choice::Try(endpoint) => endpoint,
+            Choice::Wait(pause) => {
+                client.pause(pause.0, pause.0).await;
+                waited.0 += pause.0;
+                continue;
+            }
+            Choice::GiveUp(_) => return client.count("clients without a replica"),
+        };
+        let entered = process_of(&client, endpoint.node)
+            .and_then(|host| Some((host.gates.enter(&*host.port, endpoint.guest)?, host)));
+        let Some((place, host)) = entered else {
+            search.missed(endpoint, NotConnected::Unavailable);
+            continue;
+        };
+        client.count(if endpoint.is_retired { "connections to last replicas" } else { "connections to replicas" });
+        let connection = client.with(|outside| outside.apps.connections.entry(endpoint.guest).or_default().clone());
+        // Some connections are those of a pool.
+        let longest_ms = if client.chance(3) { 4_000 } else { 600 };
+        let held = async move {
+            client.pause(1, longest_ms).await;
+            drop((connection, place));
+        };
+        return host.port.spawn(held.boxed());
     }
 }

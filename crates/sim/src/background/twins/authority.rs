@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base::Millis;
+use base::{Millis, Wall};
 use rpc::Clock;
 use workers::ports::{self, IssuedCertificate, OrderError};
 
@@ -22,6 +22,7 @@ struct Order {
     authority: Authority,
     host: String,
     token: String,
+    is_finalized: bool,
 }
 
 #[async_trait]
@@ -35,7 +36,13 @@ impl ports::Authority for Authority {
         Ok(b"account".to_vec())
     }
 
-    async fn order(&self, _: &[u8], host: &str) -> Result<Box<dyn ports::Order>, OrderError> {
+    async fn renewal_window(&self, _: &[u8], _: &str) -> Option<ports::RenewalWindow> {
+        self.outside.pause(1, 100).await;
+        let revokes = self.outside.fault("certificates to be revoked", 200);
+        revokes.then_some(ports::RenewalWindow { start: Wall(0), end: Wall(1), ask_again_in: Millis(60_000) })
+    }
+
+    async fn order(&self, _: &[u8], host: &str, _: Option<&str>) -> Result<Box<dyn ports::Order>, OrderError> {
         self.outside.pause(1, 300).await;
         if self.outside.fault("ACME accounts forgotten", 30) {
             return Err(OrderError::UnknownAccount);
@@ -47,6 +54,7 @@ impl ports::Authority for Authority {
             authority: self.clone(),
             host: host.to_owned(),
             token: self.outside.below(u64::MAX).to_string(),
+            is_finalized: false,
         }))
     }
 }
@@ -57,6 +65,10 @@ impl ports::Order for Order {
         Some(format!("{}.key", self.token))
     }
 
+    fn is_finalized(&self) -> bool {
+        self.is_finalized
+    }
+
     async fn finish(&mut self) -> Result<IssuedCertificate, OrderError> {
         let Authority { outside, process } = &self.authority;
         outside.pause(1, 500).await;
@@ -65,8 +77,14 @@ impl ports::Order for Order {
             outside.with(|outside| outside.check(CERTIFIED, Err(format!("no node can answer for {}", self.host))));
         }
         // A later leader may have replaced the challenge.
-        if state.acme.answer(&self.host, &self.token).is_none() || outside.fault("ACME challenges failed", 50) {
+        let is_answered =
+            || state.acme.answer(&self.host, &self.token).is_some() && !outside.fault("ACME challenges failed", 50);
+        if !self.is_finalized && !is_answered() {
             return Err(OrderError::Other("the challenge was not answered".into()));
+        }
+        self.is_finalized = true;
+        if outside.fault("downloads of certificates failed", 50) {
+            return Err(OrderError::Other("the connection broke".into()));
         }
         outside.count("certificates issued");
         let valid_from = process.now().wall;

@@ -18,4 +18,8 @@ impl workers::ports::Guests for Guests {
         }
         Ok(())
     }
+
+    async fn accepts(&self, endpoint: metadata::Endpoint) -> bool {
+        self.probe(endpoint.guest.vm, endpoint.port, None).await.is_ok()
+    }
 }

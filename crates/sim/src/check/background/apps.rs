@@ -26,7 +26,7 @@ pub struct Apps {
 
 #[must_use]
 pub fn ready(state: &Metadata, app: &AppRecord) -> u32 {
-    state.endpoints(app, |_| Some(80)).len() as u32
+    state.app_replicas(app).filter(|(replica, vm)| replica.is_ready(vm)).count() as u32
 }
 
 /// # Errors
