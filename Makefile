@@ -16,6 +16,7 @@ BUILT := $(call binary,$(BUILD_PROFILE))
 STEPS := $(TARGET_DIR)/steps
 STEP := scripts/step $(STEPS)
 QUERY := CARGO=$(CARGO) scripts/query $(TARGET_DIR)
+INSTALL_REFERENCES := scripts/setup --references || echo "the comparisons with Docker's Compose and PostgreSQL are skipped"
 RUN_TESTS := $(CARGO) xtask test --steps $(STEPS)
 
 .PHONY: help
@@ -147,6 +148,7 @@ sql: timed-setup
 test-sql: sql
 	@scripts/setup --sql --console
 	@scripts/setup --s3 || echo "the test with SeaweedFS will fail; the others do not need it"
+	@$(INSTALL_REFERENCES)
 	@$(RUN_TESTS) --suite sql -p query
 
 ## make stock-clients   install the Kafka clients that the tests use, and a JDK, Maven, Go and Node.js if they are missing
@@ -200,7 +202,9 @@ test-long: export TEST_LONG = 1
 test-long: test-programs
 	@scripts/setup --monitoring
 	@scripts/setup --s3 || echo "the test with SeaweedFS will fail; the others do not need it"
-	@$(RUN_TESTS) --suite long; long=$$?; $(RUN_TESTS) -p testkit cluster::access:: cluster::beam:: cluster::operate:: && exit $$long
+	@$(INSTALL_REFERENCES)
+	@$(RUN_TESTS) --suite long; long=$$?; \
+		$(RUN_TESTS) -p testkit -p muster cluster::access:: cluster::beam:: cluster::operate:: compose::compared:: && exit $$long
 
 ## make test-vms   images, programs, networks, disks and failover with real guests; `make test` has a short form
 .PHONY: test-vms
@@ -315,6 +319,7 @@ ci: export CARGO_INCREMENTAL = 0
 ci: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/scripts/clippy
 ci: timed-setup
 	@$(STEP) "system packages of the queries" scripts/setup --sql
+	@$(INSTALL_REFERENCES)
 	@$(STEP) "formatting" $(CARGO) fmt --all --check
 	@$(CARGO) fmt --manifest-path query/Cargo.toml --check
 	@{ $(INSTALL_TOOLS) && $(STEP) "check the console" $(CONSOLE) check && \

@@ -148,10 +148,15 @@ impl Applier {
         let mut input = Value::Object(frontends::cli::fields(self.spec(PLAN)?, args)?);
         let path = args.get_one::<String>("file").map_or("-", String::as_str);
         let has_image = |name: &str| self.call("image.inspect", &json!({ "name": name })).is_ok();
+        // A node of release 0.3.0 refuses the fields that it does not know.
+        let is_at_version_5 =
+            || self.call("cluster.version", &json!({})).map_or(true, |it| it["active"].as_u64() >= Some(5));
         let variables =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let text = input["file"].as_str().unwrap_or_default();
-        let Some(translated) = compose::translate(text, path.as_ref(), variables.collect(), &has_image)? else {
+        let Some(translated) =
+            compose::translate(text, path.as_ref(), variables.collect(), &has_image, &is_at_version_5)?
+        else {
             return Ok(File { input, origins: Vec::new() });
         };
         for note in &translated.notes {
@@ -167,9 +172,10 @@ impl Applier {
             let (line, rest) = message.strip_prefix("line ")?.split_once(':')?;
             Some(format!("line {}:{rest}", file.origin(line.parse().ok()?)))
         };
-        let mut plan = self
-            .call(PLAN, &file.input)
-            .map_err(|error| OpError { message: renumbered(&error.message).unwrap_or(error.message), ..error })?;
+        let mut plan = self.call(PLAN, &file.input).map_err(|error| {
+            let lines: Vec<_> = error.message.lines().map(|line| renumbered(line).unwrap_or(line.to_owned())).collect();
+            OpError { message: lines.join("\n"), ..error }
+        })?;
         for change in plan["changes"].as_array_mut().into_iter().flatten() {
             change["line"] = json!(change["line"].as_u64().map(|line| file.origin(line as usize)));
         }

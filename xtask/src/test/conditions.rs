@@ -30,9 +30,11 @@ pub enum Condition {
     Releases,
     /// `make sql` has put it beside the binary.
     QueryEngine,
+    /// `scripts/setup --references` has installed it.
+    DockerCompose,
 }
 
-const REASONS: [(Condition, &str); 7] = [
+const REASONS: [(Condition, &str); 8] = [
     (Condition::Suite(Suite::Long), "part of make test-long"),
     (Condition::Suite(Suite::Vms), "part of make test-vms"),
     (Condition::IdleMachine, "needs an idle machine"),
@@ -40,6 +42,7 @@ const REASONS: [(Condition, &str); 7] = [
     (Condition::RealTime, "needs real-time priority"),
     (Condition::Releases, "needs ../shared/released"),
     (Condition::QueryEngine, "needs make sql"),
+    (Condition::DockerCompose, "needs docker-compose"),
 ];
 
 /// What this machine offers to tests.
@@ -49,6 +52,7 @@ pub struct Machine {
     has_real_time: bool,
     has_releases: bool,
     has_query_engine: bool,
+    has_docker_compose: bool,
 }
 
 impl Machine {
@@ -60,6 +64,7 @@ impl Machine {
             has_real_time: real_time.is_ok_and(|status| status.success()),
             has_releases: root.join("../shared/released").is_dir(),
             has_query_engine: target.join("debug/muster-query").exists(),
+            has_docker_compose: target.join("docker-compose/bin/docker-compose").exists(),
         }
     }
 }
@@ -79,6 +84,7 @@ impl Condition {
             Condition::RealTime => machine.has_real_time,
             Condition::Releases => machine.has_releases,
             Condition::QueryEngine => machine.has_query_engine,
+            Condition::DockerCompose => machine.has_docker_compose,
         }
     }
 }
@@ -113,7 +119,13 @@ mod tests {
 
     #[test]
     fn each_condition_asks_for_its_own_part() {
-        let bare = Machine { is_root: false, has_real_time: false, has_releases: false, has_query_engine: false };
+        let bare = Machine {
+            is_root: false,
+            has_real_time: false,
+            has_releases: false,
+            has_query_engine: false,
+            has_docker_compose: false,
+        };
         let holding = |suite, machine: Machine| -> Vec<Condition> {
             let all = REASONS.map(|(condition, _)| condition).into_iter();
             all.filter(|it| *it != Condition::IdleMachine && it.holds(suite, &machine)).collect()

@@ -21,18 +21,21 @@ pub(super) const TOP: Keys = Keys {
 pub(super) const SERVICE: Keys = Keys {
     accepted: "image build command entrypoint environment env_file user working_dir stop_signal stop_grace_period restart \
                healthcheck ports expose volumes secrets configs depends_on links networks network_mode container_name hostname \
-               profiles deploy scale mem_limit mem_reservation cpus init privileged cap_add attach develop",
+               profiles deploy scale mem_limit mem_reservation cpus init privileged cap_add attach",
     ignored: "labels label_file annotations logging pull_policy platform tty stdin_open read_only tmpfs shm_size ulimits sysctls \
               security_opt cap_drop group_add domainname dns dns_opt dns_search mac_address cgroup cgroup_parent cpu_count \
               cpu_percent cpu_period cpu_quota cpu_shares cpuset memswap_limit mem_swappiness oom_kill_disable oom_score_adj \
-              pids_limit blkio_config storage_opt userns_mode isolation",
+              pids_limit blkio_config storage_opt userns_mode isolation develop pull_refresh_after cpu_rt_period cpu_rt_runtime",
     refused: &[
         ("extends", MERGE),
         ("devices device_cgroup_rules gpus runtime", DEVICES),
         ("pid ipc uts", "each replica has its own kernel; put programs that share one into the same image"),
         ("volumes_from", "name the volumes"),
         ("extra_hosts external_links", "use the address itself, or the name of a VM or app"),
-        ("post_start pre_stop", "put the commands into the entrypoint"),
+        ("pre_start post_start pre_stop", "put the commands into the entrypoint"),
+        ("provider models", "run that program as a service"),
+        ("use_api_socket", "no VM reaches a socket of its host"),
+        ("credential_spec", "it is for containers on Windows"),
     ],
 };
 
@@ -47,11 +50,14 @@ pub(super) const RESTART: Keys = Keys { accepted: "condition", ignored: "delay m
 pub(super) const RESOURCES: Keys =
     Keys { accepted: "cpus memory", ignored: "pids", refused: &[("devices generic_resources", DEVICES)] };
 pub(super) const HEALTH: Keys =
-    Keys { accepted: "test interval timeout retries start_period start_interval disable", ignored: "", refused: &[] };
+    Keys { accepted: "test interval timeout retries start_period disable", ignored: "start_interval", refused: &[] };
 pub(super) const PORT: Keys =
     Keys { accepted: "target published host_ip protocol mode name app_protocol", ignored: "", refused: &[] };
-pub(super) const MOUNT: Keys =
-    Keys { accepted: "type source target read_only volume bind tmpfs consistency", ignored: "", refused: &[] };
+pub(super) const MOUNT: Keys = Keys {
+    accepted: "type source target read_only volume",
+    ignored: "bind tmpfs consistency",
+    refused: &[("image", "copy its files into the service's image")],
+};
 pub(super) const MOUNT_OPTIONS: Keys =
     Keys { accepted: "", ignored: "nocopy labels", refused: &[("subpath", "use a volume of its own")] };
 pub(super) const VOLUME: Keys = Keys {
@@ -66,3 +72,39 @@ pub(super) const ATTACHMENT: Keys = Keys {
 };
 pub(super) const SECRET: Keys = Keys { accepted: "source target", ignored: "uid gid mode", refused: &[] };
 pub(super) const CONFIG: Keys = Keys { accepted: "source target mode", ignored: "uid gid", refused: &[] };
+
+// Released versions did not look into these, so an unknown key there only gets a note.
+pub(super) const RESOURCE_KINDS: Keys = Keys { accepted: "limits reservations", ignored: "", refused: &[] };
+pub(super) const DEPENDENCY: Keys = Keys { accepted: "condition required restart", ignored: "", refused: &[] };
+pub(super) const ENV_FILE: Keys = Keys { accepted: "path required format", ignored: "", refused: &[] };
+pub(super) const NETWORK: Keys = Keys {
+    accepted: "internal driver_opts",
+    ignored: "name driver ipam external enable_ipv4 enable_ipv6 attachable labels",
+    refused: &[],
+};
+pub(super) const DECLARED_SECRET: Keys = Keys {
+    accepted: "name external file environment content",
+    ignored: "labels driver driver_opts template_driver",
+    refused: &[],
+};
+pub(super) const DECLARED_CONFIG: Keys =
+    Keys { accepted: "name file environment content", ignored: "labels external template_driver", refused: &[] };
+
+impl Keys {
+    /// What to do instead of a key that is refused.
+    pub fn refusal(&self, key: &str) -> Option<&'static str> {
+        self.refused.iter().find(|(list, _)| is_in(list, key)).map(|(_, instead)| *instead)
+    }
+
+    pub fn ignores(&self, key: &str) -> bool {
+        is_in(self.ignored, key)
+    }
+
+    pub fn knows(&self, key: &str) -> bool {
+        is_in(self.accepted, key) || self.ignores(key) || self.refusal(key).is_some() || key.starts_with("x-")
+    }
+}
+
+fn is_in(list: &str, key: &str) -> bool {
+    list.split_whitespace().any(|known| known == key)
+}

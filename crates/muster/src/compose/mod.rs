@@ -3,10 +3,13 @@
 //!
 //! Every key is translated, named in a note, or refused. All refusals are reported together.
 
+#[cfg(test)]
+mod compared;
 mod field;
 mod keys;
 mod manifest;
 mod mounts;
+mod networks;
 mod ports;
 mod project;
 mod service;
@@ -30,12 +33,14 @@ const PROBLEMS_SHOWN: usize = 20;
 /// No manifest has these keys. The last is a common slip.
 const OWN_KEYS: [&str; 3] = ["services", "include", "service"];
 
-/// `None` if `text` is no Compose file. `has_image` tells whether the cluster has an image of that name.
+/// `None` if `text` is no Compose file. `has_image` tells whether the cluster has an image of that name, and
+/// `takes_expected_port` whether it is at cluster version 5.
 pub(crate) fn translate(
     text: &str,
     path: &Path,
     environment: BTreeMap<String, String>,
     has_image: &dyn Fn(&str) -> bool,
+    takes_expected_port: &dyn Fn() -> bool,
 ) -> Result<Option<Translated>, OpError> {
     let Ok(tree) = yaml::read(text) else { return Ok(None) };
     if !matches!(&*tree.content, yaml::Content::Map(keys) if OWN_KEYS.iter().any(|key| keys.contains_key(*key))) {
@@ -46,7 +51,7 @@ pub(crate) fn translate(
     let mut variables = Variables::new(environment);
     if directory.join(".env").is_file() {
         let defaults = variables
-            .read_file(&directory.join(".env"), false)
+            .read_file(&directory.join(".env"), false, &BTreeMap::new(), BTreeMap::new())
             .map_err(|error| OpError::invalid_argument(format!(".env: {error}")))?;
         variables.add_defaults(defaults);
     }
@@ -58,6 +63,7 @@ pub(crate) fn translate(
         directory,
         root,
         has_image,
+        takes_expected_port,
         manifest: Default::default(),
         notes: BTreeSet::new(),
         problems: Vec::new(),

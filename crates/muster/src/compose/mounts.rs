@@ -11,6 +11,9 @@ use super::keys;
 use super::manifest::Entry;
 use super::project::{Project, label};
 
+/// The modes after a mount's path. Only `ro` means something to a VM.
+const MOUNT_MODES: &str = "ro rw z Z nocopy cached delegated consistent shared slave private rshared rslave rprivate";
+
 struct Mount {
     /// Empty for an anonymous volume.
     source: String,
@@ -40,6 +43,16 @@ fn parse(project: &mut Project<'_>, field: &Field<'_>) -> Result<Mount> {
         Some(at) => (&text[..at], &text[at + 1..]),
     };
     let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
+    let is_known = |option: &&str| MOUNT_MODES.split(' ').any(|known| known == *option);
+    if let Some(option) = options.split(',').find(|option| !option.is_empty() && !is_known(option)) {
+        project.note(
+            field,
+            &format!(
+                "has the mode {}, which is not known; only `ro` makes it read-only",
+                rpc::human::shorten(option, 40)
+            ),
+        );
+    }
     Ok(Mount {
         source: source.to_owned(),
         target: target.to_owned(),
@@ -155,6 +168,7 @@ fn source(project: &mut Project<'_>, field: &Field<'_>, keys: &keys::Keys) -> Re
 pub(super) fn secret(project: &mut Project<'_>, field: &Field<'_>, app: &mut Entry) -> Result<()> {
     let key = source(project, field, &keys::SECRET)?;
     let declared = project.declared("secrets", &key, field)?;
+    project.note_keys(&declared, &keys::DECLARED_SECRET);
     let target = field.text_at("target")?.unwrap_or_else(|| key.clone());
     let file = target.trim_start_matches("/run/secrets/");
     if file.contains('/') {
@@ -176,7 +190,9 @@ pub(super) fn secret(project: &mut Project<'_>, field: &Field<'_>, app: &mut Ent
 
 pub(super) fn config(project: &mut Project<'_>, field: &Field<'_>, app: &mut Entry) -> Result<()> {
     let key = source(project, field, &keys::CONFIG)?;
-    let content = content(project, &project.declared("configs", &key, field)?)?;
+    let declared = project.declared("configs", &key, field)?;
+    project.note_keys(&declared, &keys::DECLARED_CONFIG);
+    let content = content(project, &declared)?;
     let path = format!("/{}", field.text_at("target")?.unwrap_or(key).trim_start_matches('/'));
     let mode = field.text_at("mode")?.unwrap_or_else(|| "444".to_owned());
     app.push("files", field, file(&path, mode.trim_start_matches("0o"), &content));

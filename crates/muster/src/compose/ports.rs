@@ -1,4 +1,4 @@
-//! A service's `ports`.
+//! A service's `ports` and `expose`.
 
 use std::ops::RangeInclusive;
 
@@ -7,9 +7,32 @@ use compute::PUBLISHED_PORTS_MAX;
 use super::field::{Field, Result};
 use super::keys;
 use super::manifest::Entry;
+use super::networks::{self, Exposure};
 use super::project::Project;
 
-pub(super) fn translate(project: &mut Project<'_>, port: &Field<'_>, app: &mut Entry) -> Result<()> {
+pub(super) fn translate(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
+    let exposure = networks::exposure(project, service)?;
+    let mut unpublished = Vec::new();
+    for port in service.items_at("ports") {
+        match publish(project, &port, &exposure, app) {
+            Ok(guest) => unpublished.extend(guest.map(|guest| (guest, port))),
+            Err(problem) => project.problems.push(problem),
+        }
+    }
+    let exposed = service.items_at("expose").into_iter().filter_map(|item| {
+        let text = item.text().ok()?;
+        Some((*range(text.strip_suffix("/tcp").unwrap_or(&text))?.start(), item))
+    });
+    if let Some((port, origin)) = exposed.chain(unpublished).find(|(port, _)| *port > 0)
+        && (project.takes_expected_port)()
+    {
+        app.set("expected_port", &origin, port);
+    }
+    Ok(())
+}
+
+/// Returns the guest's port if it is a TCP port that only other services reach.
+fn publish(project: &mut Project<'_>, port: &Field<'_>, exposure: &Exposure, app: &mut Entry) -> Result<Option<u16>> {
     let text = if port.is_map() {
         project.check_keys(port, &keys::PORT)?;
         let part = |key| port.text_at(key).map(Option::unwrap_or_default);
@@ -27,7 +50,7 @@ pub(super) fn translate(project: &mut Project<'_>, port: &Field<'_>, app: &mut E
     let guest = parts.next().and_then(range).ok_or_else(malformed)?;
     let Some(host) = parts.next().filter(|host| !matches!(*host, "" | "0")) else {
         project.note(port, "names no port of the host, so only other services reach it");
-        return Ok(());
+        return Ok(protocol.is_empty().then_some(*guest.start()));
     };
     let host = range(host).filter(|host| host.len() == guest.len() || guest.len() == 1).ok_or_else(malformed)?;
     if guest.len() > PUBLISHED_PORTS_MAX {
@@ -35,15 +58,20 @@ pub(super) fn translate(project: &mut Project<'_>, port: &Field<'_>, app: &mut E
             "has more than the {PUBLISHED_PORTS_MAX} ports that an app can publish; narrow the range"
         )));
     }
-    let address = match parts.next().unwrap_or_default() {
-        "" => "0.0.0.0".to_owned(),
-        bare if bare.contains(':') && !bare.starts_with('[') => format!("[{bare}]"),
-        address => address.to_owned(),
+    let address = match (parts.next().unwrap_or_default(), exposure) {
+        (_, Exposure::Isolated) => {
+            project.note(port, "is opened on 127.0.0.1 only, because Docker does not publish the ports of a service without an outward network");
+            "127.0.0.1"
+        }
+        ("", Exposure::Address(default)) => default,
+        (own, _) => own,
     };
+    let address =
+        if address.contains(':') && !address.starts_with('[') { format!("[{address}]") } else { address.to_owned() };
     for (host, guest) in host.zip(guest) {
         app.push("publish", port, format!("{address}:{host}:{guest}{protocol}"));
     }
-    Ok(())
+    Ok(None)
 }
 
 fn range(text: &str) -> Option<RangeInclusive<u16>> {

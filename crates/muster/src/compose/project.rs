@@ -16,6 +16,7 @@ pub(super) struct Project<'a> {
     pub directory: PathBuf,
     pub root: Field<'a>,
     pub has_image: &'a dyn Fn(&str) -> bool,
+    pub takes_expected_port: &'a dyn Fn() -> bool,
     pub manifest: Manifest,
     pub notes: BTreeSet<Problem>,
     pub problems: Vec<Problem>,
@@ -25,6 +26,12 @@ pub(super) struct Project<'a> {
 pub(super) fn label(text: &str) -> String {
     let words: Vec<_> = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
     words.join("-").to_lowercase()
+}
+
+/// What to do about a word that is not among the `known` ones, which spaces separate.
+pub(super) fn advice(word: &str, known: &str) -> String {
+    let hint = rpc::OpError::invalid_argument("").suggest(word, known.split_whitespace()).hint;
+    hint.unwrap_or_else(|| "remove it".to_owned())
 }
 
 pub(super) fn name(root: &Field<'_>, directory: &Path) -> Result<String> {
@@ -65,15 +72,34 @@ impl<'a> Project<'a> {
 
     pub fn check_keys(&mut self, map: &Field<'_>, keys: &Keys) -> Result<()> {
         for (key, field) in map.entries()? {
-            let is_in = |list: &str| list.split_whitespace().any(|known| known == key);
-            if let Some((_, instead)) = keys.refused.iter().find(|(list, _)| is_in(list)) {
+            if let Some(instead) = keys.refusal(&key) {
                 self.problems.push(field.problem(format!("is not possible: {instead}")));
-            } else if is_in(keys.ignored) {
+            } else if keys.ignores(&key) {
                 self.note(&field, "is ignored");
-            } else if !is_in(keys.accepted) && !key.starts_with("x-") {
-                let hint = rpc::OpError::invalid_argument("").suggest(&key, keys.accepted.split_whitespace()).hint;
-                self.problems.push(field.problem(format!("is not known; {}", hint.as_deref().unwrap_or("remove it"))));
+            } else if !keys.knows(&key) {
+                self.problems.push(field.problem(format!("is not known; {}", advice(&key, keys.accepted))));
             }
+        }
+        Ok(())
+    }
+
+    /// Like [`Project::check_keys`], but refuses nothing.
+    pub fn note_keys(&mut self, map: &Field<'_>, keys: &Keys) {
+        for (key, field) in map.entries().unwrap_or_default() {
+            if keys.ignores(&key) {
+                self.note(&field, "is ignored");
+            } else if !keys.knows(&key) {
+                self.note(&field, &format!("is not known and has no effect; {}", advice(&key, keys.accepted)));
+            }
+        }
+    }
+
+    /// Notes a value that is none of the `known` ones, which spaces separate.
+    pub fn note_value(&mut self, field: &Field<'_>, known: &str) -> Result<()> {
+        let value = field.text()?;
+        if !known.split_whitespace().any(|it| it == value) {
+            let value = rpc::human::shorten(&value, 40);
+            self.note(field, &format!("is {value}, which is not known and has no effect; {}", advice(&value, known)));
         }
         Ok(())
     }

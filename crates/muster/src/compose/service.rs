@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::field::{Field, Result};
 use super::manifest::Entry;
+use super::networks::add_alias;
 use super::project::Project;
-use super::{keys, mounts, ports};
+use super::{keys, mounts, networks, ports};
 
 /// A container without a limit may take all memory, but a VM needs a size.
 const MEMORY_MIB_DEFAULT: u64 = 1_024;
@@ -20,15 +21,12 @@ type Part = fn(&mut Project<'_>, &Field<'_>, &mut Entry) -> Result<()>;
 pub(super) fn translate(project: &mut Project<'_>, name: &str, service: &Field<'_>) {
     let mut app = Entry::new(project.qualified(name), service);
     let mut outcomes = vec![project.check_keys(service, &keys::SERVICE)];
-    for part in [image as Part, program, environment, health, deployment, resources, networks] {
+    for part in
+        [image as Part, program, environment, health, deployment, resources, networks::translate, ports::translate]
+    {
         outcomes.push(part(project, service, &mut app));
     }
-    for (key, part) in [
-        ("ports", ports::translate as Part),
-        ("volumes", mounts::volume),
-        ("secrets", mounts::secret),
-        ("configs", mounts::config),
-    ] {
+    for (key, part) in [("volumes", mounts::volume as Part), ("secrets", mounts::secret), ("configs", mounts::config)] {
         outcomes.extend(service.items_at(key).iter().map(|item| part(project, item, &mut app)));
     }
     outcomes.push(relations(project, name, service, &mut app));
@@ -66,7 +64,7 @@ fn copy(from: &Field<'_>, app: &mut Entry, names: &[(&str, &str)]) -> Result<()>
     Ok(())
 }
 
-fn program(_: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
+fn program(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
     let mut arguments = Vec::new();
     if let Some(entrypoint) = service.get("entrypoint") {
         let mut words = entrypoint.words()?.into_iter();
@@ -78,6 +76,12 @@ fn program(_: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<
     }
     let command = service.get("command");
     if let Some(command) = &command {
+        if command.words()?.is_empty() && service.get("entrypoint").is_none() {
+            project.note(
+                command,
+                "is empty, so the image's command is used; to drop that, repeat the image's `entrypoint`",
+            );
+        }
         arguments.extend(command.words()?);
     }
     app.set("command", command.as_ref().unwrap_or(service), arguments);
@@ -95,18 +99,26 @@ fn program(_: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<
 }
 
 fn environment(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
+    let given = service.get("environment");
+    let mut own = given.as_ref().map(Field::pairs).transpose()?.unwrap_or_default();
+    for (name, value) in &mut own {
+        *value = value.take().or_else(|| service.variables.get(name).cloned());
+    }
+    let known: BTreeMap<_, _> = own.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
     let mut values = BTreeMap::new();
     for file in service.items_at("env_file") {
+        project.note_keys(&file, &keys::ENV_FILE);
+        file.get("format").map_or(Ok(()), |format| project.note_value(&format, "raw"))?;
         let written = if file.is_map() { file.require("path")?.text()? } else { file.text()? };
         let path = project.path(&written);
         if path.exists() || file.flag_at("required", true)? {
-            let read = service.variables.read_file(&path, file.text_at("format")?.as_deref() == Some("raw"));
-            values.extend(read.map_err(|error| file.problem(format!("{written} {error}")))?);
+            let is_raw = file.text_at("format")?.as_deref() == Some("raw");
+            let read = service.variables.read_file(&path, is_raw, &known, values);
+            values = read.map_err(|error| file.problem(format!("{written} {error}")))?;
         }
     }
-    let given = service.get("environment");
-    for (name, value) in given.as_ref().map(Field::pairs).transpose()?.unwrap_or_default() {
-        match value.or_else(|| service.variables.get(&name).cloned()) {
+    for (name, value) in own {
+        match value {
             Some(value) => values.insert(name, value),
             None => values.remove(&name),
         };
@@ -158,19 +170,30 @@ fn deployment(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -
             project.check_keys(&map, keys)?;
         }
     }
+    if let Some(resources) = service.get("deploy.resources") {
+        project.note_keys(&resources, &keys::RESOURCE_KINDS);
+    }
     if let Some(mode) = service.get("deploy.mode")
         && mode.text()? != "replicated"
     {
         return Err(mode.problem("is not possible: set `replicas`, and `x-muster: {spread: required}`"));
     }
     if let Some(order) = service.get("deploy.update_config.order") {
+        project.note_value(&order, "start-first stop-first")?;
         app.set("stop_first", &order, order.text()? == "stop-first");
     }
     app.set("restart", service, "on-failure");
     if let Some(restart) = service.get("deploy.restart_policy.condition").or(service.get("restart")) {
         match restart.text()?.split(':').next().unwrap_or_default() {
             "always" | "unless-stopped" | "any" => app.set("restart", &restart, "always"),
-            "" | "on-failure" | "no" | "none" => {}
+            "on-failure" if restart.text()?.contains(':') => {
+                project.note(
+                    &restart,
+                    "has a number of attempts, which is ignored: a replica that fails is always replaced",
+                );
+            }
+            "no" | "none" => project.note(&restart, "is not followed: a replica that fails is started again"),
+            "" | "on-failure" => {}
             _ => return Err(restart.problem("must be no, always, on-failure or unless-stopped")),
         }
     }
@@ -209,47 +232,6 @@ fn resources(_: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Resul
     Ok(())
 }
 
-fn networks(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
-    if let Some(mode) = service.get("network_mode") {
-        match mode.text()?.as_str() {
-            "bridge" => {}
-            "none" => app.push("egress", &mode, "none"),
-            _ => {
-                return Err(mode.problem(
-                    "is not possible: each replica has its own network; use `ports` and the names of services",
-                ));
-            }
-        }
-    }
-    let mut attachments = service.named_at("networks")?;
-    for (_, attachment) in attachments.iter().filter(|(_, it)| it.is_map()) {
-        project.check_keys(attachment, &keys::ATTACHMENT)?;
-        for alias in attachment.texts_at("aliases")? {
-            add_alias(project, attachment, &alias, app);
-        }
-    }
-    let Some(declared) = project.root.get("networks") else { return Ok(()) };
-    project.note(&declared, "do not separate services: every VM of the cluster can reach them");
-    if attachments.is_empty() {
-        attachments.push(("default".to_owned(), service.clone()));
-    }
-    for (name, _) in &attachments {
-        if !declared.entry(name).map_or(Ok(false), |network| network.flag_at("internal", false))? {
-            return Ok(());
-        }
-    }
-    app.push("egress", &declared, "*.muster");
-    Ok(())
-}
-
-fn add_alias(project: &mut Project<'_>, origin: &Field<'_>, alias: &str, app: &mut Entry) {
-    if alias.contains('.') {
-        project.note(origin, "has a dot, so other services do not find it by that name");
-    } else if !alias.is_empty() {
-        app.push("alias", origin, alias.to_lowercase());
-    }
-}
-
 /// The names by which other services know this one, and who waits for whom.
 fn relations(project: &mut Project<'_>, name: &str, service: &Field<'_>, app: &mut Entry) -> Result<()> {
     app.set("project", service, project.name.as_str());
@@ -257,7 +239,19 @@ fn relations(project: &mut Project<'_>, name: &str, service: &Field<'_>, app: &m
     for field in ["container_name", "hostname"].into_iter().filter_map(|key| service.get(key)) {
         add_alias(project, &field, &field.text()?, app);
     }
-    for other in project.dependencies(service)? {
+    for (_, need) in service.named_at("depends_on")? {
+        project.note_keys(&need, &keys::DEPENDENCY);
+        if need.flag_at("restart", false).unwrap_or(false) {
+            project.note(&need, "has `restart`, which is ignored: an update of that service does not restart this one");
+        }
+    }
+    let awaited = project.dependencies(service)?;
+    for link in service.items_at("links") {
+        if !awaited.iter().any(|other| link.text().is_ok_and(|link| link.split(':').next() == Some(other))) {
+            project.note(&link, "does not make this service wait for the other; add that to `depends_on`");
+        }
+    }
+    for other in awaited {
         app.push("after", service, project.qualified(&other));
     }
     for (_, other) in project.root.require("services")?.entries()? {

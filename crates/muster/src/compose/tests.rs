@@ -8,9 +8,13 @@ fn translate(text: &str, files: &[(&str, &str)]) -> String {
         std::fs::write(folder.path().join(name), content).unwrap();
     }
     let environment = [("SHELL_WINS".to_owned(), "shell".to_owned())].into();
-    match super::translate(&format!("name: My_Shop\n{text}"), &folder.path().join("compose.yaml"), environment, &|_| {
-        false
-    }) {
+    match super::translate(
+        &format!("name: My_Shop\n{text}"),
+        &folder.path().join("compose.yaml"),
+        environment,
+        &|_| false,
+        &|| true,
+    ) {
         Ok(translated) => translated.map(|it| it.text + &it.notes.join("\n")).unwrap(),
         Err(error) => error.hint.unwrap_or(error.message),
     }
@@ -121,4 +125,54 @@ fn all_refusals_name_their_key_and_line() {
     assert_in_order(&translate("service: {a: {image: x}}", &[]), &["`services`"]);
     let misspelled = "services: {a: {image: x}, b: {image: x, depends_on: {a: {condition: healthy}}}}";
     assert_in_order(&translate(misspelled, &[]), &["must be one of service_started"]);
+}
+
+#[test]
+fn ports_that_docker_keeps_private_stay_so() {
+    let binding = "{default: {driver_opts: {com.docker.network.bridge.host_binding_ipv4: 10.0.0.1}}}";
+    for (service, networks, published) in [
+        ("", "{}", r#"["0.0.0.0:1:2","10.0.0.2:3:4"]"#),
+        ("", binding, r#"["10.0.0.1:1:2","10.0.0.2:3:4"]"#),
+        ("networks: [back]", "{back: {internal: true}}", r#"["127.0.0.1:1:2","127.0.0.1:3:4"]"#),
+        ("networks: [back, default]", "{back: {internal: true}}", r#"["0.0.0.0:1:2","10.0.0.2:3:4"]"#),
+        ("network_mode: none", "{}", r#"["127.0.0.1:1:2","127.0.0.1:3:4"]"#),
+    ] {
+        let file =
+            format!("services: {{db: {{image: x, ports: ['1:2', '10.0.0.2:3:4'], {service}}}}}\nnetworks: {networks}");
+        assert_in_order(&translate(&file, &[]), &[published]);
+    }
+}
+
+#[test]
+fn what_is_not_followed_gets_a_note() {
+    for (service, note) in [
+        (
+            "networks: [bakend]",
+            "names bakend, which is not under the file's `networks` and so restricts nothing; did you mean `backend`",
+        ),
+        ("networks: [backend]", "`networks.backend.internl` is not known and has no effect; did you mean `internal`"),
+        ("deploy: {update_config: {order: stop_first}}", "is stop_first, which is not known"),
+        ("deploy: {resources: {limit: {memory: 8g}}}", "did you mean `limits`"),
+        ("volumes: ['data:/d:readonly']", "has the mode readonly"),
+        ("depends_on: {b: {conditon: service_healthy}}", "did you mean `condition`"),
+        ("depends_on: {b: {restart: true}}", "does not restart this one"),
+        ("links: [b]", "add that to `depends_on`"),
+        ("restart: 'on-failure:3'", "has a number of attempts"),
+        ("command: []", "the image's command is used"),
+        ("healthcheck: {test: x, start_interval: 1s}", "start_interval` is ignored"),
+        ("pull_refresh_after: 1d", "pull_refresh_after` is ignored"),
+    ] {
+        let file = format!(
+            "services: {{a: {{image: x, {service}}}, b: {{image: x}}}}\nnetworks: {{backend: {{internl: true}}}}\nvolumes: {{data: }}"
+        );
+        assert_in_order(&translate(&file, &[]), &["my-shop-a", note]);
+    }
+}
+
+#[test]
+fn env_files_see_earlier_ones_and_the_environment() {
+    let file =
+        "services: {web: {image: x, env_file: [a.env, b.env], environment: {HOST: db}, expose: [53/udp, 81-82]}}";
+    let manifest = translate(file, &[("a.env", "KEY=sesame"), ("b.env", "URL=${KEY}@${HOST}")]);
+    assert_in_order(&manifest, &["URL=sesame@db", r#""expected_port": 81"#]);
 }

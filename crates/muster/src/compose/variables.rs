@@ -55,11 +55,11 @@ impl Variables {
     }
 
     pub fn expand(&self, text: &str) -> Result<String> {
-        self.expand_with(text, &Values::new(), 0)
+        self.expand_with(text, &[], 0)
     }
 
-    /// `earlier` are the variables above this place in an env file.
-    fn expand_with(&self, mut text: &str, earlier: &Values, depth: usize) -> Result<String> {
+    /// `earlier` are further variables that an env file can use, those that count most first.
+    fn expand_with(&self, mut text: &str, earlier: &[&Values], depth: usize) -> Result<String> {
         let mut expanded = String::new();
         while let Some((before, rest)) = text.split_once('$') {
             expanded += before;
@@ -83,10 +83,14 @@ impl Variables {
         Ok(expanded + text)
     }
 
+    fn look_up<'a>(&'a self, name: &str, earlier: &[&'a Values]) -> Option<&'a String> {
+        self.get(name).or_else(|| earlier.iter().find_map(|values| values.get(name)))
+    }
+
     /// `NAME`, or that with `-`, `?` or `+` and a text. After a colon, an empty value counts as none.
-    fn resolve(&self, reference: &str, earlier: &Values, depth: usize) -> Result<String> {
+    fn resolve(&self, reference: &str, earlier: &[&Values], depth: usize) -> Result<String> {
         let (name, rest) = split_name(reference);
-        let value = self.get(name).or(earlier.get(name)).filter(|value| !(rest.starts_with(':') && value.is_empty()));
+        let value = self.look_up(name, earlier).filter(|value| !(rest.starts_with(':') && value.is_empty()));
         if name.is_empty() {
             return Err(VariableError::Malformed);
         }
@@ -110,10 +114,10 @@ impl Variables {
         }
     }
 
-    /// Reads `.env` or an `env_file`. `is_raw` keeps the values as they are written.
-    pub fn read_file(&self, path: &Path, is_raw: bool) -> Result<Values> {
+    /// Adds the variables of `.env` or an `env_file` to the `values` of earlier files. `is_raw` keeps them as they are written.
+    /// Otherwise they can also refer to the service's `own`.
+    pub fn read_file(&self, path: &Path, is_raw: bool, own: &Values, mut values: Values) -> Result<Values> {
         let text = files::text(&files::read_small(path)?)?.replace('\r', "\n");
-        let mut values = Values::new();
         let mut lines = (1..).zip(text.lines());
         while let Some((number, line)) = lines.next() {
             let line = line.trim_start_matches('\u{feff}').trim_start();
@@ -125,12 +129,12 @@ impl Variables {
             let name = Some(name.trim()).filter(|name| !name.is_empty() && !name.contains(char::is_whitespace));
             let name = name.ok_or(VariableError::BadLine(number))?;
             let value = match written {
-                None => self.get(name).cloned(),
+                None => self.look_up(name, &[own]).cloned(),
                 Some(written) if is_raw => Some(written.to_owned()),
                 Some(written) => {
                     let template =
                         unquote(written, lines.by_ref().map(|(_, line)| line)).ok_or(VariableError::BadLine(number))?;
-                    Some(self.expand_with(&template, &values, 0)?)
+                    Some(self.expand_with(&template, &[own, &values], 0)?)
                 }
             };
             if let Some(value) = value {

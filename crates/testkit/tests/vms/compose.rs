@@ -46,3 +46,31 @@ fn a_compose_file_runs_and_is_updated() {
         )
     });
 }
+
+/// `front` asks Docker's resolver for `api`, which listens only some time after its start.
+const SLOW_START: &str = r#"name: shop
+x-box: &box {image: minimal, init: true, mem_limit: 64m}
+services:
+  api:
+    <<: *box
+    command: sh -c 'sleep 8; echo $V >/tmp/index.html; exec httpd -f -h /tmp'
+    expose: [80]
+  front:
+    <<: *box
+    command: sh -c 'echo nameserver 127.0.0.11 >/etc/resolv.conf; while sleep 0.3; do echo got=$$(wget -qO- api 2>/dev/null); done'
+"#;
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn an_update_waits_for_the_exposed_port() {
+    Folder::scenario("compose-expose", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        std::fs::write(folder.path().join("compose.yaml"), SLOW_START)?;
+        for version in ["one", "two"] {
+            shell.run(&format!("V={version} muster apply -f compose.yaml --yes --wait"))?;
+            shell.soon_says("muster app logs shop-front", &format!("got={version}"))?;
+        }
+        shell.run("! muster app logs shop-front | sed -n '/got=one/,$p' | grep 'got=\\s*$'").map(drop)
+    });
+}

@@ -1,0 +1,190 @@
+//! Compares what muster reads from a file with what Docker's own Compose does.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use base::SplitMix64;
+use serde_json::Value;
+
+use super::keys::{self, Keys};
+
+/// For each key of a service, some ways to write it. Compose rewrites times, so they have its form.
+const SPELLINGS: &[&[&str]] = &[
+    &["image: web:1", "image: 'reg.test:5000/${REPO:-a}/b:$TAG'", "image: \"x:${EMPTY-no}1\""],
+    &[
+        "command: serve -p 80 'a b' \"c d\" e\\ f",
+        "command: [a, '$$HOME', '${TAG:+set}']",
+        "command: >-\n      sh -c 'a #b\n      c'",
+    ],
+    &["entrypoint: tini --", "entrypoint: [/init]", "entrypoint: ''"],
+    &[
+        "environment: [A=1, B=, TAG, UNSET, 'C=a=b', HOST=db]",
+        "environment: {A: 1, B: '', TAG: , D: true, E: 1.5, F: '$$x ${UNSET:-${TAG}}', G: no}",
+        "environment: {HOST: \"a\\nb\", KEY: own}",
+    ],
+    &[
+        "env_file: a.env",
+        "env_file: [a.env, b.env]",
+        "env_file: [b.env, {path: none.env, required: false}]",
+        "env_file: [{path: raw.env, format: raw}]",
+    ],
+    &[
+        "ports: ['8080:80', '127.0.0.1:53:53/udp']",
+        "ports: ['9000-9002:80-82', '[::1]:1:2']",
+        "ports: [{target: 80, published: '81', host_ip: 10.0.0.1}, 7]",
+    ],
+    &["expose: [80]", "expose: ['81/tcp', '82']"],
+    &[
+        "volumes: ['data:/d']",
+        "volumes: ['data:/d:ro', './a.env:/etc/a:ro']",
+        "volumes: [{type: volume, source: named, target: /n, read_only: true}, /anon]",
+    ],
+    &["secrets: [key]", "secrets: [{source: key, target: other}, given]"],
+    &["configs: [text]", "configs: [{source: text, target: /etc/t, mode: 0440}]"],
+    &[
+        "healthcheck: {test: curl -f localhost, interval: 1m30s, retries: 2}",
+        "healthcheck: {test: [CMD, a, b c], start_period: 5m0s}",
+        "healthcheck: {disable: true}",
+    ],
+    &["mem_limit: 1g", "mem_limit: 512M", "mem_limit: 1.5gb", "mem_limit: 100000000", "mem_reservation: 2g"],
+    &[
+        "cpus: 0.5",
+        "cpus: '2'",
+        "deploy: {replicas: 3, resources: {limits: {cpus: '1.25'}}, update_config: {order: stop-first}}",
+    ],
+    &["restart: always", "restart: 'no'", "restart: unless-stopped"],
+    &[
+        "user: www",
+        "user: '1000:1000'",
+        "working_dir: /app",
+        "hostname: box",
+        "stop_signal: SIGINT",
+        "stop_grace_period: 1m30s",
+        "init: true",
+    ],
+    &["depends_on: [db]", "depends_on: {db: {condition: service_completed_successfully}}"],
+    &["networks: [back]", "networks: {back: {aliases: [api]}, bound: }", "networks: [bound]", "network_mode: none"],
+    &["<<: *shared"],
+];
+
+const FRAME: &str = "name: shop
+x-shared: &shared {container_name: shared, stop_signal: SIGHUP}
+volumes: {data: , named: {name: own_name}}
+secrets: {key: {file: a.env}, given: {external: true}}
+configs: {text: {content: 'a $TAG $$b'}}
+networks: {back: {internal: true}, bound: {driver_opts: {com.docker.network.bridge.host_binding_ipv4: 127.0.0.2}}}
+services:
+  db: {image: 'db:1'}
+  web:
+";
+
+const FILES: [(&str, &str); 4] = [
+    (".env", "TAG=7\nEMPTY=\nREPO=${TAG}x\n"),
+    ("a.env", "KEY=sesame # why\nexport QUOTED='$KEY #'\r\nLINES=\"a\\n$KEY\nb\"\nSPACED = x y \nTAG\nHASH=a#b\n"),
+    ("b.env", "HOST=file\nURL=${KEY:-none}@${HOST}/$TAG\nTAG=8\nAGAIN=$TAG\n"),
+    ("raw.env", "RAW=\"$KEY\" # kept\n"),
+];
+
+/// `scripts/setup --references` puts it beside the profiles' directories.
+fn docker_compose() -> PathBuf {
+    std::env::current_exe().unwrap().ancestors().nth(3).unwrap().join("docker-compose/bin/docker-compose")
+}
+
+fn manifest(text: &str, path: &Path) -> String {
+    match super::translate(text, path, BTreeMap::new(), &|_| false, &|| true) {
+        Ok(translated) => translated.unwrap().text,
+        Err(error) => panic!("{error:?} for:\n{text}"),
+    }
+}
+
+/// Compose prints a file with everything resolved and spelled out. If muster reads both alike, it reads the original as Compose does.
+#[test]
+#[ignore = "needs docker-compose"]
+fn a_file_means_what_its_canonical_form_does() {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, content) in FILES {
+        std::fs::write(folder.path().join(name), content).unwrap();
+    }
+    let path = folder.path().join("compose.yaml");
+    let longest = SPELLINGS.iter().map(|ways| ways.len()).max().unwrap();
+    for seed in 0..if std::env::var_os("TEST_LONG").is_some() { 300 } else { 12 } {
+        let mut random = SplitMix64::new(seed as u64);
+        let mut text = FRAME.to_owned();
+        for (index, ways) in SPELLINGS.iter().enumerate() {
+            // The first files have every spelling between them.
+            let way = if seed < longest { seed % ways.len() } else { random.below(ways.len() as u64) as usize };
+            if seed < longest || index == 0 || random.chance(500_000) {
+                text += &format!("    {}\n", ways[way]);
+            }
+        }
+        std::fs::write(&path, &text).unwrap();
+        let printed =
+            Command::new(docker_compose()).arg("config").current_dir(folder.path()).env_clear().output().unwrap();
+        assert!(printed.status.success(), "{}\n{text}", String::from_utf8_lossy(&printed.stderr));
+        let canonical = String::from_utf8(printed.stdout).unwrap();
+        let [ours, theirs] = [&text, &canonical].map(|text| manifest(text, &path));
+        let difference = ours.lines().zip(theirs.lines()).find(|(one, other)| one != other);
+        assert!(ours == theirs, "seed {seed}: {difference:#?}\n{text}\n{canonical}");
+    }
+}
+
+/// The specification's JSON Schema, which is part of the program.
+fn specification() -> Value {
+    let program = std::fs::read(docker_compose()).unwrap();
+    let id = br#""$id": "compose_spec.json""#;
+    let at = program.windows(id.len()).position(|window| window == id).expect("the program has the schema");
+    let start = program[..at].iter().rposition(|byte| *byte == b'{').unwrap();
+    serde_json::Deserializer::from_slice(&program[start..]).into_iter().next().unwrap().unwrap()
+}
+
+/// The keys that a schema allows at a path. `*` stands for any name, and lists are passed through.
+fn keys_at(all: &Value, schema: &Value, path: &[&str]) -> Vec<String> {
+    if let Some(reference) = schema["$ref"].as_str() {
+        return keys_at(all, all.pointer(&reference[1..]).unwrap(), path);
+    }
+    let own = match path {
+        [] => schema["properties"].as_object().into_iter().flat_map(|fields| fields.keys().cloned()).collect(),
+        ["*", rest @ ..] => {
+            let patterns = schema["patternProperties"].as_object().into_iter().flat_map(|patterns| patterns.values());
+            patterns.flat_map(|inner| keys_at(all, inner, rest)).collect()
+        }
+        [key, rest @ ..] => schema["properties"].get(key).map(|inner| keys_at(all, inner, rest)).unwrap_or_default(),
+    };
+    let alternatives = schema["oneOf"].as_array().into_iter().flatten().chain(schema.get("items"));
+    alternatives.flat_map(|inner| keys_at(all, inner, path)).chain(own).collect()
+}
+
+#[test]
+#[ignore = "needs docker-compose"]
+fn every_key_of_the_specification_has_its_fate() {
+    let specification = specification();
+    let tables: [(&str, &Keys); 21] = [
+        ("", &keys::TOP),
+        ("services.*", &keys::SERVICE),
+        ("services.*.deploy", &keys::DEPLOY),
+        ("services.*.deploy.update_config", &keys::UPDATE),
+        ("services.*.deploy.restart_policy", &keys::RESTART),
+        ("services.*.deploy.resources", &keys::RESOURCE_KINDS),
+        ("services.*.deploy.resources.limits", &keys::RESOURCES),
+        ("services.*.deploy.resources.reservations", &keys::RESOURCES),
+        ("services.*.healthcheck", &keys::HEALTH),
+        ("services.*.depends_on.*", &keys::DEPENDENCY),
+        ("services.*.env_file", &keys::ENV_FILE),
+        ("services.*.ports", &keys::PORT),
+        ("services.*.volumes", &keys::MOUNT),
+        ("services.*.volumes.volume", &keys::MOUNT_OPTIONS),
+        ("services.*.networks.*", &keys::ATTACHMENT),
+        ("services.*.secrets", &keys::SECRET),
+        ("services.*.configs", &keys::CONFIG),
+        ("networks.*", &keys::NETWORK),
+        ("volumes.*", &keys::VOLUME),
+        ("secrets.*", &keys::DECLARED_SECRET),
+        ("configs.*", &keys::DECLARED_CONFIG),
+    ];
+    for (path, table) in tables {
+        let keys = keys_at(&specification, &specification, &path.split_terminator('.').collect::<Vec<_>>());
+        let unknown: Vec<_> = keys.iter().filter(|key| !table.knows(key)).collect();
+        assert!(!keys.is_empty() && unknown.is_empty(), "`{path}` has {keys:?}, and muster does not know {unknown:?}");
+    }
+}
