@@ -48,11 +48,7 @@ const SPELLINGS: &[&[&str]] = &[
         "healthcheck: {disable: true}",
     ],
     &["mem_limit: 1g", "mem_limit: 512M", "mem_limit: 1.5gb", "mem_limit: 100000000", "mem_reservation: 2g"],
-    &[
-        "cpus: 0.5",
-        "cpus: '2'",
-        "deploy: {replicas: 3, resources: {limits: {cpus: '1.25'}}, update_config: {order: stop-first}}",
-    ],
+    &["cpus: 0.5", "cpus: '2'", "deploy: {replicas: 3, update_config: {order: stop-first}}"],
     &["restart: always", "restart: 'no'", "restart: unless-stopped"],
     &[
         "user: www",
@@ -69,7 +65,7 @@ const SPELLINGS: &[&[&str]] = &[
 ];
 
 const FRAME: &str = "name: shop
-x-shared: &shared {container_name: shared, stop_signal: SIGHUP}
+x-shared: &shared {attach: false, stop_signal: SIGHUP}
 volumes: {data: , named: {name: own_name}}
 secrets: {key: {file: a.env}, given: {external: true}}
 configs: {text: {content: 'a $TAG $$b'}}

@@ -93,7 +93,8 @@ fn translate_services(project: &mut Project<'_>) -> field::Result<()> {
     }
     for (name, service) in services.entries()? {
         if project.is_active(&service)? {
-            waiting.insert(name, (project.dependencies(&service)?, service));
+            // A mistake there is reported with the service's others.
+            waiting.insert(name, (project.dependencies(&service).unwrap_or_default(), service));
         }
     }
     while let Some((_, (_, first))) = waiting.first_key_value() {

@@ -19,11 +19,16 @@ pub(super) fn translate(project: &mut Project<'_>, service: &Field<'_>, app: &mu
             Err(problem) => project.problems.push(problem),
         }
     }
-    let exposed = service.items_at("expose").into_iter().filter_map(|item| {
-        let text = item.text().ok()?;
-        Some((*range(text.strip_suffix("/tcp").unwrap_or(&text))?.start(), item))
-    });
-    if let Some((port, origin)) = exposed.chain(unpublished).find(|(port, _)| *port > 0)
+    let mut exposed = Vec::new();
+    for item in service.items_at("expose") {
+        let text = item.text().unwrap_or_default();
+        let (ports, protocol) = text.split_once('/').unwrap_or((&text, "tcp"));
+        match range(ports) {
+            Some(ports) => exposed.extend((protocol == "tcp").then(|| (*ports.start(), item))),
+            None => project.note(&item, "is no port, and has no effect"),
+        }
+    }
+    if let Some((port, origin)) = exposed.into_iter().chain(unpublished).find(|(port, _)| *port > 0)
         && (project.takes_expected_port)()
     {
         app.set("expected_port", &origin, port);

@@ -156,6 +156,7 @@ fn what_is_not_followed_gets_a_note() {
         ("volumes: ['data:/d:readonly']", "has the mode readonly"),
         ("depends_on: {b: {conditon: service_healthy}}", "did you mean `condition`"),
         ("depends_on: {b: {restart: true}}", "does not restart this one"),
+        ("expose: [99999]", "is no port"),
         ("links: [b]", "add that to `depends_on`"),
         ("restart: 'on-failure:3'", "has a number of attempts"),
         ("command: []", "the image's command is used"),

@@ -81,7 +81,7 @@ pub(super) fn idle_warning(spec: &AppSpec) -> Option<String> {
     let options = spec.vm.options.as_deref()?;
     let brings_its_own = options.image.as_ref().is_some_and(|image| image.kind != ImageKind::Container);
     (!brings_its_own && !names_a_program(options)).then(|| {
-        format!("the replicas run no program, because image {} has no command; give one after `--`", spec.vm.image)
+        format!("the replicas run no program, because image {} has no command; give one after `--`, or as `command` in a file", spec.vm.image)
     })
 }
 

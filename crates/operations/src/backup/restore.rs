@@ -84,7 +84,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<BackupStep>, OpErr
         _ => {
             return Err(OpError::field(
                 "topic",
-                "and `volume`, `vm`, `app` and `job` exclude each other: restore one at a time",
+                "or `volume`, `vm`, `app` or `job` can be given, but only one of them: restore one at a time",
             ));
         }
     };

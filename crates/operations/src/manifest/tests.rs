@@ -438,6 +438,7 @@ fn an_apps_limits_are_exported_and_reset() {
     apply(&world, &format!("apps: [{{name: web, {}}}]", limits.join(", ")));
     let exported = world.shown("manifest.export", json!({}));
     assert!(limits.iter().all(|limit| exported.contains(limit)), "{exported}");
+    assert_eq!(ask(&world, "app.inspect", json!({ "name": "web" })).unwrap()["max_body_bytes"], 10 << 20);
     apply(&world, "apps: [{name: web}]");
     assert_eq!(world.metadata().apps["web"].spec().since(), base::ClusterVersion::V4);
 }
