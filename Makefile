@@ -228,17 +228,13 @@ plants:
 	$(CARGO) run -p sim --bin muster-sim -- plants --page crates/sim/tests/fixtures/plants.md
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
-# With QUICK=1 it takes the simulator of `make test`, which saves a build that short runs do not earn back.
 SOAK_SEED ?= 1
-SOAK_PROFILE := $(if $(QUICK),dev,soak)
-BUILD_SIMULATOR := $(if $(QUICK),$(CARGO) build -p sim,MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) \
-	$(CARGO) build --profile soak -p sim --no-default-features)
 # Runs one in $(1) of the seeds, with the flags $(2).
-simulate = $(call binary,$(SOAK_PROFILE))-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / $(1))) --nodes $$nodes \
+simulate = $(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / $(1))) --nodes $$nodes \
 	--keep-going $(2) || failed=1
 .PHONY: soak-sim
 soak-sim:
-	$(BUILD_SIMULATOR)
+	MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) $(CARGO) build --profile soak -p sim --no-default-features
 	failed=0; for nodes in 3 5; do \
 		$(call simulate,2,--seconds 60 --locks --marks); \
 		$(call simulate,10,--seconds 60 --compaction --transactions); \
