@@ -275,7 +275,8 @@ fn a_trimmed_partition_is_read_from_its_first_record() {
 fn added_partitions_are_read_from_their_start() {
     Folder::scenario("share-grown", |folder| {
         let brokers = Brokers::start(folder, &["tasks"])?;
-        let mut member = [Clients::new(Library::ConfluentKafka, &brokers, folder).start("work", "tasks", "pool", "")?];
+        let mut clients = Clients::new(Library::ConfluentKafka, &brokers, folder);
+        let mut member = [clients.start("work", "tasks", "pool", "")?];
         wait_for("the member gets records", &mut member, |member| {
             produce(&brokers.kcat(), "0", &accepts([0]))?;
             ensure!(!member[0].lines().is_empty(), "{}", member[0].log());
@@ -285,7 +286,7 @@ fn added_partitions_are_read_from_their_start() {
         member[0].stop()?;
         brokers.tool("TopicCommand", "--alter --topic tasks --partitions 4")?;
         wait_until(LIMIT, "the partition takes records", || produce(&brokers.kcat(), "3", &accepts([1])))?;
-        let mut member = [Clients::new(Library::ConfluentKafka, &brokers, folder).start("work", "tasks", "pool", "")?];
+        let mut member = [clients.start("work", "tasks", "pool", "")?];
         wait_for("the first record of the new partition arrives", &mut member, |member| {
             ensure!(member[0].lines().contains(&"accept-1 1 confirmed".to_owned()), "{:?}", member[0].lines());
             Ok(())
