@@ -238,8 +238,8 @@ def test_a_union_of_numbers_and_the_end_of_time(cluster):
     assert (result.rows, result.warnings) == ([["9", False, True], ["10.5", False, False], ["100", True, False]], [])
     assert cluster.sql("select min(v), max(v), max(until) from rates").rows == [["9", "100", "9999-12-31T23:59:59Z"]]
     avro_topic(cluster, "large", {"v": ["long", "double"]}, [(2**53 + 1,), (2**53,), (99.5,)])
-    query = f"select max(v), count(*) filter (where v = '{2**53}'), count(*) filter (where v <> ''), max(v::text) as t from large"
-    assert cluster.sql(query).rows == [[str(2**53 + 1), 1, 3, "99.5"]]
+    query = f"select max(v), count(*) filter (where v = '{2**53}'), count(*) filter (where v <> ''), min(v::text) as t from large"
+    assert cluster.sql(query).rows == [[str(2**53 + 1), 1, 3, str(2**53)]]
 
 
 def test_a_field_that_was_renamed_twice_gets_a_warning(cluster):
