@@ -67,7 +67,9 @@ ANSWERS = {
     "select x between '2020-01-01' and '9999-12-31 23:59', now() between date '2020-01-01' and x::date, least(x, now()) < x from (select '9999-12-31'::timestamptz x) y": [
         [True] * 3
     ],
-    "select t.n, (select count(*) from t o cross join unnest(o.items) t(n)) from t where a = 1": [["9", 2]],
+    "select t.n, (select count(*) from (select items from t) o cross join unnest(o.items) t(n)) from t where a = 1": [
+        ["9", 2]
+    ],
     "select a from t join unnest((select array_agg(a + 1) from t)) u(x) on x = a": [[2]],
     "select o ->> 'city', items -> 0 ->> 'unitCount' from t order by a": [["x", "1"], ["y", "2"]],
     "select a, i.item.unitCount from t cross join unnest(items) as i(item) order by a": [[1, 1], [2, 2]],

@@ -25,7 +25,10 @@ pub fn is_number(expr: &Expr, schema: &DFSchema) -> bool {
 
 /// Whether it is a literal that only makes sense as text.
 pub fn is_word(expr: &Expr) -> bool {
-    expr.as_literal().and_then(|it| it.try_as_str()?).is_some_and(|text| key_of(text).is_none())
+    match expr {
+        Expr::Cast(it) => is_word(&it.expr),
+        _ => expr.as_literal().and_then(|it| it.try_as_str()?).is_some_and(|text| key_of(text).is_none()),
+    }
 }
 
 /// Bytes that are in the order of the numbers.
