@@ -57,7 +57,7 @@ pub struct Connect {
     pub direct: Option<DirectRequest>,
 }
 
-/// What a shim asks for a TCP connection to an app, whose packets it can pass to the replica unchanged.
+/// A shim's request to send the packets of a TCP connection straight to an app's replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum DirectRequest {
     #[n(0)]

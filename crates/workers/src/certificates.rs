@@ -37,7 +37,7 @@ struct Renewer<'a> {
     hosts: BTreeMap<String, Host>,
 }
 
-/// What the leader knows of a host beside the replicated state.
+/// The renewal state of one host name. Only the leader has it, in memory.
 #[derive(Default)]
 struct Host {
     /// To a clock that is ahead, every new certificate looks old. This keeps it from using up the authority's limits.

@@ -91,7 +91,7 @@ pub(super) const DECLARED_CONFIG: Keys =
     Keys { accepted: "name file environment content", ignored: "labels external template_driver", refused: &[] };
 
 impl Keys {
-    /// What to do instead of a key that is refused.
+    /// Returns the advice for a refused key, or `None` if the key is not refused.
     pub fn refusal(&self, key: &str) -> Option<&'static str> {
         self.refused.iter().find(|(list, _)| is_in(list, key)).map(|(_, instead)| *instead)
     }

@@ -28,7 +28,7 @@ pub(super) fn label(text: &str) -> String {
     words.join("-").to_lowercase()
 }
 
-/// What to do about a word that is not among the `known` ones, which spaces separate.
+/// Suggests the nearest word in `known`, a list separated by spaces, or else says to remove the word.
 pub(super) fn advice(word: &str, known: &str) -> String {
     let hint = rpc::OpError::invalid_argument("").suggest(word, known.split_whitespace()).hint;
     hint.unwrap_or_else(|| "remove it".to_owned())

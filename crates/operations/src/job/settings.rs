@@ -108,7 +108,7 @@ impl JobSettings {
         Ok(spec)
     }
 
-    /// What these settings do differently from what they seem to say.
+    /// Returns a warning for each setting whose effect may surprise the user.
     pub fn warnings(&self, metadata: &Metadata, name: &str) -> Vec<String> {
         let current = metadata.jobs.get(name).map(|job| &job.spec);
         let has_network = self.each.is_none() && current.is_none_or(|spec| spec.each.is_none());
