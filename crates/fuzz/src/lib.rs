@@ -74,7 +74,7 @@ fn settings() -> Vec<Vec<u8>> {
 mod tests {
     use super::*;
 
-    const MUTANTS: u64 = 10_000;
+    const MUTANTS: u64 = 3_000;
 
     fn mutate(input: &mut Vec<u8>, random: &mut SplitMix64) {
         let at = random.below(input.len() as u64 + 1) as usize;

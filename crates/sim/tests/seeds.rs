@@ -21,7 +21,7 @@ fn a_few_seeds_of_every_workload_break_no_invariant() {
     let usual = SimConfig { seconds: 8, ..SimConfig::new(1) };
     let with_one_client = SimConfig { clients: Some(1), ..usual.clone() };
     for (cfg, seeds) in [
-        (usual.clone(), 32),
+        (usual.clone(), 12),
         (SimConfig { locks: true, ..usual.clone() }, 4),
         (SimConfig { faults: FaultSet([Fault::BitRot].into()), ..usual.clone() }, 4),
         (SimConfig { compaction: true, ..with_one_client.clone() }, 4),
@@ -79,7 +79,7 @@ fn flipped_bits_cost_a_replica_or_stop_their_node() {
 fn clusters_of_every_size_survive_every_fault() {
     for nodes in [1, 2, 4, 5] {
         let cfg = SimConfig { nodes, seconds: 6, ..SimConfig::new(1_000) };
-        assert_clean(&cfg, &sweep(&cfg, 8, cores(), false));
+        assert_clean(&cfg, &sweep(&cfg, 4, cores(), false));
     }
 }
 

@@ -185,6 +185,7 @@ fn member(by: &Node, name: &str) -> anyhow::Result<Option<Value>> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_dead_node_is_removed_and_its_machine_comes_back_only_as_another_node() {
     Folder::scenario("remove", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;

@@ -18,6 +18,7 @@ const LOG_MAX_MIB: f64 = 6.0 * 64.0;
 const FREED: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "part of make test-long"]
 fn deleted_topics_and_overwritten_keys_leave_the_disk() {
     Folder::scenario("log-space", |folder| {
         let cluster = Cluster::start(folder, 1)?;

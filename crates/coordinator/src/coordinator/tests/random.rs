@@ -9,6 +9,7 @@ use super::random_consumers::RandomConsumer;
 use super::*;
 use crate::subscription::{NamedPartitions, encode_assignment};
 
+const SHORT_SEEDS: u64 = 25;
 const SEEDS: u64 = 100;
 const STEPS: u64 = 600;
 /// No client here waits for others for longer than its rebalance timeout, of 20 s at most, and for the log now and then.
@@ -196,7 +197,17 @@ fn run(seed: u64) {
 
 #[test]
 fn invariants_hold_whatever_happens() {
-    for seed in 0..SEEDS {
+    check(0..SHORT_SEEDS);
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn invariants_hold_for_more_seeds() {
+    check(SHORT_SEEDS..SEEDS);
+}
+
+fn check(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let failed = std::panic::catch_unwind(|| run(seed)).is_err();
         assert!(!failed, "seed {seed}");
     }

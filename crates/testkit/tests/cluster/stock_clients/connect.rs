@@ -33,6 +33,7 @@ exactly.once.source.support=enabled
 ";
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_standalone_worker_copies_a_file() {
     Folder::scenario("connect-standalone", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;

@@ -49,6 +49,7 @@ fn write_plan(folder: &Folder, broker: i64) -> anyhow::Result<String> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
 fn a_throttle_holds_a_move_until_it_is_raised() {
     Folder::scenario("reassign-short", |folder| {
         let cluster = Cluster::start(folder, 2)?;
