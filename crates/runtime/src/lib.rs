@@ -14,6 +14,7 @@
 //! Invariant: this crate has no domain knowledge. It never speaks of groups, topics or machines.
 
 mod block_buffer;
+mod boost;
 mod clock;
 mod error_chain;
 mod exposition;

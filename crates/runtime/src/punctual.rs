@@ -3,7 +3,8 @@
 //! Such a thread runs as others do, at a low nice value, for as long as it is on time: a thread in real time takes a core from
 //! whoever hands it work after each single piece, and does its work in pieces. It gives a sign of life, its *pulse*, at
 //! each tick. When that stays away, a guard has it run in real time until it comes again. A nice value alone does not do, since
-//! it counts only among the threads of one group (a session, a control group).
+//! it counts only among the threads of one group (a session, a control group). [`Boost`] limits how much of its
+//! host the thread can take that way.
 //!
 //! ```text
 //!   thread:   beat ---- 25 ms ---- beat ---- waits for a core ... runs, beat ----
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustix::thread::{Pid, gettid};
 
+use crate::boost::{Boost, Priority};
 use crate::sys::{Policy, set_policy};
 use crate::thread::spawn_priority_thread;
 
@@ -30,6 +32,8 @@ pub(crate) const PULSE: Duration = Duration::from_millis(25);
 const LOOK: Duration = Duration::from_millis(5);
 /// ... and that of another one when the pulse would be late, but not more often than this.
 const LOOK_MIN: Duration = Duration::from_millis(1);
+/// ... and that of one whose budget is used up so often.
+const LOOK_WHILE_YIELDING: Duration = Duration::from_millis(250);
 /// A pulse is late so long after it was expected: a turn may take some time.
 const LATE: Duration = Duration::from_millis(10);
 
@@ -103,9 +107,14 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Resu
                  may be delayed on a busy machine (allow it with CAP_SYS_NICE)");
             return;
         }
-        let (mut policy, mut begun) = (Policy::Fair, false);
+        let (mut priority, mut begun) = (Priority::Preferred, false);
+        let (mut boost, mut looked, mut runnable) = (Boost::new(), Instant::now(), None);
         loop {
-            std::thread::sleep(if policy == Policy::Fair { pulse.left().max(LOOK_MIN) } else { LOOK });
+            std::thread::sleep(match priority {
+                Priority::Preferred => pulse.left().max(LOOK_MIN),
+                Priority::RealTime => LOOK,
+                Priority::Ordinary => LOOK_WHILE_YIELDING,
+            });
             // Held while its policy is set: until then the thread does not end, and its number belongs to no other.
             let thread = guarded.lock();
             let Some(thread) = *thread else {
@@ -116,12 +125,34 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Resu
                 continue;
             };
             begun = true;
-            let wanted = if pulse.is_late() { Policy::RealTime } else { Policy::Fair };
-            if wanted != policy && set_policy(thread, wanted).is_ok() {
-                policy = wanted;
+            let (is_late, passed) = (pulse.is_late(), std::mem::replace(&mut looked, Instant::now()).elapsed());
+            let before = std::mem::replace(&mut runnable, is_late.then(|| runnable_time(thread)).flatten());
+            // The last look at a thread that has caught up is not worth reading a file for.
+            let spent = runnable
+                .zip(before)
+                .map_or(if is_late { passed } else { Duration::ZERO }, |(now, before)| now.saturating_sub(before));
+            let wanted = boost.look(is_late, passed, spent.min(passed));
+            if wanted != priority && set_priority(thread, priority, wanted).is_ok() {
+                priority = wanted;
             }
         }
     })?;
+    Ok(())
+}
+
+/// For how long the thread has run or waited for a core, if the kernel says.
+fn runnable_time(thread: Pid) -> Option<Duration> {
+    let text = std::fs::read_to_string(format!("/proc/self/task/{}/schedstat", thread.as_raw_nonzero())).ok()?;
+    let nanos: Option<u64> = text.split_whitespace().take(2).map(|field| field.parse::<u64>().ok()).sum();
+    nanos.map(Duration::from_nanos)
+}
+
+fn set_priority(thread: Pid, from: Priority, to: Priority) -> io::Result<()> {
+    set_policy(thread, if to == Priority::RealTime { Policy::RealTime } else { Policy::Fair })?;
+    if [from, to].contains(&Priority::Ordinary) {
+        // On Linux this concerns the one thread. The right to real time need not include that to a low nice value.
+        let _ = rustix::process::setpriority_process(Some(thread), if to == Priority::Ordinary { 0 } else { NICE });
+    }
     Ok(())
 }
 
@@ -167,6 +198,18 @@ mod tests {
         });
         thread.expect("it starts").join().expect("no panic");
         assert_eq!(policy(gettid()), Policy::Fair);
+    }
+
+    #[test]
+    #[ignore = "needs real-time priority"]
+    fn a_thread_that_stays_late_loses_its_priorities() {
+        let thread = spawn_punctual_thread("hopeless", |_| {
+            let began = Instant::now();
+            while policy(gettid()) != Policy::Fair || rustix::process::getpriority_process(None) != Ok(0) {
+                assert!(began.elapsed() < PATIENCE, "it keeps them");
+            }
+        });
+        thread.expect("it starts").join().expect("no panic");
     }
 
     #[test]
