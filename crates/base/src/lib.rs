@@ -7,6 +7,7 @@ mod error;
 mod histogram;
 mod ids;
 pub mod limits;
+mod mesh;
 mod random;
 pub mod simulation;
 mod time;
@@ -18,6 +19,7 @@ pub use ids::{
     ClusterId, EndpointId, GroupId, Incarnation, LeaseId, NodeId, RecoveryId, ReplicaId, RequestId, SessionId, StartId,
     TopicId, VmEpoch, VmId, VmIncarnation,
 };
+pub use mesh::Mesh;
 pub use random::{SplitMix64, hash64};
 pub use time::{ClockOffset, Millis, Mono, Now, Wall};
 pub use version::{ClusterVersion, VersionRange};

@@ -182,6 +182,10 @@ pub const TRANSACTIONAL_ID_RETENTION: Millis = Millis(7 * 24 * 3_600_000);
 
 /// Nodes in one cluster.
 pub const NODES_MAX: usize = 512;
+/// Nodes that are all connected to each other. In a larger cluster, a node is connected only to those that it works with.
+pub const FULL_MESH_NODES_MAX: usize = 9;
+/// In a larger cluster, the voters of the cluster's state and the other nodes hear from each other this often.
+pub const LEARNER_CONTACT_INTERVAL: Millis = Millis(900);
 /// A member that was silent for this long is lost, by default: its replicas are made anew elsewhere.
 pub const NODE_LOST_AFTER: Millis = Millis(10 * 60_000);
 /// Replicas of partitions that are being made at once, in the whole cluster.

@@ -59,6 +59,12 @@ impl Mono {
         Mono(self.0.saturating_add(span.0.saturating_mul(1_000_000)))
     }
 
+    /// The moment `span` earlier, or the clock's origin.
+    #[must_use]
+    pub fn minus(self, span: Millis) -> Mono {
+        Mono(self.0.saturating_sub(span.0.saturating_mul(1_000_000)))
+    }
+
     /// Whole milliseconds since `earlier`; zero if `earlier` is not earlier.
     #[must_use]
     pub fn since(self, earlier: Mono) -> Millis {

@@ -54,7 +54,8 @@ impl PartitionRecord {
         target.iter().copied().chain(others).collect()
     }
 
-    pub(crate) fn replica_on(&self, node: NodeId) -> Option<&ReplicaRecord> {
+    #[must_use]
+    pub fn replica_on(&self, node: NodeId) -> Option<&ReplicaRecord> {
         self.replicas.iter().find(|replica| replica.node == node)
     }
 

@@ -38,7 +38,7 @@ impl Metadata {
             Some(assignment) => Some(assignment.nodes.len()),
             None => self.topic_of(partition).and_then(|topic| topic.replication_factor).map(usize::from),
         };
-        wanted.unwrap_or(ELASTIC_REPLICATION_FACTOR).min(self.staying().count())
+        self.staying().take(wanted.unwrap_or(ELASTIC_REPLICATION_FACTOR)).count()
     }
 
     /// How many voters a partition has.
@@ -81,7 +81,7 @@ impl Metadata {
 
     /// How many of `missing` replicas, which are not for the `reserved` nodes, have to wait for a retired one to go.
     pub(crate) fn blocked(&self, partition: &PartitionRecord, missing: usize, reserved: &[NodeId]) -> usize {
-        if missing == 0 {
+        if missing == 0 || partition.replicas.iter().all(|replica| !replica.retired) {
             return 0;
         }
         let active = self.nodes.values().filter(|node| node.lifecycle == NodeLifecycle::Active);

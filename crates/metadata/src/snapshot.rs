@@ -213,6 +213,7 @@ impl Metadata {
             cluster_version,
             version_hold,
             next,
+            replica_index: _,
         } = self;
         let about = kv.encoded_about();
         let kv = if planted(Plant::HistoryNotInSnapshot) { kv.without_history() } else { kv.clone() };
@@ -397,6 +398,7 @@ impl From<Snapshot> for Metadata {
             version_hold,
             recovery,
             coordinators: coordinators.into_iter().flatten().collect(),
+            replica_index: crate::ReplicaIndex::default(),
         }
     }
 }

@@ -82,6 +82,8 @@ pub struct Metadata {
     /// An operator does not want it to rise beyond this.
     pub version_hold: Option<ClusterVersion>,
     pub(crate) next: NextIds,
+    /// As of the last placement of a partition.
+    pub(crate) replica_index: crate::ReplicaIndex,
 }
 
 /// The ids to be given out next.

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use auth::limits::{AUDIT_RETENTION, AUDIT_RETENTION_BYTES};
 use base::limits::{ELASTIC_REPLICATION_FACTOR, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
-use base::{ClusterVersion, ErrorCode, GroupId, NodeId, TopicId};
+use base::{ClusterVersion, ErrorCode, GroupId, TopicId};
 use serde_json::json;
 use stream::topic::{self, RETENTION_BYTES, RETENTION_MS, TopicError};
 
 use crate::apply::{Applied, Context, Refusal, invalid, not_found, refuse};
 use crate::beam::SAMPLES_TOPIC_PREFIX;
-use crate::domains::spread;
 use crate::limits::{SAMPLE_RETENTION, SAMPLE_RETENTION_BYTES};
 use crate::{
     AUDIT_TOPIC, CommandResult, CoordinatorKind, EVENTS_TOPIC, Metadata, PartitionRecord, ReplicaRecord, TopicRecord,
@@ -334,7 +333,7 @@ impl Metadata {
         self.next.group += 1;
         let group = GroupId(self.next.group);
         let replicas: Vec<_> = self
-            .emptiest_nodes(factor, group, context.silent)
+            .place_partition(factor, group, context.silent)
             .into_iter()
             .map(|node| ReplicaRecord { replica: self.next_replica(), node, voter: true, retired: false })
             .collect();
@@ -350,37 +349,5 @@ impl Metadata {
         };
         self.partitions.insert(group, record);
         group
-    }
-
-    /// `count` nodes with the fewest replicas, spread over the failure domains, in an order that spreads the first places
-    /// (preferred leaders). Those that drain or are lost only where there are no others; those that are silent not at all, or the group might never have a
-    /// majority: it gets its other replicas when there is somebody to have them.
-    fn emptiest_nodes(&self, count: usize, group: GroupId, silent: &[NodeId]) -> Vec<NodeId> {
-        let nodes = || self.staying().map(|node| node.member.node);
-        let mut load: BTreeMap<NodeId, (usize, usize)> =
-            nodes().filter(|node| !silent.contains(node)).map(|node| (node, (0, 0))).collect();
-        if load.is_empty() {
-            load.extend(nodes().map(|node| (node, (0, 0))));
-        }
-        let shunned = |node: &NodeId| !self.takes_replicas(*node);
-        for partition in self.partitions.values() {
-            for (place, replica) in partition.replicas.iter().enumerate() {
-                if let Some((all, first)) = load.get_mut(&replica.node) {
-                    *all += 1;
-                    *first += usize::from(place == 0);
-                }
-            }
-        }
-        let mut nodes: Vec<_> = load.iter().map(|(node, (all, first))| (shunned(node), *all, *first, *node)).collect();
-        nodes.sort_unstable();
-        let welcome = nodes.iter().filter(|(shunned, ..)| !shunned).count();
-        if welcome >= count {
-            nodes.truncate(welcome);
-        }
-        let candidates: Vec<_> = nodes.iter().map(|node| (*node, self.domain_of(node.3))).collect();
-        let mut nodes = spread(&candidates, count);
-        // Among those chosen, whoever leads least comes first; ties rotate with the group.
-        nodes.sort_unstable_by_key(|(shunned, _, first, node)| (*shunned, *first, (node.0 + group.0) % 64, *node));
-        nodes.into_iter().map(|(_, _, _, node)| node).collect()
     }
 }

@@ -285,6 +285,10 @@ super::table! {
             "Replicas of a replaced node are created anywhere, not on its successor.",
         MembersNotTold "members-not-told"
             "A node that is behind learns of new members only from the leader, which may be one of them.",
+        FullMeshAtAnySize "full-mesh-at-any-size"
+            "In a large cluster too, every node dials every other, gossips to it, and retries without backing off.",
+        LeadersNotRelayed "leaders-not-relayed"
+            "Voters do not tell the nodes of a large cluster who leads the partitions of others.",
         LeasesNotRenewed "leases-not-renewed"
             "A lease renewal is granted but not recorded.",
         ReadsShareAnOlderRound "reads-share-an-older-round"

@@ -52,6 +52,7 @@ impl Metadata {
             cluster_version: self.cluster_version,
             version_hold: self.version_hold,
             next: self.next,
+            replica_index: crate::ReplicaIndex::default(),
             nodes: self.nodes.clone(),
             departed: self.departed.clone(),
             alerts: self.alerts.clone(),
@@ -139,6 +140,7 @@ impl Metadata {
             cluster_version: _,
             version_hold: _,
             next: _,
+            replica_index: _,
         } = self;
         for (name, mut secret) in secrets.clone() {
             visit(SealedFor::Secret(&name), &mut secret.value);
@@ -215,6 +217,7 @@ impl Metadata {
             cluster_version: _,
             version_hold: _,
             next: _,
+            replica_index: _,
         } = self;
         let counts = [
             ("topics", topics.keys().filter(|name| self.own_topic(name).is_none()).count()),
@@ -262,6 +265,7 @@ impl Metadata {
             webhooks,
             attachments,
             next: NextIds { lease: next_lease, node: _, replica: _, group: _, session: _, vm: _, token: _ },
+            replica_index: _,
             // Both are part of `saved_revision`.
             applied: _,
             revision_base: _,
