@@ -128,7 +128,7 @@ fn misfit(dir: &Path, known: &ClusterRecord, token: &JoinToken) -> Option<String
 
 async fn join(token: &JoinToken, transport: &Transport, me: &Member) -> Result<ClusterRecord, NodeError> {
     let request = JoinRequest { cluster: token.cluster, token_id: token.id, secret: token.secret, member: me.clone() };
-    let accepted = transport.join(&token.seeds, request).await?;
+    let accepted = transport.join_patiently(&token.seeds, request).await?;
     Ok(ClusterRecord {
         cluster: accepted.cluster,
         node: accepted.node,

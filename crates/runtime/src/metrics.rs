@@ -3,7 +3,7 @@
 //! A handle is an `Arc` over atomics: updating one takes no lock. Registering is idempotent: asking twice for one
 //! (name, labels) gives the same series, so that a restarted task goes on counting where its predecessor stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -148,6 +148,8 @@ pub struct Registry {
 #[derive(Debug, Default)]
 struct Inner {
     families: BTreeMap<&'static str, Family>,
+    /// Rendered labels. Series that begin with one are counted, but not shown.
+    hidden: BTreeSet<String>,
     series: usize,
     refused: u64,
 }
@@ -201,6 +203,17 @@ impl Registry {
             removed += before - family.series.len();
         }
         inner.series -= removed;
+        inner.hidden.remove(&wanted);
+    }
+
+    /// Leaves the series whose first label is `key="value"` out of the text, or shows them again. They keep their values.
+    pub fn set_hidden(&self, key: &str, value: &str, is_hidden: bool) {
+        let (label, mut inner) = (render_labels(&[(key, value)]), self.inner.lock());
+        if is_hidden {
+            inner.hidden.insert(label);
+        } else {
+            inner.hidden.remove(&label);
+        }
     }
 
     /// The sums of a counter or gauge by the values of its label `key`. Series without that label count under "".
@@ -224,7 +237,9 @@ impl Registry {
         let inner = self.inner.lock();
         for (name, family) in inner.families.iter().filter(|(_, family)| !family.series.is_empty()) {
             let mut text = out.family(name, family.kind, family.help);
-            for (labels, series) in &family.series {
+            let is_hidden =
+                |labels: &str| split_labels(labels).next().is_some_and(|first| inner.hidden.contains(first));
+            for (labels, series) in family.series.iter().filter(|(labels, _)| !is_hidden(labels)) {
                 match series {
                     Series::Counter(counter) => text.rendered(labels, counter.get()),
                     Series::Gauge(gauge) => text.rendered(labels, Number(gauge.get())),

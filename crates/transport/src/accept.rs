@@ -212,7 +212,7 @@ impl Caller {
                 },
                 Ok(stream) = self.conn.accept_bi() => {
                     if let Some(accept) = self.shared.acceptor.get() {
-                        accept(peer.node, streams::joined(stream));
+                        accept(peer.node, streams::joined(stream, None));
                     }
                 },
                 Some(Ok(violation)) = tcp.join_next() => break violation.to_string(),

@@ -1,12 +1,13 @@
 //! Reaching out: one supervised task per peer dials it, says hello, sends what its lanes hold, and starts over when
-//! the connection is lost, for ever.
+//! the connection is lost. In a large cluster it does so only while the peer is needed. The crate `dialling` sets the pace.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::{EndpointId, ErrorCode, SplitMix64};
-use iroh::endpoint::{Connection, ConnectionError};
+use base::{EndpointId, ErrorCode, Mesh, Millis};
+use dialling::{Dialler, Patience, UNUSED_MAX};
+use iroh::endpoint::{ConnectOptions, Connection, ConnectionError};
 use iroh::{EndpointAddr, RelayUrl};
 use runtime::{TaskContext, TaskResult};
 use tokio::task::JoinSet;
@@ -17,20 +18,23 @@ use crate::limits::{HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use crate::peer::{Peer, rtt};
 use crate::processes::Process;
 use crate::tcp::{self, NoTcp, Offer};
-use crate::transport::Shared;
+use crate::transport::{Shared, quic_config};
 use crate::{ALPN, Incoming, close, frame, outgoing};
 
-/// From the first packet to the end of the handshake.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// So long an attempt is not given up in favour of another one.
-const ATTEMPT_UNDISTURBED: Duration = Duration::from_millis(100);
-/// From the hello to its answer, by a member.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between attempts: doubles from the first to the second, with jitter.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Between two readings of the round trip time.
+/// Between two looks at a connection's round trip time, and at whether it is used.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The same in a large cluster, where each look would be one more wake-up of an idle node.
+const SPARSE_SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
+
+const UNUSED: &str = "the connection is not needed any more";
+
+pub fn duration(span: Millis) -> Duration {
+    Duration::from_millis(span.0)
+}
+
+pub fn millis(span: Duration) -> Millis {
+    Millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+}
 
 /// Why a peer was not reached.
 #[derive(Debug, thiserror::Error)]
@@ -39,8 +43,8 @@ pub enum DialError {
     #[error("no usable address: {0}")]
     Address(String),
     /// Nothing answered in time.
-    #[error("no answer within {DIAL_TIMEOUT:?}")]
-    Timeout,
+    #[error("no answer within {0:?}")]
+    Timeout(Duration),
     /// The handshake failed.
     #[error("cannot connect: {0}")]
     Connect(String),
@@ -87,11 +91,23 @@ pub fn endpoint_addr(endpoint: EndpointId, direct: &[String], relay: Option<&str
 
 /// Connects and finishes the TLS handshake. That the peer takes calls from this node is not known before the answer
 /// to the hello.
-pub async fn connect(endpoint: &iroh::Endpoint, addr: EndpointAddr) -> Result<Connection, DialError> {
-    match timeout(DIAL_TIMEOUT, endpoint.connect(addr, ALPN)).await {
+pub async fn connect(
+    endpoint: &iroh::Endpoint,
+    addr: EndpointAddr,
+    patience: Patience,
+) -> Result<Connection, DialError> {
+    let options = ConnectOptions::new().with_transport_config(quic_config(patience.idle, patience.keep_alive));
+    let connect = async {
+        let connecting = endpoint.connect_with_opts(addr, ALPN, options).await.map_err(|error| error.to_string())?;
+        connecting.await.map_err(|error| error.to_string())
+    };
+    let (began, limit, idle) = (Instant::now(), duration(patience.handshake), duration(patience.idle));
+    match timeout(limit, connect).await {
         Ok(Ok(conn)) => Ok(conn),
-        Ok(Err(error)) => Err(DialError::Connect(error.to_string())),
-        Err(_) => Err(DialError::Timeout),
+        // QUIC itself gives up on a handshake in which nothing comes back.
+        Ok(Err(_)) if began.elapsed() >= idle => Err(DialError::Timeout(idle)),
+        Ok(Err(reason)) => Err(DialError::Connect(reason)),
+        Err(_) => Err(DialError::Timeout(limit)),
     }
 }
 
@@ -131,66 +147,81 @@ pub async fn say_hello(
 /// The task of one peer.
 pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskContext) -> TaskResult {
     // Jitter needs no secret; without randomness the peer's id spreads it well enough.
-    let mut random = SplitMix64::new(getrandom::u64().unwrap_or(peer.node.0));
-    let mut attempts = 0;
-    while !context.cancel.is_cancelled() {
+    let mut dialler = Dialler::new(getrandom::u64().unwrap_or(peer.node.0));
+    while context.cancel.run_until_cancelled(peer.until_needed()).await.is_some() {
+        let (mesh, failures) = (peer.mesh(), dialler.failures());
+        let patience = dialler.patience(mesh);
         let attempt = tokio::select! {
-            attempt = call(&shared, &peer, attempts) => attempt,
-            () = overtaken(&peer) => continue,
+            attempt = call(&shared, &peer, failures, patience) => attempt,
+            () = overtaken(&peer, patience) => continue,
             () = context.cancel.cancelled() => break,
         };
-        match attempt {
+        let pause = match attempt {
             Ok(welcomed) => {
-                attempts = 0;
-                let reason = serve(&shared, &peer, welcomed, &context).await;
+                let began = Instant::now();
+                let Ending::Lost(reason) = serve(&shared, &peer, welcomed, &context).await else {
+                    dialler.hung_up();
+                    continue;
+                };
                 tracing::info!(peer = %peer.node, reason, "connection to peer ended");
+                dialler.lost(peer.mesh(), millis(began.elapsed()))
             }
             Err(error) => {
-                let reason = error.to_string();
-                peer.unreachable(&reason);
-                if matches!(&error, DialError::Refused(refusal) if refusal.code == ErrorCode::Expelled) {
-                    // Said again at the next attempt, should there be no room for it now.
-                    shared.delivery.control.try_send(Incoming::Expelled { by: peer.node });
-                }
-                if let DialError::Refused(Refusal { other: Some(other), .. }) = error {
-                    shared.delivery.control.try_send(Incoming::DuplicateProcess { by: peer.node, other });
-                }
-                if let DialError::Refused(Refusal { active: Some(active), .. }) = error {
-                    shared.delivery.control.try_send(Incoming::Outdated { by: peer.node, active });
-                }
-                if matches!(&error, DialError::Refused(refusal) if refusal.code == ErrorCode::StaleEpoch) {
-                    shared.delivery.control.try_send(Incoming::Superseded { by: peer.node });
-                }
-                if matches!(error, DialError::Timeout) {
+                if matches!(error, DialError::Timeout(_)) && dialler.starts_afresh(mesh, peer.calls_as_new_process()) {
                     peer.hang_up_on_caller();
                 }
-                if let Some(held_back) = shared.log.allow(format!("dial {} {reason}", peer.node)) {
-                    let addresses = peer.address().direct.join(", ");
-                    // That the peer has no cluster yet is part of every start.
-                    if matches!(&error, DialError::Refused(refusal) if refusal.code == ErrorCode::FailedPrecondition) {
-                        tracing::info!(peer = %peer.node, addresses, reason, held_back, "cannot connect to the \
-                             peer yet");
-                    } else {
-                        tracing::warn!(peer = %peer.node, addresses, reason, held_back, "cannot connect to the peer");
-                    }
+                report_failure(&shared, &peer, &error);
+                if mesh == Mesh::Sparse {
+                    // The engine sends to nodes that others hear, and would wait for answers to what was dropped.
+                    let down = shared.delivery.to_all(|| Incoming::Down { node: peer.node });
+                    context.cancel.run_until_cancelled(down).await;
                 }
+                dialler.failed(mesh)
             }
-        }
+        };
         tokio::select! {
-            () = tokio::time::sleep(backoff(attempts, &mut random)) => {}
+            () = tokio::time::sleep(duration(pause)) => {}
             () = peer.wake.notified() => {}
             () = context.cancel.cancelled() => {}
         }
-        attempts += 1;
+        peer.rest_if_unused();
     }
     Ok(())
+}
+
+/// Tells the engine what a refusal means for this node, and the log why the peer was not reached.
+fn report_failure(shared: &Shared, peer: &Peer, error: &DialError) {
+    let (reason, by) = (error.to_string(), peer.node);
+    peer.unreachable(&reason);
+    let refusal = if let DialError::Refused(refusal) = error { Some(refusal) } else { None };
+    if let Some(refusal) = refusal {
+        let news = [
+            (refusal.code == ErrorCode::Expelled).then_some(Incoming::Expelled { by }),
+            refusal.other.map(|other| Incoming::DuplicateProcess { by, other }),
+            refusal.active.map(|active| Incoming::Outdated { by, active }),
+            (refusal.code == ErrorCode::StaleEpoch).then_some(Incoming::Superseded { by }),
+        ];
+        for news in news.into_iter().flatten() {
+            // It is said again at the next attempt, should there be no room for it now.
+            shared.delivery.control.try_send(news);
+        }
+    }
+    if let Some(held_back) = shared.log.allow(format!("dial {by} {reason}")) {
+        let addresses = peer.address().direct.join(", ");
+        // That the peer has no cluster yet is part of every start.
+        if refusal.is_some_and(|refusal| refusal.code == ErrorCode::FailedPrecondition) {
+            tracing::info!(peer = %by, addresses, reason, held_back, "cannot connect to the peer yet");
+        } else {
+            tracing::warn!(peer = %by, addresses, reason, held_back, "cannot connect to the peer");
+        }
+    }
 }
 
 /// Resolves when a fresh attempt is better than the one under way: the peer itself called, or has a new address, while
 /// the attempt's first packets most likely went to nobody (QUIC repeats them only after a while). An attempt that began
 /// just now is left alone, so that two nodes that call each other at once do not give up in turns.
-async fn overtaken(peer: &Peer) {
-    tokio::time::sleep(ATTEMPT_UNDISTURBED).await;
+async fn overtaken(peer: &Peer, patience: Patience) {
+    tokio::time::sleep(duration(patience.undisturbed)).await;
     peer.wake.notified().await;
 }
 
@@ -213,13 +244,13 @@ struct Welcomed {
 }
 
 /// One attempt, up to the welcome.
-async fn call(shared: &Arc<Shared>, peer: &Peer, attempt: u32) -> Result<Welcomed, DialError> {
+async fn call(shared: &Arc<Shared>, peer: &Peer, attempt: u32, patience: Patience) -> Result<Welcomed, DialError> {
     let local = shared.gate.roster().local.ok_or(DialError::Homeless)?;
     let address = place_to_try(attempt, peer.address(), &shared.hints);
     let addr = endpoint_addr(peer.endpoint, &address.direct, address.relay_url.as_deref())?;
     let began = Instant::now();
-    let conn = connect(&shared.endpoint, addr).await?;
-    match say_hello(&conn, &local.hello(), HELLO_FRAME_BYTES_MAX, ANSWER_TIMEOUT).await {
+    let conn = connect(&shared.endpoint, addr, patience).await?;
+    match say_hello(&conn, &local.hello(), HELLO_FRAME_BYTES_MAX, duration(patience.answer)).await {
         Ok((HelloAck::Welcome { node, incarnation, home }, offer)) if node == peer.node => {
             let process = Process { incarnation, home };
             if let Err(refusal) = peer.answered(process) {
@@ -245,8 +276,14 @@ async fn call(shared: &Arc<Shared>, peer: &Peer, attempt: u32) -> Result<Welcome
     }
 }
 
-/// Sends what there is until the connection is lost; returns why it was.
-async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, context: &TaskContext) -> String {
+/// How a connection has ended.
+enum Ending {
+    Unused,
+    Lost(String),
+}
+
+/// Sends what there is until the connection is lost, or is not needed any more.
+async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, context: &TaskContext) -> Ending {
     let (conn, process) = (&welcomed.conn, welcomed.process);
     // First, so that what is sent in answer to `Up` is not dropped for want of a connection.
     peer.connected(conn, process);
@@ -256,11 +293,13 @@ async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, conte
     if !told {
         close::close(conn, close::GOODBYE, "stopping");
         peer.disconnected("this node is stopping");
-        return "this node is stopping".to_owned();
+        return Ending::Lost("this node is stopping".to_owned());
     }
     tracing::info!(peer = %peer.node, %incarnation, rtt = ?rtt(conn), "connected to peer");
     let mut writers = start_writers(shared, peer, &welcomed);
-    let mut sample = tokio::time::interval(SAMPLE_INTERVAL);
+    let mut sample =
+        tokio::time::interval(if peer.mesh() == Mesh::Full { SAMPLE_INTERVAL } else { SPARSE_SAMPLE_INTERVAL });
+    let mut used = Instant::now();
     let reason = loop {
         tokio::select! {
             error = conn.closed() => {
@@ -272,17 +311,28 @@ async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, conte
             Some(ended) = writers.join_next() => {
                 break ended.unwrap_or_else(|error| format!("a stream writer failed: {error}"));
             }
-            _ = sample.tick() => peer.metrics.rtt_seconds.set(rtt(conn).map_or(f64::NAN, |rtt| rtt.as_secs_f64())),
+            _ = sample.tick() => {
+                peer.metrics.rtt_seconds.set(rtt(conn).map_or(f64::NAN, |rtt| rtt.as_secs_f64()));
+                if peer.take_use() {
+                    used = Instant::now();
+                } else if used.elapsed() >= duration(UNUSED_MAX) {
+                    break UNUSED.to_owned();
+                }
+            }
             () = context.cancel.cancelled() => break "this node is stopping".to_owned(),
         }
     };
     close::close(conn, close::GOODBYE, &reason);
     writers.shutdown().await;
     peer.disconnected(&reason);
+    // A message that came at the last moment may be lost, and then the engine has to know.
+    if reason == UNUSED && peer.rest_if_unused() {
+        return Ending::Unused;
+    }
     let down = shared.delivery.to_all(|| Incoming::Down { node: peer.node });
     // Once the engine has stopped reading there is nobody left to tell.
     tokio::select! { _ = down => {} () = context.cancel.cancelled() => { shared.delivery.control.try_send(Incoming::Down { node: peer.node }); } }
-    reason
+    Ending::Lost(reason)
 }
 
 /// One task for each lane; each returns why it stopped.
@@ -306,13 +356,6 @@ fn start_writers(shared: &Arc<Shared>, peer: &Arc<Peer>, Welcomed { conn, offer,
         };
     }
     writers
-}
-
-/// The pause before the next attempt. It doubles up to the maximum; jitter takes off up to a half.
-fn backoff(attempts: u32, random: &mut SplitMix64) -> Duration {
-    let whole = (BACKOFF_MIN * 2u32.pow(attempts.min(10))).min(BACKOFF_MAX);
-    let micros = u64::try_from(whole.as_micros()).unwrap_or(u64::MAX);
-    Duration::from_micros(random.between(micros / 2, micros))
 }
 
 #[cfg(test)]

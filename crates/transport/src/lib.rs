@@ -14,7 +14,8 @@
 //!
 //! **Who dials.** Every node dials every other and sends only on the connection that it dialled; it receives on those
 //! that it accepted. So two nodes that dial at once need no agreement on which connection survives, and a node that
-//! was just admitted can speak first. A second connection from the same node replaces its first.
+//! was just admitted can speak first. A second connection from the same node replaces its first. In a large cluster,
+//! a node dials another only when it has something to send, and hangs up when it has had nothing for a while.
 //!
 //! **Threads.** All of QUIC (sockets, handshakes, encryption) and both ends of the control channel run on one thread
 //! of raised priority, so that heartbeats go on while the rest of the node burns every core. Encoding, decoding and

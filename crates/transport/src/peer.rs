@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use base::{EndpointId, Incarnation, NodeId, Wall};
+use base::{EndpointId, Incarnation, Mesh, NodeId, Wall};
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -56,12 +56,24 @@ pub struct Peer {
     pub metrics: PeerMetrics,
     /// Told when dialling again at once may help: a new address, or a call from the peer.
     pub wake: Notify,
+    /// Told when the peer ceases to be dormant.
+    needed: Notify,
+    /// Told when an attempt to connect has succeeded or failed.
+    attempted: Notify,
+    /// Each open stream holds a clone.
+    streams: Arc<()>,
+    registry: Registry,
     link: Mutex<Link>,
 }
 
 #[derive(Debug, Default)]
 struct Link {
     address: NodeAddress,
+    mesh: Mesh,
+    /// Nothing is to be sent to the peer, so it is not dialled. That happens only in a sparse mesh.
+    is_dormant: bool,
+    /// Something was to be sent since the last look.
+    is_used: bool,
     /// The connection that this node dialled and sends on.
     outgoing: Option<Connection>,
     /// The connection that the peer dialled and sends on, and who dialled it.
@@ -71,7 +83,8 @@ struct Link {
     /// Whether each bulk lane of `outgoing` has a TCP connection, or why not; None until that is known.
     tcp: [Option<Result<(), NoTcp>>; PEER_BULK_STREAMS],
     connected_since: Option<Wall>,
-    /// When the last connection was lost; at first when the peer was made. None while there is one.
+    /// When the last connection was lost; at first when the peer was made. None while there is one, and from
+    /// the moment that the peer is dormant until an attempt fails.
     lost_at: Option<Instant>,
     /// The process that answered last when the peer was called.
     process: Option<Process>,
@@ -90,8 +103,12 @@ impl Link {
     }
 
     fn without_tcp(&self) -> Option<NoTcp> {
-        let failure = self.tcp.iter().flatten().find_map(|lane| lane.clone().err());
-        failure.or_else(|| self.tcp.contains(&None).then_some(NoTcp::Connecting))
+        let mut reasons = self.tcp.iter().flatten().filter_map(|lane| lane.clone().err());
+        let failure = reasons.find(|reason| *reason != NoTcp::Unneeded);
+        let is_unneeded = self.tcp.iter().all(|lane| *lane == Some(Err(NoTcp::Unneeded)));
+        failure
+            .or_else(|| self.tcp.contains(&None).then_some(NoTcp::Connecting))
+            .or(is_unneeded.then_some(NoTcp::Unneeded))
     }
 
     fn forget_who_is_gone(&mut self) {
@@ -102,22 +119,101 @@ impl Link {
 }
 
 impl Peer {
-    pub fn new(node: NodeId, endpoint: EndpointId, address: NodeAddress, registry: &Registry) -> Self {
-        let link = Link { address, lost_at: Some(Instant::now()), ..Link::default() };
-        Peer {
+    pub fn new(node: NodeId, endpoint: EndpointId, address: NodeAddress, mesh: Mesh, registry: &Registry) -> Self {
+        let link = Link { address, mesh, lost_at: Some(Instant::now()), ..Link::default() };
+        let peer = Peer {
             node,
             endpoint,
             control: Lanes::new(Channel::Control),
             bulk: Lanes::new(Channel::Bulk),
             metrics: PeerMetrics::new(registry, node),
             wake: Notify::new(),
+            needed: Notify::new(),
+            attempted: Notify::new(),
+            streams: Arc::default(),
+            registry: registry.clone(),
             link: Mutex::new(link),
+        };
+        peer.rest_if_unused();
+        peer
+    }
+
+    pub fn mesh(&self) -> Mesh {
+        self.link.lock().mesh
+    }
+
+    pub fn set_mesh(&self, mesh: Mesh) {
+        let mut link = self.link.lock();
+        link.mesh = mesh;
+        if mesh == Mesh::Full {
+            self.note_use(&mut link);
         }
     }
 
-    /// The connection that this node dialled.
-    pub fn outgoing(&self) -> Option<Connection> {
-        self.link.lock().outgoing.clone()
+    /// Whether there is a connection, or there should be one and is not. Until an attempt has ended, that is not known.
+    pub fn is_tried(&self) -> bool {
+        let link = self.link.lock();
+        link.outgoing.is_some() || link.lost_at.is_some()
+    }
+
+    fn is_dormant(&self) -> bool {
+        self.link.lock().is_dormant
+    }
+
+    /// Waits while the peer is dormant.
+    pub async fn until_needed(&self) {
+        while self.is_dormant() {
+            tokio::select! {
+                () = self.needed.notified() => {}
+                // Its call is no reason to dial it, and must not disturb a later attempt.
+                () = self.wake.notified() => {}
+            }
+        }
+    }
+
+    fn note_use(&self, link: &mut Link) {
+        link.is_used = true;
+        if std::mem::take(&mut link.is_dormant) {
+            self.registry.set_hidden("peer", &self.node.to_string(), false);
+            self.needed.notify_one();
+        }
+    }
+
+    /// Whether a connection was needed since the last call.
+    pub fn take_use(&self) -> bool {
+        self.take_use_of(&mut self.link.lock())
+    }
+
+    fn take_use_of(&self, link: &mut Link) -> bool {
+        let waits = self.control.messages() + self.bulk.messages() > 0 || Arc::strong_count(&self.streams) > 1;
+        std::mem::take(&mut link.is_used) || waits || link.mesh == Mesh::Full
+    }
+
+    /// Makes a peer without a connection dormant, unless one was needed since the last look. Returns whether it did.
+    pub fn rest_if_unused(&self) -> bool {
+        let mut link = self.link.lock();
+        link.is_dormant = !self.take_use_of(&mut link);
+        if link.is_dormant {
+            link.lost_at = None;
+            self.registry.set_hidden("peer", &self.node.to_string(), true);
+        }
+        link.is_dormant
+    }
+
+    /// The connection that this node dialled, and what keeps it open for a stream. A dormant peer is dialled first.
+    pub async fn connection_for_stream(&self) -> Option<(Connection, Arc<()>)> {
+        let hold = self.streams.clone();
+        loop {
+            let attempted = self.attempted.notified();
+            {
+                let mut link = self.link.lock();
+                self.note_use(&mut link);
+                if link.outgoing.is_some() || link.lost_at.is_some() {
+                    return link.outgoing.clone().map(|conn| (conn, hold));
+                }
+            }
+            attempted.await;
+        }
     }
 
     pub fn lanes(&self, channel: Channel) -> &Lanes {
@@ -129,7 +225,10 @@ impl Peer {
 
     /// Queues what fits; counts the rest.
     pub fn send(&self, channel: Channel, messages: Vec<PeerMessage>) {
-        let hopeless = self.link.lock().lost_at.is_some_and(|at| at.elapsed() > QUEUE_WITHOUT_CONNECTION);
+        let mut link = self.link.lock();
+        self.note_use(&mut link);
+        let hopeless = link.lost_at.is_some_and(|at| at.elapsed() > QUEUE_WITHOUT_CONNECTION);
+        drop(link);
         let dropped = if hopeless { messages.len() } else { self.lanes(channel).push(messages) };
         self.metrics.channel(channel).dropped.add(dropped as u64);
     }
@@ -149,16 +248,19 @@ impl Peer {
         }
     }
 
-    /// The peer welcomed `conn`: what is queued and not stale can go.
+    /// The peer welcomed `conn`: what is queued and not stale can go. What the peer was dialled for is never stale.
     pub fn connected(&self, conn: &Connection, process: Process) {
-        self.drop_stale();
         let mut link = self.link.lock();
+        if link.lost_at.is_some() {
+            self.drop_stale();
+        }
         link.outgoing = Some(conn.clone());
         link.lost_at = None;
         link.connected_since = Some(Clock.now().wall);
         link.process = Some(process);
         self.metrics.connects.inc();
         self.metrics.connected.set(1.0);
+        self.attempted.notify_waiters();
     }
 
     /// The connection is gone.
@@ -177,7 +279,8 @@ impl Peer {
     /// A bulk lane has a TCP connection, or has none for that reason. Returns whether that is news.
     pub fn set_tcp(&self, lane: usize, state: Result<(), NoTcp>) -> bool {
         let mut link = self.link.lock();
-        let news = link.tcp[lane].as_ref().map(Result::is_ok) != Some(state.is_ok());
+        let before = link.tcp[lane].as_ref().filter(|it| **it != Err(NoTcp::Unneeded));
+        let news = before.map(Result::is_ok) != Some(state.is_ok());
         link.tcp[lane] = Some(state);
         self.metrics.tcp_connections.set(link.tcp.iter().flatten().flatten().count() as f64);
         news
@@ -191,8 +294,11 @@ impl Peer {
 
     /// An attempt to connect failed. What waits for a connection in vain must not wait for ever.
     pub fn unreachable(&self, reason: &str) {
-        self.link.lock().last_error = Some(reason.to_owned());
+        let mut link = self.link.lock();
+        link.last_error = Some(reason.to_owned());
+        link.lost_at.get_or_insert_with(Instant::now);
         self.drop_stale();
+        self.attempted.notify_waiters();
     }
 
     fn drop_stale(&self) {
@@ -259,6 +365,12 @@ impl Peer {
         }
     }
 
+    /// Whether the peer calls with another process than the one that has answered this node before.
+    pub fn calls_as_new_process(&self) -> bool {
+        let link = self.link.lock();
+        link.present()[0].zip(link.process).is_some_and(|(caller, known)| caller.incarnation != known.incarnation)
+    }
+
     /// Hangs up on the peer's own call, if there is one; it calls again at once.
     ///
     /// iroh keeps one path per remote endpoint as long as any connection to it is open, and sends first packets of new
@@ -294,6 +406,7 @@ impl Peer {
         for conn in [outgoing, incoming].iter().flatten() {
             close::close(conn, close::GOODBYE, reason);
         }
+        self.attempted.notify_waiters();
         self.control.clear();
         self.bulk.clear();
     }
@@ -338,7 +451,7 @@ mod tests {
     #[test]
     fn what_waits_for_a_peer_that_is_away_is_counted_by_channel_until_it_is_thrown_away() {
         let registry = Registry::new();
-        let peer = Peer::new(NodeId(2), EndpointId([2; 32]), NodeAddress::default(), &registry);
+        let peer = Peer::new(NodeId(2), EndpointId([2; 32]), NodeAddress::default(), Mesh::Full, &registry);
         let answer = |id| PeerMessage::ForwardReply(ForwardReply { id, body: Bytes::new() });
         let urgent = PeerMessage::Gossip(Gossip::default());
         peer.send(Channel::Control, vec![urgent, answer(1), answer(2)]);

@@ -7,7 +7,8 @@ use std::sync::atomic::AtomicU16;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use base::{ClusterVersion, EndpointId, Incarnation, NodeId};
+use base::{ClusterVersion, EndpointId, Incarnation, Mesh, Millis, NodeId};
+use dialling::Patience;
 use iroh::endpoint::{
     AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig, Side, VarInt,
     presets,
@@ -18,11 +19,13 @@ use runtime::{IoThreads, LogLimiter, PriorityRuntime, Registry, Supervisor, Supe
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 use url::Url;
 use wire::{Channel, JoinAccepted, JoinRequest, PeerMessage, TokenSeed};
 
 use crate::error::{JoinError, TransportError};
 use crate::inbox::{Delivery, Inbox, Split};
+use crate::join::Rounds;
 use crate::limits::{HANDSHAKES_MAX, STRANGERS_MAX};
 use crate::metrics::NodeMetrics;
 use crate::peer::{Peer, PeerStatus};
@@ -36,10 +39,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Different warnings that are logged in that time.
 const LOG_LINES_MAX: usize = 256;
 
-/// A peer that sends nothing for this long is lost. Well above the keep-alive, well below an election timeout plus
-/// the time to elect.
-const IDLE_TIMEOUT: VarInt = VarInt::from_u32(1_250);
-const KEEP_ALIVE: Duration = Duration::from_millis(250);
+/// Callers keep their connections alive themselves, more often than this.
+const CALLED_KEEP_ALIVE: Millis = Millis(2_000);
 /// Assumed until it is measured. QUIC repeats a first packet after three times this, and the standard's third of a second
 /// would make every lost one cost a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
@@ -257,14 +258,15 @@ impl Transport {
         }
     }
 
-    /// Says who the members are. New ones are dialled, moved ones dialled at their new address, and those that are gone
-    /// are hung up on. This node itself may be among them. Former members are told so when they call.
+    /// Says who the members are. Moved ones are dialled at their new address, and those that are gone are hung up on. New ones
+    /// are dialled at once in a small cluster, and otherwise when there is something to send. This node itself may be among them. Former members are told so when they call.
     ///
     /// # Errors
     /// If the supervision tree refuses the task of a new peer; the other peers are served all the same.
     pub fn set_members(&self, members: &Arc<Members>, departed: Arc<Departed>) -> Result<(), TransportError> {
         let shared = &self.shared;
         shared.gate.roster.write().set_members(members.clone(), departed);
+        let mesh = Mesh::of(members.len());
         let mut peers = shared.peers.write();
         let is_member = |peer: &Peer| members.get(&peer.endpoint).is_some_and(|(node, _)| *node == peer.node);
         let gone: Vec<_> = peers.extract_if(.., |_, peer| !is_member(peer)).map(|(_, peer)| peer).collect();
@@ -272,8 +274,9 @@ impl Transport {
         for (endpoint, (node, address)) in members.iter().filter(|(endpoint, _)| **endpoint != shared.me) {
             if let Some(peer) = peers.get(node) {
                 peer.set_address(address);
+                peer.set_mesh(mesh);
             } else {
-                let peer = Arc::new(Peer::new(*node, *endpoint, address.clone(), &shared.registry));
+                let peer = Arc::new(Peer::new(*node, *endpoint, address.clone(), mesh, &shared.registry));
                 peers.insert(*node, peer.clone());
                 fresh.push(peer);
             }
@@ -296,22 +299,40 @@ impl Transport {
         Ok(refused?)
     }
 
-    /// Asks the members that `seeds` names, in order, to take this node in. Returns what a new member must know; the
-    /// caller then sets its place and members.
+    /// Asks the members that `seeds` names, once each and in order, to take this node in. Returns what a new member must
+    /// know; the caller then sets its place and members.
     ///
     /// # Errors
     /// `Refused` with the reason as soon as one of them says no for the cluster; `Unreachable`, with every address tried
     /// and what happened there, if none could decide.
     pub async fn join(&self, seeds: &[TokenSeed], request: JoinRequest) -> Result<JoinAccepted, JoinError> {
-        let join = join::join(self.shared.clone(), seeds.to_vec(), request);
-        // On the network thread, because that is where iroh then spawns the connection.
-        self.shared.network.handle().spawn(join).await.unwrap_or(Err(JoinError::Unreachable(Vec::new())))
+        self.ask_to_join(seeds, request, Rounds::One).await
     }
 
-    /// How every other member fares, by node id.
+    /// The same, but asks again for a while if none could decide.
+    ///
+    /// # Errors
+    /// As [`join`](Self::join), of the last round.
+    pub async fn join_patiently(&self, seeds: &[TokenSeed], request: JoinRequest) -> Result<JoinAccepted, JoinError> {
+        self.ask_to_join(seeds, request, Rounds::Many).await
+    }
+
+    async fn ask_to_join(
+        &self,
+        seeds: &[TokenSeed],
+        request: JoinRequest,
+        rounds: Rounds,
+    ) -> Result<JoinAccepted, JoinError> {
+        let join = join::join(self.shared.clone(), seeds.to_vec(), request, rounds);
+        // On the network thread, because that is where iroh then spawns the connection.
+        let join = AbortOnDropHandle::new(self.shared.network.handle().spawn(join));
+        join.await.unwrap_or(Err(JoinError::Unreachable(Vec::new())))
+    }
+
+    /// How the other members fare, by node id. Those that this node has not tried to reach lately are left out.
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
-        self.shared.peers.read().values().map(|peer| peer.status()).collect()
+        self.shared.peers.read().values().filter(|peer| peer.is_tried()).map(|peer| peer.status()).collect()
     }
 
     /// Brings what the registry says of the queues to peers up to date: counted when somebody asks, so that sending costs
@@ -326,12 +347,12 @@ impl Transport {
         self.shared.network.stop().await;
     }
 
-    /// Opens a stream to another member.
+    /// Opens a stream to another member, and dials it first if it was not needed until now.
     ///
     /// # Errors
     /// If there is no connection to it, or all its streams stay in use.
     pub async fn open_stream(&self, to: NodeId) -> io::Result<PeerStream> {
-        streams::open(self.shared.peer(to).and_then(|peer| peer.outgoing())).await
+        streams::open(self.shared.peer(to)).await
     }
 
     /// Gives the streams that members open to `accept`, which must not block. Until the first call they are closed; later
@@ -397,7 +418,7 @@ async fn bind_endpoint(
         .relay_mode(relay)
         .clear_address_lookup()
         .portmapper_config(PortmapperConfig::Disabled)
-        .transport_config(quic_config())
+        .transport_config(quic_config(Patience::IDLE_MAX, CALLED_KEEP_ALIVE))
         .hooks(Doorkeeper(gate.clone()))
         .clear_ip_transports()
         .bind_addr(address)
@@ -431,11 +452,11 @@ fn parse_relay(url: &str) -> Result<RelayUrl, TransportError> {
 }
 
 /// Windows stay at their defaults except where they are smaller: stream windows of 8 MiB and more break connections.
-/// Streams of frames are allowed only after the hello was accepted.
-fn quic_config() -> QuicTransportConfig {
+/// Streams of frames are allowed only after the hello was accepted. The shorter `idle` of the two sides holds.
+pub fn quic_config(idle: Millis, keep_alive: Millis) -> QuicTransportConfig {
     QuicTransportConfig::builder()
-        .max_idle_timeout(Some(IdleTimeout::from(IDLE_TIMEOUT)))
-        .keep_alive_interval(KEEP_ALIVE)
+        .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(u32::try_from(idle.0).unwrap_or(u32::MAX)))))
+        .keep_alive_interval(Duration::from_millis(keep_alive.0))
         .initial_rtt(INITIAL_RTT)
         .max_concurrent_bidi_streams(VarInt::from_u32(1))
         .max_concurrent_uni_streams(VarInt::from_u32(0))

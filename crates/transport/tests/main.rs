@@ -4,5 +4,6 @@
 mod common;
 mod exchange;
 mod join;
+mod on_demand;
 mod refusal;
 mod relay;

@@ -18,6 +18,7 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("auth", 1),
     ("rpc", 1),
     ("linear", 1),
+    ("dialling", 1),
     ("coordinator", 1),
     ("stream", 2),
     ("compute", 2),

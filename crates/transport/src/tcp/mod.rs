@@ -49,6 +49,8 @@ pub enum NoTcp {
     Disabled,
     #[error("the peer offers no TCP: peer_tcp is off there, its port is taken, or its release is older")]
     NotOffered,
+    #[error("too little data has gone to the peer to need TCP")]
+    Unneeded,
     #[error("not connected yet")]
     Connecting,
     #[error("there is no direct path to the peer")]

@@ -6,6 +6,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Mesh;
+use dialling::TCP_AFTER_BYTES_PER_SECOND;
 use iroh::endpoint::{Connection, SendStream, WriteError};
 use parking_lot::Mutex;
 use runtime::WhenWoken;
@@ -48,7 +50,7 @@ struct Route {
 
 impl Route {
     async fn write_all(&self, mut quic: SendStream) -> Result<Infallible, WriteError> {
-        let (mut number, mut pause) = (0, Duration::ZERO);
+        let (mut number, mut pause) = (self.write_while_light(&mut quic).await?, Duration::ZERO);
         loop {
             // A task of its own, so that a handshake goes on while QUIC makes this one wait.
             let mut connecting = JoinSet::new();
@@ -77,6 +79,25 @@ impl Route {
                 number += 1;
             }
         }
+    }
+
+    /// In a large cluster, most lanes carry too little to be worth a handshake. Returns the number of frames written.
+    async fn write_while_light(&self, quic: &mut SendStream) -> Result<u64, WriteError> {
+        let (mut number, mut bytes, mut second) = (0, 0, Instant::now());
+        if self.peer.mesh() == Mesh::Full {
+            return Ok(number);
+        }
+        self.peer.set_tcp(self.lane, Err(NoTcp::Unneeded));
+        while bytes < TCP_AFTER_BYTES_PER_SECOND {
+            let frame = self.next_frame().await;
+            if second.elapsed() >= Duration::from_secs(1) {
+                (bytes, second) = (0, Instant::now());
+            }
+            write_quic(quic, number, &frame.body).await?;
+            frame.count_as_sent(&self.peer);
+            (number, bytes) = (number + 1, bytes + frame.body.len());
+        }
+        Ok(number)
     }
 
     async fn next_frame(&self) -> Outgoing {
