@@ -13,10 +13,12 @@ use crate::controllers::{Controllers, handover};
 use crate::engines::{EngineId, Letter, Siblings};
 use crate::errors::error;
 use crate::node::LocalControllers;
-use crate::node::directory::{Leaders, Peers, node_of};
+use crate::node::directory::{Peers, node_of};
 use crate::node::disk_watch::{DiskWatch, FullDisks};
 use crate::node::followers::Followers;
 use crate::node::gossip::GossipSchedule;
+use crate::node::leaders::Leaders;
+use crate::node::news::NewsSchedule;
 use crate::node::state_publisher::StatePublisher;
 use crate::origin::Internal;
 use crate::replicas::{Answer, Applied, News, Replicas, RoleNews};
@@ -76,6 +78,7 @@ pub struct NodeCore {
     pub(crate) peers: Peers,
     pub(crate) followers: Followers,
     pub(crate) gossip: GossipSchedule,
+    pub(crate) news: NewsSchedule,
     pub(crate) requests: Requests,
     pub(crate) controllers: Controllers,
     pub(crate) local: LocalControllers,
@@ -94,7 +97,7 @@ impl NodeCore {
     /// A core at rest; the first [`NodeCore::flush`] starts recovery.
     #[must_use]
     pub fn new(config: CoreConfig, now: Now) -> Self {
-        let mut peers = Peers::default();
+        let mut peers = Peers::of(config.me.node);
         if let Formation::Join(accepted) = &config.formation {
             peers.introduce(&accepted.members, &accepted.meta_replicas);
         }
@@ -108,6 +111,7 @@ impl NodeCore {
             peers,
             followers: Followers::default(),
             gossip: GossipSchedule::default(),
+            news: NewsSchedule::default(),
             requests: Requests::new(config.incarnation),
             controllers: Controllers::default(),
             local: LocalControllers::default(),
@@ -443,7 +447,7 @@ impl NodeCore {
             }
             News::Damaged(group, replica) => self.local.damage.found(group, replica),
             News::Removed(group) => {
-                self.leaders.forget(group);
+                self.forget_leader(group);
                 self.followers.forget();
                 self.drop_unconfirmed(group);
                 self.effects.push(Effect::Unpublish { group });
@@ -451,6 +455,7 @@ impl NodeCore {
                     self.mail(EngineId::FIRST, Letter::Removed(group));
                 }
             }
+            News::Deleted(group) => self.leaders.delete(group),
             News::Forgotten => self.partitions_due = true,
             News::Fatal(reason) => self.fatal(reason),
         }
@@ -534,6 +539,7 @@ impl NodeCore {
         self.leaders.learn(group, term, Some(self.me()));
         // One round of gossip in this flush announces all groups that got a leader in it.
         self.gossip.at_once = true;
+        self.news.is_urgent = true;
     }
 
     fn applied(&mut self, applied: Applied) {
@@ -595,8 +601,8 @@ impl NodeCore {
             return;
         }
         self.share_tables();
-        let members = self.replicas.metadata.nodes.keys().copied().filter(|node| *node != self.config.me.node);
-        if let Some(unreachable) = self.peers.take_unreachable(members, self.replicas.stats.started, self.now.mono) {
+        let is_other = |node| node != self.config.me.node && self.replicas.metadata.nodes.contains_key(&node);
+        if let Some(unreachable) = self.peers.take_unreachable(is_other, self.replicas.stats.started, self.now.mono) {
             self.effects.push(Effect::Unreachable(unreachable));
         }
         let meta = self.replicas.groups.get(&GroupId::META).map(|group| &group.membership);

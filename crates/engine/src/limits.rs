@@ -49,6 +49,14 @@ pub const COMMAND_BYTES_MAX: usize = KV_VALUE_BYTES_MAX + (64 << 10);
 
 /// Between a node's gossip messages (who leads what).
 pub const GOSSIP_INTERVAL: Millis = Millis(150);
+/// The same in a large cluster, where it goes only to the node's partners.
+pub const PARTNER_GOSSIP_INTERVAL: Millis = Millis(300);
+/// Changed leaders in one answer of a voter. The next answer has the rest.
+pub const NEWS_LEADERS_MAX: usize = 8_192;
+/// Groups whose leader a node asks for by name in one request.
+pub const NEWS_MISSING_MAX: usize = 256;
+/// In a large cluster, a node that lacks members is sent their table when it has applied nothing for this long.
+pub const MEMBERS_TOLD_AFTER: Millis = Millis(2_000);
 /// A node is taken to have space on its disk when it has said so for this long: leadership moves there from a full one, and
 /// must not wander between disks on the brink.
 pub const DISK_SPACE_TRUSTED_AFTER: Millis = Millis(3_000);

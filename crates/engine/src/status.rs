@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::{GroupId, NodeId, ReplicaId};
+use base::{GroupId, Mesh, NodeId, ReplicaId};
 use multiraft::{GroupStatus, Role};
 
 use crate::core::{NodeCore, Stage};
@@ -201,10 +201,16 @@ impl NodeCore {
     pub(crate) fn no_leader_yet(&self, group: GroupId) -> String {
         let now = self.now.mono;
         let me = self.me();
+        let voters = self.meta_voters();
+        let has_replica = |node| match self.replicas.metadata.partitions.get(&group) {
+            Some(partition) => partition.replica_on(node).is_some(),
+            None => voters.contains(&node),
+        };
+        let is_named = |node| Mesh::of(self.peers.count()) == Mesh::Full || has_replica(node);
         let heard: Vec<String> = self
             .peers
             .nodes()
-            .filter(|node| *node != me)
+            .filter(|node| *node != me && is_named(*node))
             .map(|node| match self.peers.silence(node, now) {
                 Some(silence) => format!("node {node} was heard {silence} ago"),
                 None => format!("node {node} was never heard"),

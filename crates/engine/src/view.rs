@@ -8,7 +8,8 @@ use metadata::{Command, Metadata};
 use multiraft::{MultiRaft, Role};
 use wire::MembershipChange;
 
-use crate::node::directory::{Leaders, Peers, node_of};
+use crate::node::directory::{Peers, node_of};
+use crate::node::leaders::Leaders;
 use crate::origin::Internal;
 use crate::replicas::Group;
 use crate::{CoreConfig, Effect, Request, Target};

@@ -663,6 +663,9 @@ impl Group {
     }
 
     fn emit(&self, message: RaftMessage, out: &mut Output) {
+        if self.is_needless_heartbeat(&message, self.beat_due) {
+            return;
+        }
         let group = self.id;
         let bytes_max = usize::try_from(RAFT_MESSAGE_BYTES_MAX).unwrap_or(usize::MAX);
         convert::split_append(message, bytes_max, |message| {

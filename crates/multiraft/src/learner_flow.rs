@@ -1,11 +1,13 @@
 //! Learners of partitions are replicas that are being made, and each is sent its partition's log from the first entry on. So
 //! that many at once do not take all of the memory, network and disks that there is, a leader has few messages under way to
-//! each ([`RAFT_LEARNER_INFLIGHT_MAX`]). Those of `__meta` begin with a checkpoint and go on learning: they are not meant.
+//! each ([`RAFT_LEARNER_INFLIGHT_MAX`]). Those of `__meta` have [rules of their own](crate::many_learners).
 //!
 //! The crate alone does not keep to that. An answer to a heartbeat makes it send one message more than it may, because what
 //! it has sent may be lost: where a disk takes longer than the time between heartbeats, that comes to no end. So a learner
 //! that acknowledges nothing is not sent more for its answers. After [`PATIENCE`] of them what was sent counts as lost, and
 //! the crate sends it again, one message at a time.
+
+use std::collections::BTreeSet;
 
 use base::GroupId;
 use raft::{ProgressState, StateRole};
@@ -13,7 +15,7 @@ use wire::{RaftMessage, RaftMessageKind};
 
 use crate::convert;
 use crate::group::Group;
-use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX};
+use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX, RAFT_META_LEARNER_INFLIGHT_MAX};
 
 /// With the usual times these take nearly as long as an election timeout: few disks are slower than that.
 const PATIENCE: u32 = 6;
@@ -21,13 +23,15 @@ const PATIENCE: u32 = 6;
 impl Group {
     /// The members are others: what may be under way to each follows from what it is.
     pub(crate) fn limit_learners(&mut self) {
-        let learners = &self.membership.learners;
-        self.unacknowledged.retain(|id, _| learners.iter().any(|learner| learner.0 == *id));
-        if self.id == GroupId::META {
-            return;
-        }
+        let learners: BTreeSet<u64> = self.membership.learners.iter().map(|id| id.0).collect();
+        self.unacknowledged.retain(|id, _| learners.contains(id));
+        let learners_max = match self.id {
+            _ if self.has_many_learners() => RAFT_META_LEARNER_INFLIGHT_MAX,
+            GroupId::META => RAFT_INFLIGHT_MAX,
+            _ => RAFT_LEARNER_INFLIGHT_MAX,
+        };
         for id in convert::members(&self.membership) {
-            let most = if learners.contains(&id) { RAFT_LEARNER_INFLIGHT_MAX } else { RAFT_INFLIGHT_MAX };
+            let most = if learners.contains(&id.0) { learners_max } else { RAFT_INFLIGHT_MAX };
             self.raw.raft.adjust_max_inflight_msgs(id.0, most);
         }
     }

@@ -34,6 +34,7 @@ mod init;
 mod learner_flow;
 pub mod limits;
 mod log;
+mod many_learners;
 mod marks;
 mod membership;
 mod quiescence;

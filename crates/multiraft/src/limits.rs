@@ -10,6 +10,8 @@ pub const RAFT_INFLIGHT_MAX: usize = 64;
 /// is sent again. Fewer would leave a learner too far behind a busy partition to become a voter: one message holds what a
 /// turn of the leader's core brought, and is acknowledged some turns later.
 pub const RAFT_LEARNER_INFLIGHT_MAX: usize = 4;
+/// ... and to a learner of `__meta` in a large cluster. Entries that come meanwhile share the next message.
+pub const RAFT_META_LEARNER_INFLIGHT_MAX: usize = 1;
 /// Bytes proposed and not yet committed in one group; above it proposals answer "busy".
 pub const RAFT_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of applied entries that `__meta` keeps in memory for followers that lag a little. A partition keeps

@@ -30,12 +30,14 @@ fn restored(membership: &Membership) -> Option<ProgressTracker> {
     let learn = learners.iter().chain(learners_next).map(|id| conf_step(MembershipOp::AddLearner, *id));
     let joint = !voters_outgoing.is_empty();
     let mut tracker = ProgressTracker::new(1);
-    let mut one_by_one = add(if joint { voters_outgoing } else { voters });
-    if !joint {
-        one_by_one.extend(learn.clone());
+    // One change may bring any number of learners, but only one voter.
+    let mut changes: Vec<_> =
+        add(if joint { voters_outgoing } else { voters }).into_iter().map(|step| vec![step]).collect();
+    if !joint && !learners.is_empty() {
+        changes.push(learn.clone().collect());
     }
-    for step in one_by_one {
-        let (conf, changes) = Changer::new(&tracker).simple(&[step]).ok()?;
+    for steps in changes {
+        let (conf, changes) = Changer::new(&tracker).simple(&steps).ok()?;
         tracker.apply_conf(conf, changes, 1);
     }
     if joint {

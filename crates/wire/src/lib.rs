@@ -16,6 +16,7 @@ mod hello;
 pub mod journal;
 pub mod limits;
 mod member;
+mod news;
 pub mod ord_map;
 mod peer;
 mod raft;
@@ -27,6 +28,7 @@ pub use hello::{
     Hello, HelloAck, HelloPurpose, JoinAccepted, JoinRequest, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Refusal,
 };
 pub use member::{Capabilities, Member, NodeAddress};
+pub use news::{KnownLeader, News, NewsCursor, NewsRequest, Relay};
 pub use peer::{
     Channel, CheckpointChunk, CheckpointPull, Forward, ForwardReply, Gossip, LeaderClaim, Members, PeerMessage,
     RaftTiming, RecordsPart, RecordsPull,

@@ -6,8 +6,8 @@ use base::{ClusterVersion, GroupId, Incarnation, Millis, NodeId, ReplicaId, Wall
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
-use crate::Member;
 use crate::raft::{Entry, RaftMessage, RaftMessageKind};
+use crate::{Member, Relay};
 
 /// The two kinds of stream between two peers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -97,7 +97,7 @@ impl PeerMessage {
     }
 }
 
-/// Sent to every node on the control channel, every [`engine::limits::GOSSIP_INTERVAL`].
+/// Sent on the control channel several times a second: to every node, or in a large cluster to the sender's neighbours.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Gossip {
     /// The sending process.
@@ -122,6 +122,9 @@ pub struct Gossip {
     /// The time on its system clock. An older one does not say.
     #[n(6)]
     pub wall: Option<Wall>,
+    /// Only in large clusters, from cluster version 5 on. A joiner sends it before it knows the version; older nodes skip it.
+    #[n(7)]
+    pub relay: Option<Box<Relay>>,
 }
 
 /// How fast a node's groups beat and elect. It is to be the same on all members: where one beats slower than another one

@@ -45,6 +45,10 @@ pub(crate) struct Lag {
     /// What the other engines of this node have reported last.
     of_engines: BTreeMap<EngineId, Vec<Replica>>,
     unsent: Option<Vec<Replica>>,
+    /// The sum of `reports`, and the number of its changes.
+    first_hand: (u64, BTreeSet<Replica>),
+    /// What the voters of a large cluster have passed on.
+    relayed: BTreeMap<NodeId, Vec<Replica>>,
     shown: BTreeSet<Replica>,
 }
 
@@ -65,7 +69,17 @@ impl Lag {
             self.on_report(view.me(), own, now);
         }
         self.reports.retain(|_, (at, _)| now.since(*at) < REPORT_LIFE);
-        let all: BTreeSet<Replica> = self.reports.values().flat_map(|(_, replicas)| replicas).copied().collect();
+        let mut all: BTreeSet<Replica> = self.reports.values().flat_map(|(_, replicas)| replicas).copied().collect();
+        if all != self.first_hand.1 {
+            self.first_hand = (self.first_hand.0 + 1, all.clone());
+        }
+        self.relayed.retain(|voter, _| view.metadata.nodes.contains_key(voter));
+        let relayed = self.relayed.iter().filter(|(voter, _)| view.peers.is_witness(**voter));
+        // A leader that this node hears by itself has told it more recently.
+        let is_distant = |(group, _): &Replica| {
+            view.leaders.leader(*group).is_none_or(|leader| leader != view.me() && !view.peers.watches(leader))
+        };
+        all.extend(relayed.flat_map(|(_, replicas)| replicas).copied().filter(is_distant));
         (all != self.shown && view.config.engine == EngineId::FIRST).then(|| {
             self.shown.clone_from(&all);
             Action::Effect(Effect::Lagging(all))
@@ -90,6 +104,21 @@ impl Lag {
     /// What the next gossip is to say.
     pub fn take_report(&mut self) -> Option<Vec<Replica>> {
         self.unsent.take()
+    }
+
+    /// The voters that are out of sync in the groups that this node leads.
+    pub fn own_report(&self, me: NodeId) -> Vec<Replica> {
+        self.reports.get(&me).map(|(_, replicas)| replicas.clone()).unwrap_or_default()
+    }
+
+    /// What leaders have told this node, with a number that changes whenever that does.
+    pub fn first_hand(&self) -> (u64, impl Iterator<Item = Replica> + '_) {
+        (self.first_hand.0, self.first_hand.1.iter().copied().take(LAGGING_REPLICAS_MAX))
+    }
+
+    pub fn on_relayed(&mut self, voter: NodeId, mut lagging: Vec<Replica>) {
+        lagging.truncate(LAGGING_REPLICAS_MAX);
+        self.relayed.insert(voter, lagging);
     }
 
     pub fn on_engine_report(&mut self, engine: EngineId, lagging: Vec<Replica>) {

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
-use base::{GroupId, Millis, Mono, ReplicaId};
+use base::{GroupId, Mesh, Millis, Mono, ReplicaId};
 use metadata::{Command, NodeLifecycle, PartitionRecord};
 use multiraft::{GroupStatus, ReplicaProgress};
 use wire::{Membership, MembershipChange, MembershipOp, MembershipStep};
@@ -28,6 +28,8 @@ const CAUGHT_UP_WITHIN: Millis = Millis(1_000);
 const INTERVAL: Millis = Millis(50);
 /// Between two looks as long as the tables stay as they are and nothing was to be changed.
 const INTERVAL_WHEN_SETTLED: Millis = Millis(500);
+/// The same for `__meta` in a large cluster. Learners count as active for a part of each second, which the looks must not keep missing.
+const META_INTERVAL_WHEN_LARGE: Millis = Millis(150);
 
 /// How many voters a metadata group over nodes of these failure domains has: odd, and at most five, so that each one added
 /// adds fault tolerance. Fewer where those that share a domain would be the majority and fewer need not have it in one: of
@@ -106,10 +108,15 @@ fn next_step(status: &GroupStatus, goal: &Goal) -> Option<Step> {
     {
         return Some(Step::GiveWayTo(successor));
     }
-    if let Some(new) = goal.members.iter().find(|replica| !voters.contains(replica) && !learners.contains(replica)) {
-        return Some(change([(MembershipOp::AddLearner, *new)]));
+    let (present, wanted): (BTreeSet<_>, BTreeSet<_>) =
+        (voters.iter().chain(learners).collect(), goal.members.iter().collect());
+    // Many nodes that join at once would wait long for a change each.
+    let at_once = if Mesh::of(wanted.len()) == Mesh::Sparse { usize::MAX } else { 1 };
+    let mut new = goal.members.iter().filter(|replica| !present.contains(replica)).take(at_once).peekable();
+    if new.peek().is_some() {
+        return Some(change(new.map(|replica| (MembershipOp::AddLearner, *replica))));
     }
-    if let Some(old) = learners.iter().find(|replica| !goal.members.contains(replica)) {
+    if let Some(old) = learners.iter().find(|replica| !wanted.contains(replica)) {
         return Some(change([(MembershipOp::Remove, *old)]));
     }
     let chosen = chosen_voters(status, goal)?;
@@ -139,7 +146,8 @@ pub(crate) fn caught_up(progress: &ReplicaProgress, commit: u64) -> bool {
 /// Who is to vote, if there are enough that can.
 fn chosen_voters(status: &GroupStatus, goal: &Goal) -> Option<BTreeSet<ReplicaId>> {
     let voters = &status.membership.voters;
-    let progress = |replica: &ReplicaId| status.progress.iter().find(|p| p.replica == *replica);
+    let by_replica: BTreeMap<ReplicaId, &ReplicaProgress> = status.progress.iter().map(|it| (it.replica, it)).collect();
+    let progress = |replica: &ReplicaId| by_replica.get(replica);
     let active = |replica: &ReplicaId| progress(replica).is_some_and(|p| p.active);
     let ready = |replica: &ReplicaId| {
         progress(replica).is_some_and(|p| caught_up(p, status.commit) && p.matched >= goal.matched_min)
@@ -149,7 +157,7 @@ fn chosen_voters(status: &GroupStatus, goal: &Goal) -> Option<BTreeSet<ReplicaId
     // Who leads, votes already and is heard of is not replaced without need.
     let sorted = |among: &[ReplicaId]| {
         let mut among: Vec<ReplicaId> = among.iter().filter(able).copied().collect();
-        among.sort_by_key(|r| (*r != status.replica, !voters.contains(r), !active(r)));
+        among.sort_by_cached_key(|r| (*r != status.replica, !voters.contains(r), !active(r)));
         among
     };
     let (electors, tolerated) = (sorted(&goal.electors), sorted(&goal.tolerated));
@@ -178,6 +186,8 @@ pub(crate) struct MembershipControl {
     /// to be.
     partitions_looked: Option<Mono>,
     settled_for: Option<u64>,
+    /// When the members of `__meta` were found to need no change.
+    meta_settled: Option<Mono>,
     /// Groups of which a change of members is being told to `__meta`.
     telling: BTreeSet<GroupId>,
     /// An index that was committed lately, and when, of groups whose learners must reach it.
@@ -201,10 +211,22 @@ impl MembershipControl {
             return Vec::new();
         }
         self.looked = Some(now);
-        let mut actions: Vec<_> = change_meta_members(view).into_iter().collect();
+        let mut actions: Vec<_> = self.drive_meta(view).into_iter().collect();
         self.drive_partitions(view, &mut actions);
         actions.extend(handover::when_drained(view));
         actions
+    }
+
+    /// A look at `__meta` visits every member, so a large cluster takes it rarely while nothing is to be changed.
+    fn drive_meta(&mut self, view: &View<'_>) -> Option<Action> {
+        let now = view.now.mono;
+        let is_large = Mesh::of(view.metadata.nodes.len()) == Mesh::Sparse;
+        if is_large && self.meta_settled.is_some_and(|at| now.since(at) < META_INTERVAL_WHEN_LARGE) {
+            return None;
+        }
+        let action = change_meta_members(view);
+        self.meta_settled = action.is_none().then_some(now);
+        action
     }
 
     fn drive_partitions(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {

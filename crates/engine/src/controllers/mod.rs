@@ -14,6 +14,7 @@ pub(crate) mod leases;
 pub(crate) mod membership;
 pub(crate) mod outbox;
 pub(crate) mod planner;
+mod replica_planner;
 pub(crate) mod throttle;
 pub(crate) mod vm_leases;
 mod vm_planner;

@@ -1,16 +1,13 @@
 //! The leader's planner: from tables to decisions, proposed as commands. It plans only when everything it proposed
 //! before is applied, so that a decision is made once.
 
-use std::collections::BTreeMap;
-
-use base::limits::REPLICAS_BUILDING_MAX;
-use base::simulation::{Mark, Plant, mark, mark_if, planted};
+use base::simulation::{Mark, mark};
 use base::{Millis, Mono, NodeId};
-use metadata::{Command, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
+use metadata::{Command, NodeLifecycle};
 
 use super::membership::left_meta;
+use super::replica_planner::ReplicaPlanner;
 use super::vm_planner::{plan_evictions, plan_vms};
-use crate::limits::REPLICAS_MOVING_MAX;
 use crate::view::{Action, View};
 
 /// Decisions per run, so that work per flush is bounded.
@@ -27,8 +24,7 @@ pub(crate) struct Planner {
     proposed: u64,
     ran: Option<Mono>,
     ran_for: u64,
-    /// Tables and reachable nodes for which no replica was to be made or to go.
-    content_for: Option<(u64, Vec<NodeId>)>,
+    replicas: ReplicaPlanner,
     /// Since when this node plans, as leader of `__meta`.
     since: Option<Mono>,
     /// How many pending VMs the last run skipped.
@@ -63,13 +59,9 @@ impl Planner {
         let version = version.map(|version| Command::SetClusterVersion { version });
         let mut commands: Vec<Command> = version.into_iter().collect();
         commands.extend(self.plan_nodes(view));
-        let seen = (applied, reachable_nodes(view));
-        if self.content_for.as_ref() != Some(&seen) {
-            let mut replicas = plan_retirements(view.metadata);
-            replicas.extend(plan_replicas(view.metadata, &seen.1));
-            self.content_for = replicas.is_empty().then_some(seen);
-            commands.extend(replicas);
-        }
+        let is_up = |node: &NodeId| *node == view.me() || view.peers.reachable(*node, view.now.mono);
+        let up = view.metadata.nodes.keys().copied().filter(is_up).collect();
+        commands.extend(self.replicas.plan(view.metadata, up, DECISIONS_MAX));
         commands.extend(plan_evictions(view.metadata));
         commands.extend(plan_vms(view, DECISIONS_MAX, &mut self.vm_turn));
         commands.extend(self.apps.plan(view));
@@ -119,85 +111,21 @@ impl Planner {
     }
 }
 
-/// Nodes that can get replicas now.
-fn reachable_nodes(view: &View<'_>) -> Vec<NodeId> {
-    let reachable = |node: &NodeId| *node == view.me() || view.peers.reachable(*node, view.now.mono);
-    let active = |node: &&metadata::NodeRecord| node.lifecycle == NodeLifecycle::Active;
-    view.metadata.nodes.values().filter(active).map(|node| node.member.node).filter(reachable).collect()
-}
-
-/// Replicas that their partitions can do without: on nodes that go or are lost, or too many.
-fn plan_retirements(metadata: &Metadata) -> Vec<Command> {
-    let spare = metadata.partitions.values().flat_map(|partition| {
-        let plan = metadata.replica_plan(partition);
-        plan.spare.into_iter().map(|replica| Command::RetireReplica { group: partition.group, replica })
-    });
-    spare.take(DECISIONS_MAX).collect()
-}
-
-/// Partitions below their target get a replica on a reachable node: in the failure domain with the fewest of the
-/// partition's, there on the node with the fewest of all; one at a time each, and not more at once than the cluster
-/// makes in its spare time. What is complete and would be spread better with another one gets that, and then loses one.
-fn plan_replicas(metadata: &Metadata, reachable: &[NodeId]) -> Vec<Command> {
-    let mut load: BTreeMap<NodeId, usize> = reachable.iter().map(|node| (*node, 0)).collect();
-    for replica in metadata.partitions.values().flat_map(|p| &p.replicas) {
-        load.entry(replica.node).and_modify(|count| *count += 1);
-    }
-    let learners = |partition: &PartitionRecord| {
-        partition.replicas.iter().filter(|r| !r.voter && !r.retired && reachable.contains(&r.node)).count()
-    };
-    // Learners may vote only once their partition has all its replicas. So one that has begun has room reserved for the rest:
-    // otherwise learners that wait for others could take all of it, for good.
-    let missing = |partition: &PartitionRecord| metadata.replica_plan(partition).missing;
-    let begun = metadata.partitions.values().filter(|partition| learners(partition) > 0);
-    let mut building: usize = begun.map(|partition| learners(partition) + missing(partition)).sum();
-    let mut commands = Vec::new();
-    for partition in metadata.partitions.values() {
-        let begins = learners(partition) == 0;
-        // One that has lost a replica while it waited for its turn is a repair.
-        let sound = |r: &ReplicaRecord| {
-            !r.retired && metadata.nodes.get(&r.node).is_some_and(|node| node.lifecycle.holds_replicas())
-        };
-        let moves = partition.reassignment().is_some() && partition.replicas.iter().all(sound);
-        if begins && building >= if moves { REPLICAS_MOVING_MAX } else { REPLICAS_BUILDING_MAX } {
-            continue;
-        }
-        if let Some(node) = place_of_replica(metadata, partition, &load) {
-            building += if begins { missing(partition).max(1) } else { 0 };
-            *load.entry(node).or_default() += 1;
-            commands.push(Command::AddReplica { group: partition.group, node });
-        }
-    }
-    commands
-}
-
-/// Where the partition's next replica is made, if it is to get one; `load` are the replicas on each node that can have it.
-fn place_of_replica(table: &Metadata, partition: &PartitionRecord, load: &BTreeMap<NodeId, usize>) -> Option<NodeId> {
-    let complete = table.replica_plan(partition).missing == 0;
-    let holds = |node: &NodeId| partition.replicas.iter().any(|r| r.node == *node);
-    let free = |node: &NodeId| !holds(node) && table.assignment_allows(partition, *node);
-    let fits = |node: &NodeId| if complete { table.spreads_better_on(partition, *node) } else { free(node) };
-    let replaced = partition.replicas.iter().filter_map(|r| table.nodes.get(&r.node)?.successor);
-    let successors: Vec<NodeId> = replaced.filter(|_| !planted(Plant::SuccessorsIgnored)).collect();
-    let rank = |(node, count): &(&NodeId, &usize)| {
-        let crowd = table.replicas_in(partition, table.domain_of(**node));
-        (!successors.contains(node), crowd, **count, **node)
-    };
-    let best = load.iter().filter(|(node, _)| fits(node)).min_by_key(rank).map(|(node, _)| *node);
-    mark_if(Mark::ReplicaSpread, || complete && best.is_some());
-    mark_if(Mark::ReplicaForSuccessor, || best.is_some_and(|node| successors.contains(&node)));
-    best
-}
-
 #[cfg(test)]
 mod tests {
+    use base::limits::REPLICAS_BUILDING_MAX;
     use base::{ClusterId, GroupId, ReplicaId, TopicId, VersionRange, Wall};
-    use metadata::{CommandEnvelope, NodeRecord, Reassignment};
+    use metadata::{CommandEnvelope, Metadata, NodeRecord, Reassignment};
     use wire::Member;
 
     use super::*;
     use crate::core::NodeCore;
+    use crate::limits::REPLICAS_MOVING_MAX;
     use crate::requests::tests::{at, core};
+
+    fn plan_replicas(tables: &Metadata, up: &[NodeId]) -> Vec<Command> {
+        ReplicaPlanner::default().plan(tables, up.iter().copied().collect(), 0)
+    }
 
     fn apply(core: &mut NodeCore, command: Command) {
         let index = core.replicas.metadata.applied + 1;
@@ -267,6 +195,21 @@ mod tests {
         apply(&mut core, Command::NodeLost { node: NodeId(1), lost: true });
         // Now all are repairs. One place is reserved for the third replica of the automatic partition.
         assert_eq!(build(&mut core).len(), REPLICAS_BUILDING_MAX - 1);
+    }
+
+    #[test]
+    fn partitions_without_a_majority_do_not_hold_up_the_others() {
+        let mut core = of_three_nodes(100);
+        assert_eq!(build(&mut core).len(), REPLICAS_BUILDING_MAX);
+        let mut tables = core.replicas.metadata.clone();
+        let last = tables.topics["many"].partitions[99];
+        tables.partitions[&last].replicas[0].node = NodeId(2);
+        let planned = plan_replicas(&tables, &[2, 3].map(NodeId));
+        assert_eq!(
+            planned,
+            [Command::AddReplica { group: last, node: NodeId(3) }],
+            "node 1 had the only voter of the others"
+        );
     }
 
     #[test]

@@ -214,7 +214,7 @@ impl NodeCore {
 
     fn hear_of_removal(&mut self, group: GroupId) {
         if !self.replicas.metadata.partitions.contains_key(&group) {
-            self.leaders.forget(group);
+            self.forget_leader(group);
         } else if self.leaders.leader(group) == Some(self.me()) {
             self.leaders.unlearn(group, self.leaders.term(group));
         }

@@ -2,7 +2,9 @@
 
 pub(crate) mod coordinators;
 mod state_budget;
+mod subset;
 mod tables;
 
 pub(crate) use state_budget::StateBudget;
+pub(crate) use subset::Subset;
 pub(crate) use tables::Tables;

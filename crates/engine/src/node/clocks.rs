@@ -75,11 +75,10 @@ impl Clocks {
         self.peers.insert(node, Reading { offset, earlier_since: None }).is_none()
     }
 
-    /// Compares this node's clock with those of the `others` among the members.
-    pub fn compare(&mut self, others: impl Iterator<Item = NodeId>) {
+    /// Compares this node's clock with those of `others`, in a cluster with so many `members`.
+    pub fn compare(&mut self, members: usize, others: impl Iterator<Item = NodeId>) {
         let own = self.system.offset();
-        let mut members: usize = 1;
-        let heard = others.inspect(|_| members += 1).filter_map(|node| self.peers.get(&node));
+        let heard = others.filter_map(|node| self.peers.get(&node));
         let mut clocks: Vec<_> = heard.map(|reading| reading.offset.unwrap_or(own)).chain([own]).collect();
         if members == 1 || planted(Plant::OwnClockTrusted) {
             self.agreed = None;
@@ -111,7 +110,7 @@ mod tests {
         for (node, day) in (1..).zip(&shown[1..]) {
             clocks.hear(NodeId(node), Some(wall(*day)));
         }
-        clocks.compare((1..members).map(NodeId));
+        clocks.compare(members as usize, (1..members).map(NodeId));
         let now = clocks.read(system);
         (now.wall.0 / DAY, clocks.confirmed(now).map(|wall| wall.0 / DAY))
     }

@@ -1,20 +1,22 @@
-//! Who is where: peers and when they were heard of, and who leads which group.
+//! Who is where: the members, their replicas, and when they were heard of.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::NODE_UNREACHABLE_AFTER;
-use base::simulation::{Mark, Plant, mark_if, planted};
-use base::{GroupId, Incarnation, Millis, Mono, NodeId, ReplicaId};
+use base::{GroupId, Incarnation, Mesh, Millis, Mono, NodeId, ReplicaId};
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use metadata::{Metadata, NodeRecord};
-use wire::{Member, Members, Membership, RaftTiming};
+use wire::{Member, Members, Membership, NewsCursor, RaftTiming};
 
 use super::cut_off::CutOff;
-use crate::limits::DISK_SPACE_TRUSTED_AFTER;
-use crate::{Effect, LeaderInfo};
+use super::neighbours::{GRACE, Neighbours};
+use super::witnesses::{Verdict, Witnesses, is_overdue};
+use crate::Effect;
+use crate::limits::{DISK_SPACE_TRUSTED_AFTER, MEMBERS_TOLD_AFTER};
 
 /// Between two looks at who is heard of.
-const LOOK_INTERVAL: Millis = Millis(250);
+pub(super) const LOOK_INTERVAL: Millis = Millis(250);
 
 /// What this node knows of one other.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,6 +33,10 @@ pub(crate) struct Peer {
     pub space_of: Incarnation,
     /// What it said last of how fast its groups beat and elect.
     pub timing: Option<RaftTiming>,
+    /// The index of `__meta` at which it lacks members, and since when it has been stuck there without being told.
+    pub stuck: Option<(u64, Mono)>,
+    /// How far this node has read its news.
+    pub cursor: NewsCursor,
 }
 
 /// What is known of the space on a peer's disk.
@@ -50,9 +56,17 @@ pub(crate) enum Space {
 /// The other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
+    me: Option<NodeId>,
     known: BTreeMap<NodeId, Peer>,
-    /// Where replicas of `__meta` live, as the join or another member said: needed until `__meta` itself is here.
-    introduced: BTreeMap<ReplicaId, NodeId>,
+    /// `None` while this node gossips with all others.
+    neighbours: Option<Neighbours>,
+    witnesses: Witnesses,
+    /// When any node was heard last.
+    last_contact: Option<Mono>,
+    /// The nodes that have said last that they cannot write.
+    full: BTreeSet<NodeId>,
+    /// Where replicas of `__meta` live, by this node's table, the join, or what another member said.
+    meta_nodes: BTreeMap<ReplicaId, NodeId>,
     /// The members as another node's table has them, if that was ahead of this node's.
     ahead: Option<(u64, Vec<Member>)>,
     /// What the driver was told last, by this node's table or another's.
@@ -61,16 +75,22 @@ pub(crate) struct Peers {
     /// Members that the driver was told are not heard of, and when that was last looked at.
     unreachable: BTreeSet<NodeId>,
     looked: Option<Mono>,
+    /// The same, with those that this process has not heard yet.
+    absent: Vec<NodeId>,
     /// Index of `__meta` at which the table was first seen with the members that it has.
     members_since: u64,
     cut_off: CutOff,
 }
 
 impl Peers {
+    pub fn of(me: NodeId) -> Peers {
+        Peers { me: Some(me), ..Peers::default() }
+    }
+
     /// What a joining node was told about the members.
     pub fn introduce(&mut self, members: &[Member], meta_replicas: &[ReplicaId]) {
         for (member, replica) in members.iter().zip(meta_replicas) {
-            self.introduced.insert(*replica, member.node);
+            self.meta_nodes.insert(*replica, member.node);
             self.known.entry(member.node).or_default();
         }
     }
@@ -87,10 +107,23 @@ impl Peers {
         news
     }
 
-    /// What to tell a node that has applied `__meta` up to an index: nothing if it knows the members.
-    pub fn news_for(&self, applied: u64, metadata: &Metadata) -> Option<Members> {
+    /// What to tell a node that has applied `__meta` up to an index: nothing if it knows the members. In a large cluster the
+    /// table is long and many nodes are a little behind, so only those are told that get no further.
+    pub fn members_for(&mut self, node: NodeId, applied: u64, metadata: &Metadata, now: Mono) -> Option<Members> {
+        if applied >= self.members_since {
+            return None;
+        }
+        if Mesh::of(self.known.len()) == Mesh::Sparse {
+            let stuck = &mut self.known.get_mut(&node)?.stuck;
+            stuck.take_if(|(index, _)| *index != applied);
+            let (_, since) = stuck.get_or_insert((applied, now));
+            if now.since(*since) < MEMBERS_TOLD_AFTER {
+                return None;
+            }
+            *since = now;
+        }
         let nodes = || metadata.nodes.values();
-        (applied < self.members_since).then(|| Members {
+        Some(Members {
             meta_applied: metadata.applied,
             members: nodes().map(|node| node.member.clone()).collect(),
             meta_replicas: nodes().map(|node| node.meta_replica).collect(),
@@ -105,11 +138,12 @@ impl Peers {
         meta: Option<&Membership>,
         now: Mono,
     ) -> Option<Effect> {
-        let heard = |node| self.known.get(&node).and_then(|peer| peer.heard);
-        let is_up = |node| node == me || heard(node).is_some_and(|at| now.since(at) < NODE_UNREACHABLE_AFTER);
-        if meta.is_some_and(|meta| self.cut_off.update(metadata, meta, is_up, now)) {
+        let mut cut_off = std::mem::take(&mut self.cut_off);
+        let is_up = |node| node == me || self.reachable(node, now);
+        if meta.is_some_and(|meta| cut_off.update(metadata, meta, is_up, now)) {
             (self.told, self.told_ahead) = Default::default();
         }
+        self.cut_off = cut_off;
         let all = self.take_changed(me, metadata)?.into_iter();
         let (cut, members): (Vec<_>, _) = all.partition(|it| it.node != me && self.cut_off.nodes.contains(&it.node));
         let departed = metadata.departed.values().map(|it| (it.node, it.endpoint));
@@ -138,11 +172,11 @@ impl Peers {
         (!told).then(|| metadata.nodes.values().map(|node| node.member.clone()).collect())
     }
 
-    /// Which `members` are not heard of, if these are others than before; looked at a few times per second. Who was never
-    /// heard has as much time from the start of this process as anybody else.
+    /// Which other members are not heard of, if these are others than before; looked at a few times per second. Who was
+    /// never heard has as much time from the start of this process as anybody else.
     pub fn take_unreachable(
         &mut self,
-        members: impl Iterator<Item = NodeId>,
+        is_other_member: impl Fn(NodeId) -> bool,
         started: Mono,
         now: Mono,
     ) -> Option<BTreeSet<NodeId>> {
@@ -150,21 +184,93 @@ impl Peers {
             return None;
         }
         self.looked = Some(now);
-        let silence = |node| self.silence(node, now).unwrap_or(now.since(started));
-        let unreachable: BTreeSet<NodeId> = members.filter(|node| silence(*node) >= NODE_UNREACHABLE_AFTER).collect();
+        self.witnesses.drop_silent(now);
+        self.absent = self.suspects().into_iter().filter(|node| !self.reachable(*node, now)).collect();
+        self.absent.retain(|node| is_other_member(*node));
+        let silence = |node| self.silence(node, now).unwrap_or(self.overdue(started, now));
+        let unreachable: BTreeSet<NodeId> =
+            self.absent.iter().copied().filter(|node| silence(*node) >= NODE_UNREACHABLE_AFTER).collect();
         (unreachable != self.unreachable).then(|| {
             self.unreachable.clone_from(&unreachable);
             unreachable
         })
     }
 
+    /// Nodes among which are all that are not heard of. One may be named twice.
+    pub fn suspects(&self) -> Vec<NodeId> {
+        let is_in_touch = self.last_contact.zip(self.looked).is_some_and(|(at, looked)| !is_overdue(at, looked));
+        match (&self.neighbours, self.witnesses.suspects()) {
+            (Some(neighbours), Some(others)) if is_in_touch && !neighbours.is_voter => {
+                neighbours.all().chain(others).collect()
+            }
+            _ => self.nodes().collect(),
+        }
+    }
+
+    /// The members that were not heard of at the last look, as a voter tells them to others.
+    pub fn testimony(&self, now: Mono) -> Option<Vec<(NodeId, Option<Millis>)>> {
+        let absent = self.absent.iter().filter(|node| !self.reachable(**node, now));
+        self.looked.map(|_| absent.map(|node| (*node, self.silence(*node, now))).collect())
+    }
+
+    /// A node has said whom it does not hear, or that it is no voter.
+    pub fn on_testimony(&mut self, from: NodeId, silent: Option<Vec<(NodeId, Option<Millis>)>>, now: Mono) {
+        if self.neighbours.as_ref().is_some_and(|neighbours| !neighbours.is_voter) {
+            self.witnesses.hear(from, silent, now);
+        }
+    }
+
+    /// Whether this node goes by what that one says of others.
+    pub fn is_witness(&self, node: NodeId) -> bool {
+        self.witnesses.contains(node)
+    }
+
+    pub fn neighbours(&self) -> Option<&Neighbours> {
+        self.neighbours.as_ref()
+    }
+
+    /// From now on this node gossips with these, or with all. A node that it has to hear by itself starts with the silence
+    /// that it had, so that the change raises no alarm.
+    pub fn set_neighbours(&mut self, neighbours: Option<Neighbours>, now: Mono) {
+        if neighbours == self.neighbours {
+            return;
+        }
+        let watches_all = neighbours.as_ref().is_none_or(|it| it.is_voter);
+        let watched: Vec<NodeId> = match &neighbours {
+            Some(neighbours) if !watches_all => neighbours.all().collect(),
+            _ => self.nodes().collect(),
+        };
+        let is_new = |node: &NodeId| neighbours.is_none() || !self.watches(*node);
+        let silences = watched.into_iter().filter(is_new).filter_map(|node| Some((node, self.silence(node, now)?)));
+        for (node, silence) in silences.filter(|(_, silence)| *silence < NODE_UNREACHABLE_AFTER).collect::<Vec<_>>() {
+            if let Some(peer) = self.known.get_mut(&node).filter(|_| Some(node) != self.me) {
+                peer.heard = peer.heard.max(Some(now.minus(silence)));
+            }
+        }
+        if watches_all {
+            self.witnesses = Witnesses::default();
+        }
+        self.neighbours = neighbours;
+    }
+
+    /// Whether this node expects to hear that one by itself.
+    pub fn watches(&self, node: NodeId) -> bool {
+        self.neighbours.as_ref().is_none_or(|neighbours| neighbours.is_voter || neighbours.contains(node))
+    }
+
     pub fn heard(&mut self, node: NodeId, now: Mono) {
+        let had_gap = self.direct_silence(node, now).is_none_or(|silence| silence >= NODE_UNREACHABLE_AFTER);
         let peer = self.known.entry(node).or_default();
-        if peer.heard.is_none_or(|at| now.since(at) >= NODE_UNREACHABLE_AFTER) {
+        if had_gap {
             peer.heard_since = None;
         }
         peer.heard = Some(now);
         peer.heard_since.get_or_insert(now);
+        self.last_contact = Some(now);
+    }
+
+    pub fn cursor(&mut self, node: NodeId) -> &mut NewsCursor {
+        &mut self.known.entry(node).or_default().cursor
     }
 
     /// Whether what a node says counts as an answer to leaders at rest, which look for one each election timeout: often
@@ -198,6 +304,11 @@ impl Peers {
             (Some(false), _) => Space::Since { first: now, last: now },
         };
         peer.space_of = incarnation;
+        if full == Some(true) {
+            self.full.insert(node);
+        } else {
+            self.full.remove(&node);
+        }
     }
 
     /// A node said how fast its groups beat and elect; whether that is news.
@@ -217,9 +328,12 @@ impl Peers {
 
     /// Those heard of lately that say that they cannot write.
     pub fn with_full_disks(&self, now: Mono) -> Vec<NodeId> {
-        let full =
-            |(node, peer): (&NodeId, &Peer)| (peer.space == Space::Full && self.reachable(*node, now)).then_some(*node);
-        self.known.iter().filter_map(full).collect()
+        self.full.iter().copied().filter(|node| self.hears(*node, now)).collect()
+    }
+
+    /// Whether this node itself has heard that one lately.
+    pub fn hears(&self, node: NodeId, now: Mono) -> bool {
+        self.direct_silence(node, now).is_some_and(|silence| silence < NODE_UNREACHABLE_AFTER)
     }
 
     /// Heard of lately.
@@ -230,35 +344,70 @@ impl Peers {
     /// For how long this process of the node has been heard of; `None`: it is not.
     pub fn heard_for(&self, node: NodeId, now: Mono) -> Option<Millis> {
         let since = self.known.get(&node)?.heard_since?;
-        self.reachable(node, now).then(|| now.since(since))
+        self.hears(node, now).then(|| now.since(since))
     }
 
-    /// How long since the node was heard of; `None`: never.
+    /// How long since the node was heard of; `None`: never. In a large cluster, the voters speak for nodes that this one does
+    /// not watch. If no voter answers, their last word holds for as long as anybody else is heard.
     pub fn silence(&self, node: NodeId, now: Mono) -> Option<Millis> {
-        self.known.get(&node)?.heard.map(|heard| now.since(heard))
+        let direct = self.direct_silence(node, now);
+        if self.watches(node) || !self.known.contains_key(&node) || Some(node) == self.me {
+            return direct;
+        }
+        let relayed = match self.witnesses.verdict(node) {
+            Verdict::Heard => self.last_contact.map(|at| self.overdue(at, now)),
+            Verdict::SilentSince(since) => since.map(|at| now.since(at)),
+        };
+        direct.into_iter().chain(relayed).min()
+    }
+
+    fn direct_silence(&self, node: NodeId, now: Mono) -> Option<Millis> {
+        self.known.get(&node)?.heard.map(|heard| self.overdue(heard, now))
+    }
+
+    /// The time since `heard`, without the longer pauses that are normal in a large cluster.
+    fn overdue(&self, heard: Mono, now: Mono) -> Millis {
+        now.since(if self.neighbours.is_some() { heard.plus(GRACE) } else { heard })
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.known.keys().copied()
     }
 
+    pub fn count(&self) -> usize {
+        self.known.len()
+    }
+
+    /// The node with the next higher id, or the lowest.
+    pub fn next_after(&self, node: NodeId) -> Option<NodeId> {
+        let later = self.known.range(NodeId(node.0.saturating_add(1))..).map(|(node, _)| *node);
+        later.chain(self.nodes()).find(|node| Some(*node) != self.me)
+    }
+
     /// Follows the table of members, which was `before`.
     pub fn follow(&mut self, before: &OrdMap<NodeId, NodeRecord>, metadata: &Metadata) {
         if !same(before, &metadata.nodes) {
             self.members_since = metadata.applied;
-            for node in metadata.nodes.keys() {
-                self.known.entry(*node).or_default();
+            for change in before.diff(&metadata.nodes) {
+                match change {
+                    DiffItem::Add(node, record) | DiffItem::Update { new: (node, record), .. } => {
+                        self.known.entry(*node).or_default();
+                        self.meta_nodes.insert(record.meta_replica, *node);
+                    }
+                    DiffItem::Remove(gone, _) => {
+                        self.known.remove(gone);
+                        self.full.remove(gone);
+                        self.meta_nodes.retain(|_, node| node != gone);
+                    }
+                }
             }
-            let gone = |node: &NodeId| before.contains_key(node) && !metadata.nodes.contains_key(node);
-            self.known.retain(|node, _| !gone(node));
-            self.introduced.retain(|_, node| !gone(node));
         }
     }
 
     /// The node that holds a replica of `__meta`.
     pub fn meta_node(&self, metadata: &Metadata, replica: ReplicaId) -> Option<NodeId> {
-        let member = metadata.nodes.values().find(|node| node.meta_replica == replica);
-        member.map(|node| node.member.node).or_else(|| self.introduced.get(&replica).copied())
+        let in_table = || metadata.nodes.values().find(|node| node.meta_replica == replica).map(|it| it.member.node);
+        self.meta_nodes.get(&replica).copied().or_else(in_table)
     }
 }
 
@@ -285,116 +434,16 @@ pub(crate) fn node_of(metadata: &Metadata, peers: &Peers, group: GroupId, replic
     partition.replicas.iter().find(|r| r.replica == replica).map(|r| r.node)
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Belief {
-    term: u64,
-    leader: Option<NodeId>,
-    /// What was last given out.
-    told: Option<LeaderInfo>,
-}
-
-/// Who leads what: monotone by term, unknown rather than guessed.
-#[derive(Debug, Default)]
-pub(crate) struct Leaders {
-    beliefs: BTreeMap<GroupId, Belief>,
-    changed: BTreeSet<GroupId>,
-    /// When reachability was last looked at.
-    checked: Option<Mono>,
-}
-
-impl Leaders {
-    /// Somebody says that `leader` leads in `term` (`None`: that the term has no leader yet).
-    pub fn learn(&mut self, group: GroupId, term: u64, leader: Option<NodeId>) {
-        let belief = self.beliefs.entry(group).or_insert(Belief { term: 0, leader: None, told: None });
-        mark_if(Mark::LeaderClaimStale, || term < belief.term);
-        let older = term < belief.term && !planted(Plant::OlderLeaderBelieved);
-        if older || (term == belief.term && (leader.is_none() || belief.leader.is_some())) {
-            return;
-        }
-        belief.term = term;
-        belief.leader = leader;
-        self.changed.insert(group);
-    }
-
-    /// The leader of `term` stepped down or was found not to lead.
-    pub fn unlearn(&mut self, group: GroupId, term: u64) {
-        if let Some(belief) = self.beliefs.get_mut(&group)
-            && belief.term <= term
-            && belief.leader.is_some()
-        {
-            belief.leader = None;
-            self.changed.insert(group);
-        }
-    }
-
-    pub fn forget(&mut self, group: GroupId) {
-        self.beliefs.remove(&group);
-        self.changed.remove(&group);
-    }
-
-    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
-        self.beliefs.get(&group)?.leader
-    }
-
-    pub fn term(&self, group: GroupId) -> u64 {
-        self.beliefs.get(&group).map_or(0, |belief| belief.term)
-    }
-
-    /// Groups of which something is to be told.
-    pub fn changed(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.changed.iter().copied()
-    }
-
-    /// What is to be told: changes, and leaders whose node fell silent or was heard of again.
-    pub fn take_changed(&mut self, peers: &Peers, now: Mono) -> Vec<LeaderInfo> {
-        let due = self.checked.is_none_or(|at| now.since(at) >= LOOK_INTERVAL);
-        let mut groups = std::mem::take(&mut self.changed);
-        let heard = |node: &NodeId| peers.silence(*node, now).is_none_or(|s| s < NODE_UNREACHABLE_AFTER);
-        let info =
-            |group, belief: &Belief| LeaderInfo { group, leader: belief.leader.filter(heard), term: belief.term };
-        if due {
-            self.checked = Some(now);
-            let outdated = self.beliefs.iter().filter(|(group, belief)| belief.told != Some(info(**group, belief)));
-            groups.extend(outdated.map(|(group, _)| *group));
-        }
-        let mut out = Vec::new();
-        for group in groups {
-            let Some(belief) = self.beliefs.get_mut(&group) else { continue };
-            let info = info(group, belief);
-            if belief.told != Some(info) {
-                belief.told = Some(info);
-                out.push(info);
-            }
-        }
-        out
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const GROUP: GroupId = GroupId(7);
-
-    #[test]
-    fn an_older_term_never_replaces_a_newer_belief() {
-        let mut leaders = Leaders::default();
-        leaders.learn(GROUP, 5, Some(NodeId(1)));
-        leaders.learn(GROUP, 4, Some(NodeId(2)));
-        assert_eq!(leaders.leader(GROUP), Some(NodeId(1)));
-        leaders.learn(GROUP, 6, None);
-        assert_eq!((leaders.leader(GROUP), leaders.term(GROUP)), (None, 6));
-        leaders.unlearn(GROUP, 5);
-        leaders.learn(GROUP, 6, Some(NodeId(3)));
-        assert_eq!(leaders.leader(GROUP), Some(NodeId(3)));
-    }
-
     #[test]
     fn members_are_unreachable_once_they_are_silent_and_that_is_told_once() {
-        let at = |ms| Mono(0).plus(Millis(ms));
         let after = NODE_UNREACHABLE_AFTER.0;
         let mut peers = Peers::default();
-        let told = |peers: &mut Peers, ms| peers.take_unreachable([NodeId(2), NodeId(3)].into_iter(), at(0), at(ms));
+        peers.follow(&OrdMap::new(), &table(10, &[1, 2, 3]));
+        let told = |peers: &mut Peers, ms| peers.take_unreachable(|node| node != NodeId(1), at(0), at(ms));
         assert_eq!(told(&mut peers, 0), None, "this process has just started");
         peers.heard(NodeId(2), at(after - 500));
         assert_eq!(told(&mut peers, after), Some([NodeId(3)].into()), "it was never heard");
@@ -437,8 +486,8 @@ mod tests {
         assert_eq!(told(&mut behind, &old), Some(vec![1, 2]));
         assert_eq!(told(&mut behind, &old), None, "said already");
 
-        assert_eq!(ahead.news_for(20, &new), None, "it knows");
-        let news = ahead.news_for(19, &new).expect("it may not know");
+        assert_eq!(ahead.members_for(NodeId(1), 20, &new, Mono(0)), None, "it knows");
+        let news = ahead.members_for(NodeId(1), 19, &new, Mono(0)).expect("it may not know");
         assert!(behind.on_members(10, news.clone()));
         assert_eq!(told(&mut behind, &old), Some(vec![1, 2, 3]));
         assert_eq!(behind.meta_node(&old, ReplicaId(3)), Some(NodeId(3)));
@@ -462,21 +511,8 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_node_fell_silent_is_told_as_unknown() {
-        let (mut leaders, mut peers) = (Leaders::default(), Peers::default());
-        peers.heard(NodeId(1), Mono(0));
-        leaders.learn(GROUP, 2, Some(NodeId(1)));
-        assert_eq!(leaders.take_changed(&peers, Mono(0))[0].leader, Some(NodeId(1)));
-        let late = Mono(0).plus(NODE_UNREACHABLE_AFTER);
-        assert_eq!(leaders.take_changed(&peers, late)[0].leader, None);
-        peers.heard(NodeId(1), late);
-        assert_eq!(leaders.take_changed(&peers, late.plus(Millis(250)))[0].leader, Some(NodeId(1)));
-    }
-
-    #[test]
     fn a_node_is_heard_of_since_its_last_silence_or_start() {
         let (node, mut peers) = (NodeId(1), Peers::default());
-        let at = |ms: u64| Mono(0).plus(Millis(ms));
         peers.set_connected(node, Some(Incarnation(1)));
         for tenth in 0..30 {
             peers.heard(node, at(tenth * 100));
@@ -532,5 +568,74 @@ mod tests {
         tell(&mut peers, 2, Some(false), trusted * 2..trusted * 3);
         assert!(!has(&peers, trusted * 3 - 1));
         assert!(has(&peers, trusted * 3));
+    }
+
+    fn at(ms: u64) -> Mono {
+        Mono(0).plus(Millis(ms))
+    }
+
+    /// Node 20 of twenty. It shares partitions with node 10, and nodes 1 and 2 vote.
+    fn learner() -> Peers {
+        let mut peers = Peers::of(NodeId(20));
+        peers.follow(&OrdMap::new(), &table(10, &Vec::from_iter(1..=20)));
+        peers.set_neighbours(Some(neighbours(&[10])), at(0));
+        peers
+    }
+
+    fn neighbours(partners: &[u64]) -> Neighbours {
+        let partners = partners.iter().copied().map(NodeId).collect();
+        Neighbours { partners, voters: [1, 2].map(NodeId).into(), is_voter: false }
+    }
+
+    fn testify(peers: &mut Peers, voter: u64, silent: &[u64], ms: u64) {
+        peers.heard(NodeId(voter), at(ms));
+        let silent = silent.iter().map(|node| (NodeId(*node), Some(NODE_UNREACHABLE_AFTER))).collect();
+        peers.on_testimony(NodeId(voter), Some(silent), at(ms));
+    }
+
+    fn unreachable(peers: &mut Peers, ms: u64) -> Vec<u64> {
+        peers.take_unreachable(|node| node != NodeId(20), at(0), at(ms));
+        peers.unreachable.iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn a_distant_node_is_reachable_while_any_voter_hears_it_and_a_partner_only_while_this_node_does() {
+        let mut peers = learner();
+        testify(&mut peers, 1, &[5, 6], 5_000);
+        testify(&mut peers, 2, &[6], 5_000);
+        assert_eq!(unreachable(&mut peers, 5_000), [6, 10]);
+        peers.heard(NodeId(6), at(5_100));
+        peers.heard(NodeId(10), at(5_100));
+        assert_eq!(unreachable(&mut peers, 5_300), [0; 0], "direct contact counts for more");
+    }
+
+    #[test]
+    fn the_last_word_of_the_voters_holds_while_anybody_is_heard() {
+        let mut peers = learner();
+        testify(&mut peers, 2, &[], 4_000);
+        testify(&mut peers, 1, &[5], 5_000);
+        peers.heard(NodeId(10), at(20_000));
+        assert_eq!(unreachable(&mut peers, 20_000), [1, 2, 5]);
+        assert_eq!(unreachable(&mut peers, 30_000), Vec::from_iter(1..20), "this node is the one that is cut off");
+    }
+
+    #[test]
+    fn a_change_of_neighbours_makes_nobody_unreachable() {
+        let as_voter = Neighbours { is_voter: true, ..neighbours(&[10]) };
+        for changed in [Some(neighbours(&[10, 11])), Some(as_voter), None] {
+            let mut peers = learner();
+            [1, 2, 10].into_iter().for_each(|node| testify(&mut peers, node, &[5], 5_000));
+            peers.set_neighbours(changed, at(5_800));
+            assert_eq!(unreachable(&mut peers, 7_000), [5]);
+            assert!(unreachable(&mut peers, 9_000).contains(&11), "now it has to be heard");
+        }
+    }
+
+    #[test]
+    fn in_a_large_cluster_only_a_node_that_is_stuck_is_told_the_members() {
+        let (mut peers, tables) = (learner(), table(10, &[1]));
+        let told = [(3, 0), (4, 1_900), (4, 3_800), (4, 3_900), (4, 4_800), (4, 5_900)]
+            .map(|(applied, ms)| peers.members_for(NodeId(3), applied, &tables, at(ms)).is_some());
+        assert_eq!(told, [false, false, false, true, false, true]);
     }
 }

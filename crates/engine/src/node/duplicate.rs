@@ -28,8 +28,7 @@ impl DuplicateProcess {
         let since = self.since.filter(|_| !self.by.is_empty()).unwrap_or(now);
         self.since = Some(since);
         self.by.insert(by, now);
-        let hears =
-            |node: &NodeId| *node != view.me() && !self.by.contains_key(node) && view.peers.reachable(*node, now);
+        let hears = |node: &NodeId| *node != view.me() && !self.by.contains_key(node) && view.peers.hears(*node, now);
         let outvoted = self.by.len() > view.peers.nodes().filter(hears).count();
         if now.since(since) < DUPLICATE_AFTER || !outvoted {
             return Vec::new();

@@ -9,12 +9,16 @@ pub(crate) mod duplicate;
 pub(crate) mod followers;
 mod formation;
 pub(crate) mod gossip;
+pub(crate) mod leaders;
+mod neighbours;
+pub(crate) mod news;
 mod peers;
 pub(crate) mod session;
 mod space;
 pub(crate) mod state_publisher;
 pub(crate) mod superseded;
 pub(crate) mod vms;
+mod witnesses;
 
 /// The controllers that run on every node, whether or not it leads anything.
 #[derive(Default)]

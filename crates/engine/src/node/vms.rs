@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 
 use base::simulation::{Mark, Plant, mark, planted};
-use base::{ErrorCode, GroupId, Millis, Mono};
-use compute::{Fencing, Reconciler, Step, VmAction, VmLease, VmReport, VmReportEvent};
+use base::{ErrorCode, GroupId, Millis, Mono, VmId};
+use compute::{Fencing, Reconciler, Step, VmAction, VmLease, VmRecord, VmReport, VmReportEvent};
 use metadata::{Command, CommandResult};
 
+use crate::machines::Subset;
 use crate::origin::Internal;
 use crate::view::{Action, View};
 use crate::{Effect, Outcome, Reply, Request, Target};
@@ -36,7 +37,9 @@ pub(crate) struct VmSide {
     current: Current,
     dirty: bool,
     reconciled: u64,
-    /// The index of the tables that the leases follow.
+    /// The VMs that are assigned to this node.
+    own: Subset<VmId, VmRecord>,
+    /// The index of the tables that those and their leases follow.
     leases_for: u64,
 }
 
@@ -72,7 +75,8 @@ impl VmSide {
         let mut actions = Vec::new();
         if self.leases_for != view.metadata.applied {
             self.leases_for = view.metadata.applied;
-            self.reconciler.leases.follow(view.me(), view.metadata.vms.values());
+            self.own.follow(&view.metadata.vms, |vm| vm.is_on(view.me()));
+            self.reconciler.leases.follow(view.me(), self.own.values());
         }
         if let Some(starts) = self.reconciler.leases.ask(view.now.mono) {
             actions.push(Action::Ask(Internal::VmLeases, Target::Leader(GroupId::META), Request::RenewVms(starts)));
@@ -98,7 +102,7 @@ impl VmSide {
     }
 
     fn reconcile(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {
-        for step in self.reconciler.reconcile(view.me(), view.metadata.vms.values(), view.now.mono) {
+        for step in self.reconciler.reconcile(view.me(), self.own.values(), view.now.mono) {
             match step {
                 Step::Act(action) => actions.push(Action::Effect(Effect::Vm(action))),
                 Step::Report(report) if !self.reports.contains(&report) => self.reports.push_back(report),
@@ -107,7 +111,7 @@ impl VmSide {
         }
         // A deadline must hold for as long as its confirmation can still be committed.
         if self.reports.iter().all(|report| report.event != VmReportEvent::Fenced) {
-            let lifted = self.reconciler.lift_deadlines(view.me(), view.metadata.vms.values());
+            let lifted = self.reconciler.lift_deadlines(view.me(), self.own.values());
             actions.extend(lifted.into_iter().map(|action| Action::Effect(Effect::Vm(action))));
         }
     }

@@ -131,24 +131,28 @@ impl Replicas {
     /// begins with an older table than the one it stopped with, and a replica that it removed would come back under its old
     /// id, without its memory.
     pub fn follow_table(&mut self, me: NodeId, current: bool, now: Now) {
+        let changes = self.own.follow(&self.metadata.partitions, |partition| partition.replica_on(me).is_some());
+        if changes.concern_subset {
+            let nodes = self.own.values().flat_map(|partition| &partition.replicas).map(|replica| replica.node);
+            self.partners = nodes.filter(|node| *node != me).collect();
+        }
+        changes.deleted.into_iter().for_each(|group| self.tell(News::Deleted(group)));
         let wanted: Vec<_> = self
-            .metadata
-            .partitions
+            .own
             .values()
             .filter(|p| self.config.engines.of_group(p.group) == self.config.engine)
             .filter_map(|p| p.replicas.iter().find(|r| r.node == me).map(|r| (p.group, r.replica)))
             .filter(|(group, replica)| self.groups.get(group).is_none_or(|g| g.replica != *replica))
             .collect();
         let highest = self.metadata.groups_given_out();
-        let gone = |group: &GroupId, table: &Metadata| {
-            let record = table.partitions.get(group);
+        let gone = |group: &GroupId| {
             *group != GroupId::META
                 && (group.0 <= highest || planted(Plant::UnknownReplicaRemoved))
-                && !record.is_some_and(|p| p.replicas.iter().any(|r| r.node == me))
+                && !self.own.contains(group)
         };
         let parked = (current || planted(Plant::UnknownReplicaRemoved)).then(|| self.recovered.keys());
         let held = self.groups.keys().chain(parked.into_iter().flatten()).copied();
-        for group in held.filter(|group| gone(group, &self.metadata)).collect::<Vec<_>>() {
+        for group in held.filter(gone).collect::<Vec<_>>() {
             self.remove_group(group);
         }
         for (group, replica) in wanted {

@@ -57,7 +57,7 @@ use self::scrubber::Scrubber;
 pub(crate) use self::stats::Stats;
 use crate::limits::CACHE_SHARE;
 pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
-use crate::machines::{StateBudget, Tables};
+use crate::machines::{StateBudget, Subset, Tables};
 use crate::node::clocks::Clocks;
 use crate::origin::Origin;
 use crate::{CoreConfig, Effect, Outcome, Reply};
@@ -106,6 +106,8 @@ pub(crate) enum News {
     AnswerIfLeader(GroupId, Origin, Reply),
     /// A replica is gone from here.
     Removed(GroupId),
+    /// A partition is gone from the tables.
+    Deleted(GroupId),
     /// The journal has forgotten it.
     Forgotten,
     /// The node must stop.
@@ -169,6 +171,10 @@ pub(crate) struct Replicas {
     pub groups: BTreeMap<GroupId, Group>,
     /// The state of `__meta`.
     pub metadata: Tables,
+    /// The partitions that have a replica on this node, in any engine.
+    own: Subset<GroupId, metadata::PartitionRecord>,
+    /// The other nodes with replicas of those.
+    pub partners: BTreeSet<NodeId>,
     pub budget: StateBudget,
     /// Replicas found in the journal whose record in `__meta` is not (yet) known.
     recovered: BTreeMap<GroupId, RecoveredGroup>,
@@ -218,6 +224,8 @@ impl Replicas {
             cache: CacheBudget::default(),
             groups: BTreeMap::new(),
             metadata: Tables::default(),
+            own: Subset::default(),
+            partners: BTreeSet::new(),
             budget: StateBudget::default(),
             recovered: BTreeMap::new(),
             removing: BTreeSet::new(),

@@ -21,6 +21,9 @@ const CONTROL_BYTES_MAX: usize = 16 << 10;
 /// A forwarded request that is not answered in this time is sent again, if a repeat does no harm: it, or its answer, may
 /// have been dropped from a full queue while the connection lived.
 const FORWARD_AGAIN_AFTER: Millis = Millis(1_000);
+/// After so many repeats the other node is slow rather than unlucky, and the pause doubles up to [`FORWARD_AGAIN_MAX`].
+const PROMPT_REPEATS: usize = 2;
+const FORWARD_AGAIN_MAX: Millis = Millis(8_000);
 
 /// A request on its way to another node.
 #[derive(Encode, Decode)]
@@ -68,12 +71,14 @@ impl NodeCore {
         let send = self.requests.next;
         let Some(pending) = self.requests.pending.get_mut(&key) else { return };
         pending.sends.push(send);
+        let doublings = pending.unanswered.saturating_sub(PROMPT_REPEATS).min(8);
+        let pause = Millis(FORWARD_AGAIN_AFTER.0 << doublings).min(FORWARD_AGAIN_MAX);
         let deadline_ms = pending.deadline.since(self.now.mono).0;
         self.requests.sent.insert(send, key);
         let body = wire::encode(&ForwardBody { request, command });
         let channel = channel_for(&body);
         self.set_wait(key, Wait::Forwarded { to, send });
-        self.requests.forward_again.insert((self.now.mono.plus(FORWARD_AGAIN_AFTER), send));
+        self.requests.forward_again.insert((self.now.mono.plus(pause), send));
         self.send(to, channel, PeerMessage::Forward(Forward { id: send, deadline_ms, body }));
     }
 
@@ -123,6 +128,9 @@ impl NodeCore {
             mark(Mark::ForwardReplyTooLate);
             return; // Answered already, or the deadline has passed.
         };
+        if let Some(pending) = self.requests.pending.get_mut(&key) {
+            pending.unanswered = 0;
+        }
         let outcome = match wire::decode::<ForwardOutcome>(&reply.body) {
             Ok(ForwardOutcome::Done(reply)) => Ok(reply),
             Ok(ForwardOutcome::Failed(failure)) => Err(failure),
@@ -254,6 +262,19 @@ mod tests {
         core.now = at(3_000);
         core.requests_tick();
         assert_eq!(core.requests.pending[&key].sends.len(), 2, "sent 100 ms ago");
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_is_asked_less_and_less_often() {
+        let mut core = core();
+        core.on_request(RequestId(1), at(60_000).mono, Target::Node(NodeId(2)), Request::Status);
+        let repeats = (1..30).filter(|second| {
+            core.sends.clear();
+            core.now = at(second * 1_000);
+            core.requests_tick();
+            !core.sends.is_empty()
+        });
+        assert_eq!(repeats.collect::<Vec<_>>(), [1, 2, 3, 5, 9, 17, 25]);
     }
 
     #[test]

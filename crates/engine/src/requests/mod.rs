@@ -79,6 +79,8 @@ struct Pending {
     wait: Wait,
     /// The ids of the forwards that carried the request to other nodes.
     sends: Vec<u64>,
+    /// How many of the latest forwards have got no answer in time.
+    unanswered: usize,
     /// An earlier try may have been carried out, or may still be.
     tried: bool,
     /// The `busy` error of the last try, if another try is due.
@@ -196,6 +198,7 @@ impl NodeCore {
             command: None,
             wait: Wait::Queued,
             sends: Vec::new(),
+            unanswered: 0,
             tried: false,
             busy: None,
         };
@@ -627,7 +630,8 @@ impl NodeCore {
             let Some(key) = self.requests.sent.get(&sending).copied() else { continue };
             let waits = |p: &Pending| matches!(p.wait, Wait::Forwarded { send, .. } if send == sending);
             let unanswered = |p: &Pending| waits(p) && may_repeat(&p.request);
-            if self.requests.pending.get(&key).is_some_and(unanswered) {
+            if let Some(pending) = self.requests.pending.get_mut(&key).filter(|pending| unanswered(pending)) {
+                pending.unanswered += 1;
                 mark(Mark::ForwardRepeated);
                 self.try_again(key, true);
             }

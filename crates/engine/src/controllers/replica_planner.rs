@@ -1,0 +1,182 @@
+//! The planner's decisions about replicas: which are made, where, and which go.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::limits::REPLICAS_BUILDING_MAX;
+use base::simulation::{Mark, Plant, mark_if, planted};
+use base::{GroupId, NodeId};
+use imbl::OrdMap;
+use metadata::{
+    Command, Domain, Metadata, NodeRecord, PartitionRecord, ReplicaIndex, ReplicaPlan, ReplicaRecord, TopicRecord,
+};
+
+use crate::limits::REPLICAS_MOVING_MAX;
+
+#[derive(Debug, Default)]
+pub(super) struct ReplicaPlanner {
+    index: ReplicaIndex,
+    /// What the last plan that had nothing to do was made of.
+    content_with: Option<Inputs>,
+}
+
+#[derive(Debug)]
+struct Inputs {
+    nodes: OrdMap<NodeId, NodeRecord>,
+    topics: OrdMap<String, TopicRecord>,
+    partitions: OrdMap<GroupId, PartitionRecord>,
+    up: BTreeSet<NodeId>,
+}
+
+impl ReplicaPlanner {
+    /// `up` are the members that this node hears, and itself.
+    pub fn plan(&mut self, tables: &Metadata, up: BTreeSet<NodeId>, retirements_max: usize) -> Vec<Command> {
+        let is_same = |old: &Inputs| {
+            let has_same_tables = old.nodes.ptr_eq(&tables.nodes) && old.topics.ptr_eq(&tables.topics);
+            has_same_tables && old.partitions.ptr_eq(&tables.partitions) && old.up == up
+        };
+        if self.content_with.as_ref().is_some_and(is_same) {
+            return Vec::new();
+        }
+        self.index.follow(&tables.nodes, &tables.partitions);
+        let unsettled = tables.partitions.values().filter(|partition| !is_plainly_complete(tables, partition));
+        let plans: Vec<_> = unsettled.map(|partition| (partition, tables.replica_plan(partition))).collect();
+        // Replicas that their partitions can do without: on nodes that go or are lost, or too many.
+        let spare = plans.iter().flat_map(|(partition, plan)| {
+            plan.spare.iter().map(|replica| Command::RetireReplica { group: partition.group, replica: *replica })
+        });
+        let mut commands: Vec<_> = spare.take(retirements_max).collect();
+        commands.extend(Additions::new(tables, &self.index, &up).plan(&plans));
+        let Metadata { nodes, topics, partitions, .. } = tables;
+        self.content_with = commands.is_empty().then(|| Inputs {
+            nodes: nodes.clone(),
+            topics: topics.clone(),
+            partitions: partitions.clone(),
+            up,
+        });
+        commands
+    }
+}
+
+/// Whether a partition has just the replicas that it should, each in a failure domain of its own. Nearly all do.
+fn is_plainly_complete(tables: &Metadata, partition: &PartitionRecord) -> bool {
+    let mut domains = Vec::with_capacity(partition.replicas.len());
+    for replica in &partition.replicas {
+        let node = tables.nodes.get(&replica.node).filter(|node| node.lifecycle.holds_replicas());
+        match node.filter(|node| replica.voter && !replica.retired && !domains.contains(&node.domain())) {
+            Some(node) => domains.push(node.domain()),
+            None => return false,
+        }
+    }
+    partition.assignment.is_none() && domains.len() == tables.replica_target(partition)
+}
+
+/// The replicas that one plan adds.
+struct Additions<'a> {
+    tables: &'a Metadata,
+    index: &'a ReplicaIndex,
+    up: &'a BTreeSet<NodeId>,
+    /// The replicas on each node that can get one.
+    load: BTreeMap<NodeId, usize>,
+    /// The failure domains of those nodes.
+    domains: BTreeSet<Domain<'a>>,
+    /// The pairs of nodes that this plan makes partners, in both orders.
+    new_partners: BTreeSet<(NodeId, NodeId)>,
+}
+
+impl<'a> Additions<'a> {
+    fn new(tables: &'a Metadata, index: &'a ReplicaIndex, up: &'a BTreeSet<NodeId>) -> Self {
+        let takers = up.iter().copied().filter(|node| tables.takes_replicas(*node));
+        let load: BTreeMap<_, _> = takers.map(|node| (node, index.replicas(node))).collect();
+        let domains = load.keys().map(|node| tables.domain_of(*node)).collect();
+        Additions { tables, index, up, load, domains, new_partners: BTreeSet::new() }
+    }
+
+    /// Partitions below their target get one replica at a time each, and not more at once than the cluster makes in its
+    /// spare time. What is complete and would be spread better with another one gets that, and then loses one.
+    fn plan(mut self, plans: &[(&PartitionRecord, ReplicaPlan)]) -> Vec<Command> {
+        // Without a majority no replica can be built, so such partitions must not take the room of the others.
+        let plans: Vec<_> = plans.iter().filter(|(partition, _)| self.has_majority(partition)).collect();
+        // Learners may vote only once their partition has all its replicas. So one that has begun has room reserved for the
+        // rest: otherwise learners that wait for others could take all of it, for good.
+        let begun = plans.iter().map(|(partition, plan)| (self.learners(partition), plan.missing));
+        let mut building: usize =
+            begun.filter(|(learners, _)| *learners > 0).map(|(learners, missing)| learners + missing).sum();
+        let mut commands = Vec::new();
+        for (partition, plan) in plans {
+            let begins = self.learners(partition) == 0;
+            if begins
+                && building >= if self.only_moves(partition) { REPLICAS_MOVING_MAX } else { REPLICAS_BUILDING_MAX }
+            {
+                continue;
+            }
+            if let Some(node) = self.place(partition, plan.missing == 0) {
+                building += if begins { plan.missing.max(1) } else { 0 };
+                *self.load.entry(node).or_default() += 1;
+                let strangers: Vec<NodeId> = self.strangers(partition, node).collect();
+                self.new_partners.extend(strangers.into_iter().flat_map(|other| [(node, other), (other, node)]));
+                commands.push(Command::AddReplica { group: partition.group, node });
+            }
+        }
+        commands
+    }
+
+    fn has_majority(&self, partition: &PartitionRecord) -> bool {
+        let voters = partition.replicas.iter().filter(|replica| replica.voter);
+        2 * voters.clone().filter(|replica| self.up.contains(&replica.node)).count() > voters.count()
+    }
+
+    fn learners(&self, partition: &PartitionRecord) -> usize {
+        partition.replicas.iter().filter(|r| !r.voter && !r.retired && self.load.contains_key(&r.node)).count()
+    }
+
+    fn is_sound(&self, replica: &ReplicaRecord) -> bool {
+        !replica.retired && self.tables.nodes.get(&replica.node).is_some_and(|node| node.lifecycle.holds_replicas())
+    }
+
+    /// A reassigned partition that has lost a replica while it waited for its turn is a repair.
+    fn only_moves(&self, partition: &PartitionRecord) -> bool {
+        partition.reassignment().is_some() && partition.replicas.iter().all(|replica| self.is_sound(replica))
+    }
+
+    /// The nodes of the partition that would get `node` as a new partner.
+    fn strangers(&self, partition: &PartitionRecord, node: NodeId) -> impl Iterator<Item = NodeId> {
+        let others = partition.replicas.iter().filter(|replica| self.is_sound(replica)).map(|replica| replica.node);
+        others
+            .filter(move |other| !self.index.are_partners(*other, node) && !self.new_partners.contains(&(*other, node)))
+    }
+
+    /// Where the partition's next replica is made, if it is to get one: on a successor; in the failure domain with the fewest
+    /// of the partition's; in a large cluster where that makes the fewest new partners; on the node with the fewest replicas.
+    fn place(&self, partition: &PartitionRecord, is_complete: bool) -> Option<NodeId> {
+        let tables = self.tables;
+        let crowd = |domain: Domain<'_>| tables.replicas_in(partition, domain);
+        if is_complete {
+            let most = partition.replicas.iter().map(|r| crowd(tables.domain_of(r.node))).max().unwrap_or(0);
+            if most < 2 || self.domains.iter().all(|domain| most < crowd(*domain) + 2) {
+                return None;
+            }
+        }
+        let is_free = |node: NodeId| partition.replica_on(node).is_none() && tables.assignment_allows(partition, node);
+        let fits = |node: NodeId| if is_complete { tables.spreads_better_on(partition, node) } else { is_free(node) };
+        let replaced = partition.replicas.iter().filter_map(|r| tables.nodes.get(&r.node)?.successor);
+        let successors: Vec<NodeId> = replaced.filter(|_| !planted(Plant::SuccessorsIgnored)).collect();
+        let is_large = tables.is_large();
+        let rank = |(node, count): &(&NodeId, &usize)| {
+            let scatter = is_large.then(|| self.scatter(partition, **node));
+            (!successors.contains(node), crowd(tables.domain_of(**node)), scatter, **count, **node)
+        };
+        let best = self.load.iter().filter(|(node, _)| fits(**node)).min_by_key(rank).map(|(node, _)| *node);
+        mark_if(Mark::ReplicaSpread, || is_complete && best.is_some());
+        mark_if(Mark::ReplicaForSuccessor, || best.is_some_and(|node| successors.contains(&node)));
+        best
+    }
+
+    /// Nothing if the node is in the partition's copyset already, and otherwise how many partners it would have.
+    fn scatter(&self, partition: &PartitionRecord, node: NodeId) -> usize {
+        if self.strangers(partition, node).next().is_none() {
+            return 0;
+        }
+        let new = self.new_partners.range((node, NodeId(0))..=(node, NodeId(u64::MAX))).count();
+        self.index.partner_count(node) + new + self.strangers(partition, node).count()
+    }
+}
