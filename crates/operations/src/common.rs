@@ -1,10 +1,12 @@
 //! What several operations share.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::{ErrorCode, GroupId, Millis, Mono, NodeId, Wall};
+use base::limits::NODE_UNREACHABLE_AFTER;
+use base::{ErrorCode, GroupId, Mesh, Millis, Mono, NodeId, Wall};
 use engine::{NodeStatus, Reply, Request, RequestError, Target};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, join_all, select};
@@ -58,6 +60,10 @@ pub(crate) fn random<const N: usize>(call: &Call<Ports>) -> Result<[u8; N], OpEr
 
 /// How long a node may take to report its status before it counts as unreachable.
 const STATUS_WAIT: Millis = Millis(2_000);
+/// The same in a large cluster, where some node is nearly always slow. Most answers take a second round.
+const LARGE_STATUS_WAIT: Millis = Millis(1_500);
+/// How many nodes a message names.
+const NAMED_MAX: usize = 8;
 const SILENT_WAIT: Millis = Millis(300);
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(100);
@@ -166,10 +172,7 @@ pub(crate) fn statuses(asked: &[NodeAnswer]) -> impl Iterator<Item = &NodeStatus
 
 /// Asks one node for its status.
 pub(crate) async fn status_of(call: &Call<Ports>, node: NodeId, deadline: Mono) -> Result<NodeStatus, OpError> {
-    match ask_node(call, node, deadline, Request::Status).await.map_err(failure)? {
-        Reply::Status(status) => Ok(*status),
-        _ => Err(unexpected()),
-    }
+    into_status(ask_node(call, node, deadline, Request::Status).await.map_err(failure)?).ok_or_else(unexpected)
 }
 
 async fn ask_node(call: &Call<Ports>, node: NodeId, deadline: Mono, request: Request) -> Result<Reply, RequestError> {
@@ -179,36 +182,59 @@ async fn ask_node(call: &Call<Ports>, node: NodeId, deadline: Mono, request: Req
 
 /// Asks all members for their status at once, under one deadline.
 pub(crate) async fn ask_every_node(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeAnswer> {
-    ask_every(call, metadata, &Request::Status, |reply| match reply {
-        Reply::Status(status) => Some(*status),
-        _ => None,
-    })
-    .await
+    ask_every(call, metadata, &Request::Status, into_status).await
 }
 
-/// The same, but gives a member that has not been heard of lately only a moment to answer.
+/// The same, but even in a small cluster gives a member that has not been heard of lately only a moment to answer.
 pub(crate) async fn ask_heard_nodes(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeAnswer> {
-    let me = call.context.core.me();
-    let deadline = fan_out_deadline(call);
-    let own = &status_of(call, me, deadline).await;
-    let one = |record: NodeRecord| async move {
-        let node = record.member.node;
-        let silence_ms = own.as_ref().ok().and_then(|own| own.peers.get(&node));
-        let is_heard = silence_ms.is_some_and(|ms| *ms < base::limits::NODE_UNREACHABLE_AFTER.0);
-        let answer = if node == me {
-            own.clone()
-        } else if is_heard {
-            status_of(call, node, deadline).await
-        } else {
-            let soon = deadline.min(call.clock.now().mono.plus(SILENT_WAIT));
-            status_of(call, node, soon).await.map_err(|_| OpError::new(ErrorCode::Unreachable, "it does not answer"))
-        };
-        NodeAnswer {
-            record,
-            answer: answer.map_err(|error| RequestError { code: error.code, message: error.message, leader: None }),
+    let deadlines = Deadlines::sparing_the_silent(call).await;
+    ask_each(call, metadata, &deadlines, &Request::Status, into_status).await
+}
+
+fn into_status(reply: Reply) -> Option<NodeStatus> {
+    match reply {
+        Reply::Status(status) => Some(*status),
+        _ => None,
+    }
+}
+
+/// Until when each node may answer a question to all of them.
+pub(crate) struct Deadlines {
+    usual: Mono,
+    /// The nodes that have been heard of lately, and the deadline of the others.
+    heard: Option<(BTreeSet<NodeId>, Mono)>,
+}
+
+impl Deadlines {
+    /// A large cluster nearly always has a node that is down, which must not hold up every answer.
+    pub async fn new(call: &Call<Ports>) -> Deadlines {
+        match is_large(call) {
+            true => Deadlines::sparing_the_silent(call).await,
+            false => Deadlines { usual: fan_out_deadline(call), heard: None },
         }
-    };
-    join_all(metadata.nodes.values().cloned().map(one)).await
+    }
+
+    async fn sparing_the_silent(call: &Call<Ports>) -> Deadlines {
+        let (me, usual) = (call.context.core.me(), fan_out_deadline(call));
+        let silences = status_of(call, me, usual).await.map(|own| own.peers).unwrap_or_default();
+        let heard = silences.into_iter().filter(|(_, ms)| *ms < NODE_UNREACHABLE_AFTER.0).map(|(node, _)| node);
+        let soon = usual.min(call.clock.now().mono.plus(SILENT_WAIT));
+        Deadlines { usual, heard: Some((heard.chain([me]).collect(), soon)) }
+    }
+
+    /// Asks one node.
+    pub async fn ask(&self, call: &Call<Ports>, node: NodeId, request: Request) -> Result<Reply, RequestError> {
+        let Some((_, soon)) = self.heard.as_ref().filter(|(heard, _)| !heard.contains(&node)) else {
+            return ask_node(call, node, self.usual, request).await;
+        };
+        let silent =
+            |_| RequestError { code: ErrorCode::Unreachable, message: "it does not answer".into(), leader: None };
+        ask_node(call, node, *soon, request).await.map_err(silent)
+    }
+
+    pub async fn status_of(&self, call: &Call<Ports>, node: NodeId) -> Result<NodeStatus, OpError> {
+        into_status(self.ask(call, node, Request::Status).await.map_err(failure)?).ok_or_else(unexpected)
+    }
 }
 
 /// Sends all members the same request at once, under one deadline; `take` extracts the expected answer.
@@ -218,9 +244,18 @@ pub(crate) async fn ask_every<T>(
     request: &Request,
     take: fn(Reply) -> Option<T>,
 ) -> Vec<NodeAnswer<T>> {
-    let deadline = fan_out_deadline(call);
+    ask_each(call, metadata, &Deadlines::new(call).await, request, take).await
+}
+
+async fn ask_each<T>(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    deadlines: &Deadlines,
+    request: &Request,
+    take: fn(Reply) -> Option<T>,
+) -> Vec<NodeAnswer<T>> {
     let one = |record: NodeRecord| async move {
-        let answer = ask_node(call, record.member.node, deadline, request.clone()).await.and_then(|reply| {
+        let answer = deadlines.ask(call, record.member.node, request.clone()).await.and_then(|reply| {
             let message = "the node sent an unexpected answer".into();
             take(reply).ok_or(RequestError { code: ErrorCode::Internal, message, leader: None })
         });
@@ -229,9 +264,26 @@ pub(crate) async fn ask_every<T>(
     join_all(metadata.nodes.values().cloned().map(one)).await
 }
 
+fn is_large(call: &Call<Ports>) -> bool {
+    Mesh::of(call.context.core.metadata().nodes.len()) == Mesh::Sparse
+}
+
+fn status_wait(call: &Call<Ports>) -> Millis {
+    if is_large(call) { LARGE_STATUS_WAIT } else { STATUS_WAIT }
+}
+
 /// Until when nodes may answer a question to all of them.
 pub(crate) fn fan_out_deadline(call: &Call<Ports>) -> Mono {
-    call.clock.now().mono.plus(STATUS_WAIT).min(before_deadline(call, ANSWER_RESERVE))
+    call.clock.now().mono.plus(status_wait(call)).min(before_deadline(call, ANSWER_RESERVE))
+}
+
+/// The first few names, and how many more there are.
+pub(crate) fn some_names(names: &[impl AsRef<str>]) -> String {
+    let first = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
 }
 
 /// The moment at which the call has only `reserve` left.
@@ -249,7 +301,7 @@ pub(crate) async fn within<T>(
         Either::Left((answer, _)) => answer,
         Either::Right(_) => Err(RequestError {
             code: ErrorCode::Unreachable,
-            message: format!("no answer within {STATUS_WAIT}"),
+            message: format!("no answer within {}", status_wait(call)),
             leader: None,
         }),
     }

@@ -8,7 +8,7 @@ use metadata::{Metadata, NodeRecord};
 use rpc::{Call, OpError, human};
 
 use crate::Ports;
-use crate::common::{before_deadline, fan_out_deadline, find_node, node_name, status_of};
+use crate::common::{Deadlines, before_deadline, fan_out_deadline, find_node, node_name, status_of};
 
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(200);
@@ -46,10 +46,10 @@ where
         return Err(crate::cluster::status::not_a_member_yet(call).await);
     }
     let only = only.map(|wanted| find_node(metadata, wanted)).transpose()?;
-    let ask = &ask;
+    let (ask, deadlines) = (&ask, &Deadlines::new(call).await);
     let one = |record: NodeRecord| async move {
         let node = record.member.node;
-        let status = match status_of(call, node, fan_out_deadline(call)).await {
+        let status = match deadlines.status_of(call, node).await {
             Ok(status) => status,
             Err(error) => {
                 let answer = Err(Silence::Failed(error.message + &last_heard(call, metadata, node).await));

@@ -28,7 +28,7 @@ fn host_args() -> impl Iterator<Item = Arg> {
 fn doctor(command: Command) -> Command {
     command
         .long_about(
-            "In a cluster, every node checks its clock, disk, limits, QEMU and KVM, and its connections to every other node. \
+            "In a cluster, every node checks its clock, disk, limits, QEMU and KVM, and its connections to other nodes. \
              The exit status is 1 if there is an error.\n\nIf no node runs here, or with a token or one of the options for \
              this host, it checks whether a node could start here. It takes the flags of `muster join` for that. With a \
              token it also calls the members, compares clocks and checks the token, without using it up.",

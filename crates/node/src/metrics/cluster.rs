@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use base::{ClusterVersion, Millis};
+use base::{ClusterVersion, Mesh, Millis};
 use futures::future::join_all;
 use metadata::{NodeLifecycle, NodeRecord};
 use operations::{GetMetrics, Hosts};
@@ -17,6 +17,8 @@ use crate::limits::METRICS_GROUPS_MAX;
 
 /// Well within the 10 s that Prometheus waits by default.
 const NODES_WITHIN: Millis = Millis(4_000);
+/// The same in a large cluster, where some node is nearly always slow.
+const MANY_NODES_WITHIN: Millis = Millis(1_500);
 /// Replicas of groups with series of their own, over all nodes.
 const REPLICAS_MAX: u32 = 3 * METRICS_GROUPS_MAX;
 
@@ -53,7 +55,12 @@ impl Scraper {
             // Its release does not answer host calls.
             return NodeMetrics { name, up: self.handle.views.is_up(node), text: String::new() };
         }
-        let deadline = Clock.now().mono.plus(NODES_WITHIN);
+        let within = match Mesh::of(self.handle.metadata().nodes.len()) {
+            Mesh::Full => NODES_WITHIN,
+            Mesh::Sparse if self.handle.views.is_up(node) => MANY_NODES_WITHIN,
+            Mesh::Sparse => return NodeMetrics { name, up: false, text: String::new() },
+        };
+        let deadline = Clock.now().mono.plus(within);
         let text = <dyn Hosts>::call(&self.services, node, deadline, GetMetrics { groups_max }).await;
         NodeMetrics { name, up: text.is_ok(), text: text.unwrap_or_default() }
     }

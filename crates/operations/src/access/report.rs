@@ -96,7 +96,7 @@ pub(super) async fn survey_all(call: &Call<Ports>, metadata: &Metadata, applied:
 #[must_use]
 pub fn open_listeners_warning(listeners: &[String]) -> Option<String> {
     (!listeners.is_empty()).then(|| {
-        let listeners = listeners.join(", ");
+        let listeners = crate::common::some_names(listeners);
         format!("anyone who can connect to {listeners} can read and write everything there; to require a login, run `muster access enable`")
     })
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId};
 use engine::Request;
-use futures::future::join;
+use futures::future::join4;
 
 use metadata::{Metadata, PartitionRecord};
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
@@ -17,7 +17,7 @@ use wire::RaftTiming;
 use super::tolerance::{self, Voters};
 use super::version::{self, VersionView};
 use crate::Ports;
-use crate::common::{NodeAnswer, ask_every_node, node_name, statuses};
+use crate::common::{NodeAnswer, ask_every_node, node_name, some_names, statuses};
 use crate::node::list::{NodeView, best_informed, views_with_usage};
 use crate::rights;
 use crate::topic::leaders;
@@ -102,9 +102,13 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     if asked.is_empty() {
         return Err(not_a_member_yet(&call).await);
     }
-    let access_warnings = crate::access::report::warnings(&call, &metadata, &asked).await;
-    let (tls_warnings, alerts) =
-        join(crate::tls::warnings(&call, &metadata, &asked), crate::alert::views(&call, &metadata, &asked)).await;
+    let (access_warnings, tls_warnings, alerts, nodes) = join4(
+        crate::access::report::warnings(&call, &metadata, &asked),
+        crate::tls::warnings(&call, &metadata, &asked),
+        crate::alert::views(&call, &metadata, &asked),
+        views_with_usage(&call, &metadata, &asked),
+    )
+    .await;
 
     let mut warnings = Vec::from_iter(uneven_timing(&asked));
     warnings.extend(access_warnings);
@@ -121,7 +125,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         warnings,
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
-        nodes: views_with_usage(&call, &metadata, &asked).await,
+        nodes,
         vms: vm_views(&call, &metadata, &asked),
         topics: topic_statuses(&call, &metadata, &asked),
     })
@@ -245,7 +249,7 @@ fn uneven_timing(asked: &[NodeAnswer]) -> Option<String> {
         return None;
     }
     let timings: Vec<String> =
-        names_by_timing.iter().map(|(timing, names)| format!("{} with {timing}", names.join(", "))).collect();
+        names_by_timing.iter().map(|(timing, names)| format!("{} with {timing}", some_names(names))).collect();
     Some(format!(
         "nodes have different Raft timing: {}; start all of them with the same --heartbeat-interval-ms and \
          --election-timeout-ms, or working leaders may be replaced",

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::NodeId;
+use base::{Mesh, NodeId};
+use itertools::Itertools;
 
 use crate::common::count;
 
@@ -43,8 +44,22 @@ pub(crate) fn describe(
             format!("no fault tolerance: {} has {}", group.name, count(group.nodes.len(), "voter"))
         }
         Some((0, group)) => format!("no further fault tolerance: for {}, {}", group.name, reachable(group)),
-        Some((spare, _)) => format!("survives the loss of {}{}", count(spare, "node"), of_zones(zones, groups)),
+        Some((spare, _)) => {
+            let odds = if spare == 1 { odds_of_two(nodes, groups) } else { String::new() };
+            format!("survives the loss of {}{odds}{}", count(spare, "node"), of_zones(zones, groups))
+        }
     }
+}
+
+/// In a large cluster, two nodes do fail at once. That stops a group only if both are among its last reachable voters.
+fn odds_of_two(nodes: usize, groups: &[Voters<'_>]) -> String {
+    if Mesh::of(nodes) == Mesh::Full {
+        return String::new();
+    }
+    let weakest = groups.iter().filter(|group| group.reachable.len() == group.nodes.len() / 2 + 2);
+    let fatal: BTreeSet<[&NodeId; 2]> = weakest.flat_map(|group| group.reachable.iter().array_combinations()).collect();
+    let pairs = nodes * (nodes - 1) / 2;
+    format!(" (of 2 in {} % of cases)", 100 * pairs.saturating_sub(fatal.len()) / pairs)
 }
 
 fn reachable(group: &Voters<'_>) -> String {
@@ -110,6 +125,15 @@ mod tests {
             "no majority for __meta: 1 of 3 voters reachable from here, 2 needed; its writes wait",
         );
         check(1, &[], &[("__meta", &[])], "fault tolerance unknown: no node says who votes");
+    }
+
+    #[test]
+    fn a_large_cluster_says_how_many_pairs_of_nodes_it_can_lose() {
+        let all = Vec::from_iter(1..=10);
+        let groups: &[(&str, &[u64])] =
+            &[("__meta", &[1, 2, 3, 4, 5]), ("t/0", &[1, 2, 3]), ("t/1", &[1, 2, 3]), ("t/2", &[3, 4, 9])];
+        check(10, &all, groups, "survives the loss of 1 node (of 2 in 86 % of cases)");
+        check(10, &all, &groups[..1], "survives the loss of 2 nodes");
     }
 
     #[test]

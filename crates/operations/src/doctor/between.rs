@@ -2,18 +2,16 @@
 
 use std::net::SocketAddr;
 
+use base::Mesh;
 use base::limits::NODE_UNREACHABLE_AFTER;
 use rpc::human;
 
 use super::{Examined, Finding, Link};
-use crate::common::count;
+use crate::common::{count, some_names};
 use crate::limits::PEER_ROUND_TRIP_WARNING;
 use crate::survey::{Silence, Surveyed};
 
 type Node = Surveyed<Examined>;
-
-/// How many nodes one finding names.
-const NAMED_MAX: usize = 8;
 
 /// Node by node: its state, how the others reach it, and what it found itself.
 pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
@@ -38,13 +36,6 @@ pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
 
 fn name(node: &Node) -> &str {
     &node.record.member.name
-}
-
-fn named(names: &[&str]) -> String {
-    match names.split_at_checked(NAMED_MAX) {
-        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
-        _ => names.join(", "),
-    }
 }
 
 fn state(node: &Node) -> Vec<Finding> {
@@ -93,6 +84,10 @@ enum Unreached {
 /// The round trip, if `from` measures it, or what is wrong. None if `from` does not tell.
 fn reach(from: &Node, to: &Node) -> Option<Result<Option<u64>, Unreached>> {
     let status = from.status.as_ref().filter(|status| status.node != to.record.member.node)?;
+    // In a large cluster it has not tried, and only repeats what the voters say.
+    if from.answer.is_ok() && link(from, to).is_none() && Mesh::of(status.peers.len() + 1) == Mesh::Sparse {
+        return None;
+    }
     let round_trip_us =
         link(from, to).map(|link| link.round_trip_us.clone().map_err(Unreached::NoConnection)).transpose();
     Some(round_trip_us.and_then(|round_trip_us| match status.peers.get(&to.record.member.node) {
@@ -110,7 +105,7 @@ fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
     if let Some(reason) = reasons.first() {
         return Some(Finding::error(
             check,
-            format!("it cannot be reached from {}: {reason}", named(&cut)),
+            format!("it cannot be reached from {}: {reason}", some_names(&cut)),
             format!("if it runs, let UDP to and from {address} through the firewalls on both hosts and between them"),
         ));
     }
@@ -135,7 +130,7 @@ fn tcp(to: &Node, nodes: &[Node]) -> Option<Finding> {
     reasons.first().map(|reason| {
         Finding::warning(
             "peers",
-            format!("replication from {} goes over UDP, which takes more CPU time: {reason}", named(&cut)),
+            format!("replication from {} goes over UDP, which takes more CPU time: {reason}", some_names(&cut)),
             format!("let TCP to {address} through the firewalls, or set peer_tcp = false"),
         )
     })
@@ -162,7 +157,7 @@ fn kafka(to: &Node, nodes: &[Node]) -> Option<Finding> {
     reasons.first().map(|reason| {
         Finding::warning(
             check,
-            format!("its address for Kafka clients, {address}, cannot be reached from {}: {reason}", named(&cut)),
+            format!("its address for Kafka clients, {address}, cannot be reached from {}: {reason}", some_names(&cut)),
             "check kafka_advertise and the firewall; ignore this if only clients may reach that address",
         )
     })

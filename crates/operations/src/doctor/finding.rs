@@ -5,7 +5,7 @@ use rpc::human;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::count;
+use crate::common::{count, some_names};
 use crate::limits::{CLOCK_SKEW_ERROR, CLOCK_SKEW_WARNING};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
@@ -98,7 +98,7 @@ impl Diagnosis {
         groups.sort_by_key(|(finding, _)| finding.severity);
         let mut lines = Vec::new();
         for (Finding { check, severity, message, remedy, .. }, nodes) in groups {
-            let place = if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) };
+            let place = if nodes.is_empty() { String::new() } else { format!(" on {}", some_names(&nodes)) };
             lines.push(format!("{}: {check}{place}: {message}", format!("{severity:?}").to_lowercase()));
             lines.extend(remedy.iter().map(|remedy| format!("  what to do: {remedy}")));
         }

@@ -71,7 +71,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     let summary = "Check the hosts and the network, and say what to do";
     Operation::new("cluster.doctor", summary, (Method::Get, "/v1/doctor"), run)
         .docs(
-            "Every node checks its clock, disk, limits, QEMU and KVM, and its connections to every other node. It writes \
+            "Every node checks its clock, disk, limits, QEMU and KVM, and its connections to other nodes. It writes \
              and syncs a small temporary file, and changes nothing else. No leader is needed.",
         )
         .examples(&[Example { command: "muster doctor", says: "check the cluster" }])

@@ -7,7 +7,7 @@ use rpc::{Column, human};
 
 use super::{Output, TopicStatus};
 use crate::cluster::version;
-use crate::common::count;
+use crate::common::{count, some_names};
 use crate::node::list::{CPU_USED, DISK_USED, MEMORY_USED, NodeView};
 
 /// Rows of one kind that the human form shows, so that everything fits one screen.
@@ -78,7 +78,17 @@ fn health(status: &Output) -> (&'static str, Vec<String>) {
 fn text(status: Output, is_verbose: bool) -> String {
     let (health, troubles) = health(&status);
     let Output {
-        cluster, incarnation, fault_tolerance, alerts, warnings, version, meta, mut nodes, vms, topics, ..
+        cluster,
+        incarnation,
+        fault_tolerance,
+        alerts,
+        warnings,
+        version,
+        meta,
+        mut nodes,
+        mut vms,
+        mut topics,
+        ..
     } = status;
     let size = count(nodes.len(), "node");
     let tolerance = fault_tolerance.strip_suffix(&format!(": {size}")).unwrap_or(&fault_tolerance);
@@ -86,9 +96,10 @@ fn text(status: Output, is_verbose: bool) -> String {
     text.extend(troubles.iter().map(|trouble| format!("problem: {}\n", human::one_line(trouble))));
     text.extend(alerts.iter().take(ROWS_SHOWN_MAX).map(crate::alert::text));
     text += &rows_left_out(alerts.len(), "muster status --output yaml");
-    for warning in &warnings {
+    for warning in warnings.iter().take(ROWS_SHOWN_MAX) {
         text += &format!("warning: {}\n", human::one_line(warning));
     }
+    text += &rows_left_out(warnings.len(), "muster status --output yaml");
     if is_verbose {
         let cluster: String = human::one_line(&cluster).chars().take(CLUSTER_DIGITS).collect();
         let recovered = if incarnation == 0 { String::new() } else { format!(", incarnation {incarnation}") };
@@ -108,13 +119,36 @@ fn text(status: Output, is_verbose: bool) -> String {
     let columns =
         |all: &[Column]| all.iter().filter(|it| is_verbose || !DETAILS.contains(&it.title)).copied().collect_vec();
     if nodes.len() > ROWS_SHOWN_MAX {
-        // Nodes that are not ready come first, so that they are not among the rows left out.
-        nodes.sort_by_key(NodeView::is_ready);
+        text += &format!("nodes: {}\n", human::one_line(&summarize_nodes(&nodes)));
     }
+    problems_first(&mut nodes, |node| !node.is_ready() || node.lifecycle != "active");
+    problems_first(&mut vms, |vm| vm.unreachable_ms.is_some() || vm.desired == "running" && vm.state != "Running");
+    problems_first(&mut topics, |topic| topic.leaders.contains(&None));
     text += &section(&nodes, |shown| human::table_of(&columns(NODE_COLUMNS), shown), "muster node list");
     text += &section(&vms, |shown| human::table_of(&columns(crate::vm::list::COLUMNS), shown), "muster vm list");
     text += &section(&topics, topic_table, "muster topic list");
     text.trim_end().to_owned()
+}
+
+/// Makes sure that no problem is among the rows left out.
+fn problems_first<T>(rows: &mut [T], is_problem: impl Fn(&T) -> bool) {
+    if rows.len() > ROWS_SHOWN_MAX {
+        rows.sort_by_key(|row| !is_problem(row));
+    }
+}
+
+/// `1 draining (c), 2 unreachable (a, b), 97 ready`.
+fn summarize_nodes(nodes: &[NodeView]) -> String {
+    let mut names: BTreeMap<(bool, &str), Vec<&str>> = BTreeMap::new();
+    for node in nodes {
+        let state = if node.is_ready() && node.lifecycle != "active" { &node.lifecycle } else { &node.state };
+        names.entry((state == "ready", state)).or_default().push(&node.name);
+    }
+    let part = |((is_ready, state), names): (&(bool, &str), &Vec<&str>)| match is_ready {
+        true => format!("{} {state}", names.len()),
+        false => format!("{} {state} ({})", names.len(), some_names(names)),
+    };
+    names.iter().map(part).join(", ")
 }
 
 /// A table of the first rows, and the command that lists all of them. Empty without rows.
@@ -160,6 +194,11 @@ fn summarize_leaders(leaders: &[Option<String>]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for leader in leaders {
         *counts.entry(leader.as_deref().unwrap_or("none known")).or_default() += 1;
+    }
+    if counts.len() > ROWS_SHOWN_MAX {
+        let unknown = leaders.iter().filter(|leader| leader.is_none()).count();
+        let nodes = count(counts.len() - usize::from(unknown > 0), "node");
+        return if unknown == 0 { nodes } else { format!("none known×{unknown},{nodes}") };
     }
     let shown = |(name, count): (&str, usize)| if count == 1 { name.to_owned() } else { format!("{name}×{count}") };
     human::one_line(&counts.into_iter().map(shown).join(","))
