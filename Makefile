@@ -222,19 +222,32 @@ interop: begin stock-clients
 test-apache-kafka: begin stock-clients
 	TEST_APACHE_KAFKA=1 $(RUN_TESTS) --suite long --and-short -p testkit --jobs 1 stock_clients::
 
+# Long runs are worth an optimized simulator.
+SIMULATOR := $(TARGET_DIR)/soak/muster-sim
+.PHONY: simulator
+simulator:
+	MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) $(CARGO) build --profile soak -p sim --no-default-features
+
 ## make plants  have the simulator find each planted mistake, and note the seeds in crates/sim/tests/fixtures/plants.md
 .PHONY: plants
-plants:
-	$(CARGO) run -p sim --bin muster-sim -- plants --page crates/sim/tests/fixtures/plants.md
+plants: simulator
+	$(SIMULATOR) plants --page crates/sim/tests/fixtures/plants.md
+
+## make test-scale   30 and 100 real nodes, 512 simulated ones, and an upgrade of 15; NODES="30" for other real sizes
+.PHONY: test-scale
+test-scale: test-programs simulator
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example scale -- $(NODES)
+	MUSTER_BIN=$(DIST) $(RUN_TESTS) --suite long -p testkit cluster::large::
+	$(SIMULATOR) scale --nodes 512
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
 SOAK_SEED ?= 1
 # Runs one in $(1) of the seeds, with the flags $(2).
-simulate = $(TARGET_DIR)/soak/muster-sim run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / $(1))) --nodes $$nodes \
+simulate = $(SIMULATOR) run --seed $(SOAK_SEED) --seeds $$(($(SOAK_SEEDS) / $(1))) --nodes $$nodes \
 	--keep-going $(2) || failed=1
 .PHONY: soak-sim
-soak-sim:
-	MUSTER_COMMIT=$$(git describe --always --dirty --abbrev=12) $(CARGO) build --profile soak -p sim --no-default-features
+soak-sim: simulator
 	failed=0; for nodes in 3 5; do \
 		$(call simulate,2,--seconds 60 --locks --marks); \
 		$(call simulate,10,--seconds 60 --compaction --transactions); \
@@ -243,7 +256,7 @@ soak-sim:
 		$(call simulate,20,--seconds 30 --background --batch); \
 		$(call simulate,20,--seconds 30 --background --transactions); \
 		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
-	done; exit $$failed
+	done; nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some
 FUZZ_SECONDS ?= 60

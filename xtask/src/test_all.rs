@@ -38,6 +38,7 @@ const SUITES: &[Suite] = &[
     Suite { target: "fuzz", shortened: &["FUZZ_SECONDS=10"] },
     Suite { target: "soak-sim", shortened: &["SOAK_SEEDS=500"] },
     Suite { target: "test-packages", shortened: &["QUICK=1"] },
+    Suite { target: "test-scale", shortened: &["QUICK=1"] },
     Suite { target: "soak-consensus", shortened: &["QUICK=1", SHORT_SOAK] },
 ];
 
@@ -300,7 +301,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["fuzz", "soak-sim", "test-packages", "soak-consensus"];
+        let shortened = ["fuzz", "soak-sim", "test-packages", "test-scale", "soak-consensus"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
@@ -321,7 +322,7 @@ mod tests {
         assert_eq!(read, results(&[true, false]));
         let table = read.table().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(table.contains("test-sql passed 1.5 min abc test-long FAILED 1.5 min abc test-vms not run"), "{table}");
-        assert!(table.ends_with("all 1 of 11 passed 3.0 min"), "{table}");
+        assert!(table.ends_with("all 1 of 12 passed 3.0 min"), "{table}");
     }
 
     #[test]

@@ -204,11 +204,14 @@ impl fmt::Display for Only {
     }
 }
 
+/// The checkers visit all nodes for each event, so more would take too long.
+pub const NODES_MAX: usize = 30;
+
 /// One run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SimConfig {
     pub seed: u64,
-    /// 1 to 5.
+    /// 1 to [`NODES_MAX`], or with `scale` up to the limit of a cluster.
     pub nodes: usize,
     /// Engines of the first node, 1 to 16. Each further node has one fewer, and after one this many again.
     pub engines: usize,
@@ -239,6 +242,8 @@ pub struct SimConfig {
     pub queries: bool,
     /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
     pub background: bool,
+    /// The run is the life of a [large cluster](crate::scale). Only the seed, the nodes and the mistake count.
+    pub scale: bool,
     pub plant: Option<Mistake>,
     /// Keep the trace.
     pub trace: bool,
@@ -270,6 +275,7 @@ impl SimConfig {
             history: false,
             queries: false,
             background: false,
+            scale: false,
             plant: None,
             trace: false,
         }

@@ -328,6 +328,9 @@ impl World {
         if let Some(what) = self.nodes.iter().find_map(foreign_replicas).or_else(|| self.unsettled_group()) {
             return Some(what);
         }
+        if let Some(what) = self.wrong_route() {
+            return Some(what);
+        }
         let unheard = |it: &SimNode| Some((it.ix, self.unheard_address(it.ix)?));
         if let Some((moved, who)) = self.nodes.iter().filter(|it| !it.retired).find_map(unheard) {
             return Some(format!("n{who} does not know where n{moved} is"));
@@ -370,6 +373,27 @@ impl World {
             }
         }
         None
+    }
+
+    /// A node that tells its clients of another leader than there is, or that misses a node that runs.
+    fn wrong_route(&self) -> Option<String> {
+        let running = || self.nodes.iter().filter_map(|it| Some((it, it.core.as_ref()?)));
+        running().find_map(|(leader, core)| {
+            if let Some((other, _)) = running().find(|(other, _)| other.unreachable.contains(&leader.id())) {
+                return Some(format!("n{} takes n{} for unreachable", other.ix, leader.ix));
+            }
+            let leads = |group: &&GroupId| core.raft_status(**group).is_some_and(|status| status.role == Role::Leader);
+            core.metadata().partitions.keys().filter(leads).find_map(|group| {
+                let told = |node: &SimNode| node.leaders.get(group).and_then(|info| info.leader);
+                let (other, _) = running().find(|(other, _)| told(other) != Some(leader.id()))?;
+                Some(format!(
+                    "n{} leads group {group}, and n{} says that node {:?} does",
+                    leader.ix,
+                    other.ix,
+                    told(other)
+                ))
+            })
+        })
     }
 
     /// Voters of a group of which too many share a failure domain, although others could vote.

@@ -198,7 +198,7 @@ impl World {
     }
 }
 
-fn accepted(state: &Metadata, node: base::NodeId, meta_replica: base::ReplicaId) -> JoinAccepted {
+pub(crate) fn accepted(state: &Metadata, node: base::NodeId, meta_replica: base::ReplicaId) -> JoinAccepted {
     JoinAccepted {
         cluster: state.cluster,
         cluster_incarnation: state.cluster_incarnation,

@@ -27,6 +27,8 @@
 //! | versions | nodes of two versions side by side; one after another is restarted as the newer one, and now and then goes back before or after the new version is active (then it stops, and is upgraded again) | a node that reads what its version does not know and goes on |
 //! | VMs | machines that die, power themselves off, do not start, outlive the process that watched them, or fit nowhere | a machine of a removed node that runs on: an operator's word says that it does not |
 //!
+//! [`scale`] is a second, lighter world for hundreds of nodes, in which work takes time.
+//!
 //! A [`Mistake`] lies outside the line, on purpose: the tests plant them to show that the checkers notice.
 //!
 //! **One run:** node 0 forms the cluster and the others are admitted; clients create topics and VMs, produce, read and
@@ -66,6 +68,7 @@ pub mod records;
 mod recovery;
 mod requests;
 mod run;
+pub mod scale;
 mod schedule;
 mod shared;
 mod shrink;
@@ -81,7 +84,7 @@ mod world;
 
 pub use check::Violation;
 pub use command_names::COMMANDS;
-pub use config::{Fault, FaultSet, Only, SimConfig};
+pub use config::{Fault, FaultSet, NODES_MAX, Only, SimConfig};
 pub use coverage::marks_table;
 pub use explore::Explorer;
 pub use mistake::{Mistake, Seam};

@@ -63,6 +63,13 @@ enum Command {
         #[command(flatten)]
         world: WorldArgs,
     },
+    /// Runs the life of a large cluster on machines with a bounded CPU, and prints what each step takes.
+    Scale {
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(10..=base::limits::NODES_MAX as i64))]
+        nodes: u16,
+    },
     /// Makes a failing run small, and reports what is left of it.
     Shrink {
         /// Where the event log and the timeline go.
@@ -110,8 +117,8 @@ struct WorldArgs {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Nodes in the cluster.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
-    nodes: u8,
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=sim::NODES_MAX as i64))]
+    nodes: u16,
     /// Engines of the first node; each further node has one fewer, in turns.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
     engines: u8,
@@ -157,6 +164,9 @@ struct WorldArgs {
     /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
     #[arg(long)]
     background: bool,
+    /// Runs the life of a large cluster instead, as the command `scale` does.
+    #[arg(long)]
+    scale: bool,
     /// Plants a mistake (`muster-sim plants` names them).
     #[arg(long)]
     plant: Option<Mistake>,
@@ -182,6 +192,7 @@ impl WorldArgs {
             history,
             queries,
             background,
+            scale,
             plant,
         } = self;
         let only = only.map(|only| only.0);
@@ -203,6 +214,7 @@ impl WorldArgs {
             history,
             queries,
             background,
+            scale,
             plant,
             trace,
         }
@@ -219,6 +231,7 @@ fn main() -> anyhow::Result<ExitCode> {
             run(&world.config(false), seeds, jobs.unwrap_or_else(cores), keep_going, marks, &logs)
         }
         Command::Replay { trace, timeline, world } => replay(&world.config(true), trace, timeline),
+        Command::Scale { seed, nodes } => Ok(scale(seed, usize::from(nodes))),
         Command::Shrink { logs, world } => shrink(&world.config(false), &logs),
         Command::Explore { minutes, seed, jobs, logs } => explore(minutes, seed, jobs.unwrap_or_else(cores), &logs),
         Command::Plants { seeds_max, seconds, only, jobs, page } => {
@@ -235,6 +248,15 @@ fn main() -> anyhow::Result<ExitCode> {
             conclude_hunts(&hunts, page.as_deref())
         }
     }
+}
+
+fn scale(seed: u64, nodes: usize) -> ExitCode {
+    let started = Instant::now();
+    let stopwatch = || started.elapsed().as_nanos() as u64;
+    let mut report = |line| println!("[{:4} s] {line}", started.elapsed().as_secs());
+    let Some(violation) = sim::scale::run(seed, nodes, &stopwatch, &mut report) else { return ExitCode::SUCCESS };
+    eprintln!("VIOLATION with seed {seed} at commit {}\n  {violation}", commit());
+    ExitCode::FAILURE
 }
 
 fn conclude_hunts(hunts: &[Hunt], page: Option<&Path>) -> anyhow::Result<ExitCode> {

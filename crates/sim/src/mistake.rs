@@ -233,6 +233,9 @@ impl SimConfig {
     /// soon. Every fault is allowed where that does no harm.
     #[must_use]
     pub fn with_mistake(mistake: Mistake, seed: u64) -> Self {
+        if matches!(mistake, Mistake::Code(Plant::FullMeshAtAnySize | Plant::LeadersNotRelayed)) {
+            return SimConfig { nodes: 30, scale: true, plant: Some(mistake), ..SimConfig::new(seed) };
+        }
         if matches!(mistake, Mistake::Code(plant) if OF_FAILOVER.contains(&plant)) {
             // Such runs bring their own outages.
             let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));

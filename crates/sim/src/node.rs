@@ -383,6 +383,7 @@ fn member(ix: NodeIx, generation: u8) -> Member {
     let number = ix + 1;
     let mut endpoint = [number as u8; 32];
     endpoint[1] = generation;
+    endpoint[2] ^= (number >> 8) as u8;
     Member {
         // The founder is node 1; the others learn their ids when they are admitted.
         node: NodeId(u64::from(ix == 0 && generation == 0)),

@@ -118,25 +118,30 @@ pub enum Mend {
 }
 
 /// The queue.
-#[derive(Default)]
-pub struct Queue {
+pub struct Queue<E = Ev> {
     /// When, in which order, and where in `events`.
     order: BinaryHeap<Reverse<(Nanos, u64, usize)>>,
-    events: Vec<Option<Ev>>,
+    events: Vec<Option<E>>,
     free: Vec<usize>,
     sequence: u64,
     /// Virtual time of the event that is being handled.
     pub now: Nanos,
 }
 
-impl Queue {
+impl<E> Default for Queue<E> {
+    fn default() -> Self {
+        Queue { order: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), sequence: 0, now: 0 }
+    }
+}
+
+impl<E> Queue<E> {
     /// Schedules `event` in `delay` from now; among events of one moment the first scheduled comes first.
-    pub fn after(&mut self, delay: Nanos, event: Ev) {
+    pub fn after(&mut self, delay: Nanos, event: E) {
         self.at(self.now + delay, event);
     }
 
     /// Schedules `event` at a moment, not before now.
-    pub fn at(&mut self, at: Nanos, event: Ev) {
+    pub fn at(&mut self, at: Nanos, event: E) {
         self.sequence += 1;
         let place = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
@@ -147,7 +152,7 @@ impl Queue {
     }
 
     /// Takes the next event and moves time to it.
-    pub fn pop(&mut self) -> Option<Ev> {
+    pub fn pop(&mut self) -> Option<E> {
         let Reverse((at, _, place)) = self.order.pop()?;
         self.now = at;
         self.free.push(place);

@@ -33,6 +33,12 @@ pub struct Outcome {
 pub fn run(cfg: &SimConfig) -> Outcome {
     drop(take_marks());
     let _planted = Planted::new(cfg.plant);
+    if cfg.scale {
+        let mut trace = String::new();
+        let violation = crate::scale::run(cfg.seed, cfg.nodes, &|| 0, &mut |line| trace.extend([&line, "\n"]));
+        let stats = Stats { runs: 1, ..Stats::default() };
+        return Outcome { seed: cfg.seed, stats, violation, consensus: Vec::new(), trace, timeline: String::new() };
+    }
     let mut world = World::new(cfg.clone());
     let ended = catch_unwind(AssertUnwindSafe(|| {
         world.run();
@@ -133,6 +139,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         history,
         queries,
         background,
+        scale,
         plant,
         trace: _,
     } = cfg;
@@ -175,6 +182,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *reassignments {
         command += " --reassignments";
+    }
+    if *scale {
+        command += " --scale";
     }
     if let Some(plant) = plant {
         command += &format!(" --plant {plant}");

@@ -46,5 +46,5 @@ fn the_command_line_reports_in_its_exit_code_and_refuses_nonsense() {
     assert_eq!(code(&["run", "--seed", "3", "--seeds", "2", "--seconds", "2", "--faults", "none"]).0, Some(0));
     let (bad, why) = code(&["run", "--faults", "crash,fire"]);
     assert!(bad == Some(2) && why.contains("fire"), "{why}");
-    assert_eq!(code(&["run", "--nodes", "6"]).0, Some(2));
+    assert_eq!(code(&["run", "--nodes", "31"]).0, Some(2));
 }

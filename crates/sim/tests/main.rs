@@ -9,6 +9,7 @@ mod engines;
 mod failover;
 mod founder;
 mod joiner;
+mod large;
 mod locks;
 mod reassignments;
 mod recover;

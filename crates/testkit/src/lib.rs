@@ -17,6 +17,7 @@ mod exposition;
 pub mod guest_image;
 mod http;
 mod kcat;
+mod large;
 mod load;
 mod loop_disk;
 mod network;

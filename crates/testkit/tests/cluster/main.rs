@@ -28,6 +28,7 @@ mod kafka_limits;
 mod kept_segments;
 mod kv;
 mod kv_cli;
+mod large;
 mod log_space;
 mod lost_files;
 mod main_job;

@@ -1,0 +1,272 @@
+//! The life of a large cluster: it forms, gets work, idles, and survives overload, the loss of a tenth and a power cut.
+//!
+//! The main simulator checks every entry of every log, and so runs only a few dozen nodes. This one checks less, but has the
+//! connections of `transport` and a processor for each machine. It shows whether a cluster converges, and what that costs.
+
+mod checks;
+mod cluster;
+mod cpu;
+mod joins;
+mod links;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use base::{ErrorCode, GroupId, Millis, NodeId, TopicId};
+use compute::VmSpec;
+use engine::{Acks, Produce, Reply, Request, Target};
+use itertools::Itertools;
+use metadata::{Command, CommandResult, ReplicaIndex, token_hash};
+
+use self::cluster::Cluster;
+use crate::check::Violation;
+use crate::records::{self, Producer};
+use crate::time::{Nanos, ms};
+
+pub(crate) const CONVERGES: &str = "a large cluster converges";
+const BOUNDED: &str = "an idle node's cost does not grow with the cluster";
+
+const CONVERGE: Nanos = ms(60_000);
+const OVERLOAD: Nanos = ms(60_000);
+/// An overloaded machine is so much slower.
+const OVERLOAD_FACTOR: u64 = 150;
+const WHOLE_AFTER_OVERLOAD: Nanos = ms(30_000);
+/// From the death of a leader until all nodes know the next one.
+const FAILOVER: Nanos = ms(5_000);
+const LOOK: Nanos = ms(500);
+/// Partitions and VMs for each node.
+const PER_NODE: usize = 10;
+const TOPIC_PARTITIONS: usize = 500;
+const REQUESTS_AT_ONCE: usize = 128;
+const LEARNER_FRAMES_PER_SECOND_MAX: u64 = 40;
+const LEARNER_CONNECTIONS_MAX: usize = 16;
+
+/// Runs the scenario, and passes each figure to `report` as it becomes known. `stopwatch` is a real clock, with which the
+/// turns of the leader are timed; nothing else depends on it.
+#[must_use]
+pub fn run(
+    seed: u64,
+    nodes: usize,
+    stopwatch: &dyn Fn() -> Nanos,
+    report: &mut dyn FnMut(String),
+) -> Option<Violation> {
+    let mut life = Life { cluster: Cluster::new(seed, nodes, stopwatch), report, written: BTreeMap::new() };
+    let stages =
+        [Life::form, Life::fill, Life::idle, Life::overload, Life::lose_voters, Life::lose_a_tenth, Life::lose_power];
+    for stage in stages {
+        stage(&mut life);
+        if life.cluster.violation.is_some() {
+            break;
+        }
+    }
+    life.cluster.violation
+}
+
+struct Life<'a> {
+    cluster: Cluster<'a>,
+    report: &'a mut dyn FnMut(String),
+    /// The offset after the last confirmed record of each partition.
+    written: BTreeMap<GroupId, i64>,
+}
+
+impl Life<'_> {
+    /// Runs until nothing is lacking, and reports how long that took from `began`.
+    fn converge(&mut self, what: &str, began: Nanos, limit: Nanos, lack: impl Fn(&Cluster<'_>) -> Option<String>) {
+        while self.cluster.violation.is_none() {
+            self.cluster.run_for(LOOK);
+            let Some(lack) = lack(&self.cluster) else { return self.report_step(what, began) };
+            if self.cluster.queue.now >= began + limit {
+                self.cluster.fail(CONVERGES, format!("{what}: {lack}"));
+            }
+        }
+    }
+
+    fn await_whole(&mut self, what: &str, limit: Nanos) {
+        self.converge(what, self.cluster.queue.now, limit, |cluster| cluster.first_lack());
+    }
+
+    fn report_step(&mut self, what: &str, began: Nanos) {
+        let seconds = (self.cluster.queue.now - began) as f64 / 1e9;
+        let elections = std::mem::take(&mut self.cluster.meta_elections);
+        let handshakes = std::mem::take(&mut self.cluster.handshakes);
+        let turn = std::mem::take(&mut self.cluster.longest_turn) / ms(1);
+        (self.report)(format!(
+            "{what}: {seconds:.1} s, {elections} elections of __meta, {handshakes} handshakes, longest turn of its leader {turn} ms"
+        ));
+    }
+
+    /// Has `through` ask for each of these until it has succeeded. Returns the replies by group.
+    fn ask_all(&mut self, through: NodeId, requests: Vec<(GroupId, Request)>) -> Vec<(GroupId, Reply)> {
+        let (ix, began) = (self.cluster.places[&through], self.cluster.queue.now);
+        let (mut waiting, mut asked, mut replies) = (VecDeque::from(requests), BTreeMap::new(), Vec::new());
+        let mut last_error = String::new();
+        while (!waiting.is_empty() || !asked.is_empty()) && self.cluster.violation.is_none() {
+            while asked.len() < REQUESTS_AT_ONCE
+                && let Some((group, request)) = waiting.pop_front()
+            {
+                asked.insert(self.cluster.ask(ix, Target::Leader(group), request.clone()), (group, request));
+            }
+            self.cluster.run_for(ms(20));
+            for (id, outcome) in std::mem::take(&mut self.cluster.replies) {
+                let Some((group, request)) = asked.remove(&id) else { continue };
+                match outcome {
+                    Ok(reply) => replies.push((group, reply)),
+                    Err(error) if error.code == ErrorCode::AlreadyExists => {}
+                    Err(error) => {
+                        last_error = error.message;
+                        waiting.push_back((group, request));
+                    }
+                }
+            }
+            if self.cluster.queue.now > began + CONVERGE {
+                self.cluster
+                    .fail(CONVERGES, format!("{} requests are left: {last_error}", waiting.len() + asked.len()));
+            }
+        }
+        replies
+    }
+
+    fn command_all(&mut self, commands: impl Iterator<Item = Command>) -> Vec<(GroupId, Reply)> {
+        let through = self.some_learner();
+        self.ask_all(through, commands.map(|command| (GroupId::META, Request::Command(command))).collect())
+    }
+
+    /// A running node that does not vote, if there is one.
+    fn some_learner(&self) -> NodeId {
+        let voters = self.cluster.meta_voters();
+        let running = self.cluster.running().map(|(node, _)| node.id());
+        running.max_by_key(|node| (!voters.contains(node), *node)).unwrap_or_default()
+    }
+
+    /// Writes a record to each partition of the topics that has a majority.
+    fn write(&mut self, through: NodeId) {
+        let tables = self.cluster.tables();
+        let partitions =
+            tables.partitions.values().filter(|it| it.topic.starts_with('t') && self.cluster.has_majority(it));
+        let now = self.cluster.machines[0].node.now(self.cluster.queue.now).wall;
+        let batches = vec![records::encode(&[1], now.0, Producer::NONE)];
+        let produce = |group| (group, Request::Produce(Produce { group, acks: Acks::All, batches: batches.clone() }));
+        let requests = partitions.map(|partition| produce(partition.group)).collect();
+        for (group, reply) in self.ask_all(through, requests) {
+            if let Reply::Produced { base_offset, .. } = reply {
+                self.check_kept(group, base_offset);
+                self.written.insert(group, base_offset + 1);
+            }
+        }
+    }
+
+    fn check_kept(&mut self, group: GroupId, end: i64) {
+        if let Some(confirmed) = self.written.get(&group).filter(|confirmed| **confirmed > end) {
+            self.cluster
+                .fail("acknowledged records stay", format!("group {group} ends at {end} instead of {confirmed}"));
+        }
+    }
+
+    fn form(&mut self) {
+        self.cluster.start(0);
+        let expires = self.cluster.machines[0].node.now(0).wall.plus(Millis(3_600_000));
+        let token = Command::CreateToken { secret_hash: token_hash(&joins::SECRET), expires, uses: 10_000 };
+        let replies = self.command_all(std::iter::once(token));
+        let [(_, Reply::Command { result: CommandResult::TokenCreated { token_id }, .. })] = replies[..] else {
+            return self.cluster.fail(CONVERGES, format!("there is no token: {replies:?}"));
+        };
+        self.cluster.meta_elections = 0;
+        self.cluster.join_all(token_id);
+        self.await_whole("all join at once", CONVERGE);
+    }
+
+    fn fill(&mut self) {
+        let (count, began) = (PER_NODE * self.cluster.machines.len(), self.cluster.queue.now);
+        for (number, first) in (0..count).step_by(TOPIC_PARTITIONS).enumerate() {
+            let (name, topic_id) = (format!("t{number}"), TopicId([1 + number as u8; 16]));
+            let partitions = TOPIC_PARTITIONS.min(count - first) as u32;
+            let topic =
+                Command::CreateTopic { name, topic_id, partitions, replication_factor: Some(3), config: Vec::new() };
+            self.command_all(std::iter::once(topic));
+        }
+        self.converge(&format!("{count} partitions"), began, CONVERGE, |cluster| cluster.first_lack());
+        let began = self.cluster.queue.now;
+        let spec = VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options: None };
+        self.command_all(
+            (0..count).map(|number| Command::CreateVm { name: format!("vm{number}"), spec: spec.clone() }),
+        );
+        self.converge(&format!("{count} VMs, each with a topic"), began, CONVERGE, |cluster| cluster.first_lack());
+        self.write(self.some_learner());
+    }
+
+    fn idle(&mut self) {
+        const SECONDS: u64 = 10;
+        self.cluster.run_for(ms(dialling::UNUSED_MAX.0 + 1_000));
+        self.cluster.machines.iter_mut().for_each(|machine| machine.frames_sent = 0);
+        self.cluster.run_for(ms(1_000 * SECONDS));
+        let (voters, tables, mut index) = (self.cluster.meta_voters(), self.cluster.tables(), ReplicaIndex::default());
+        index.follow(&tables.nodes, &tables.partitions);
+        let learners = || self.cluster.machines.iter().filter(|machine| !voters.contains(&machine.node.id()));
+        let (frames, frames_max) = median_and_most(learners().map(|machine| machine.frames_sent / SECONDS));
+        let (links, links_max) =
+            median_and_most(learners().map(|it| it.links.values().filter(|link| link.is_up()).count()));
+        let (partners, partners_max) = median_and_most(tables.nodes.keys().map(|node| index.partner_count(*node)));
+        let leader =
+            self.cluster.machines.iter().find(|machine| machine.leads_meta).map_or(0, |it| it.frames_sent / SECONDS);
+        let figures = format!(
+            "an idle learner sends {frames} frames a second (at most {frames_max}) on {links} connections (at most {links_max}), \
+             and has {partners} partners (at most {partners_max}); the leader sends {leader}"
+        );
+        if frames > LEARNER_FRAMES_PER_SECOND_MAX || links > LEARNER_CONNECTIONS_MAX {
+            return self.cluster.fail(BOUNDED, figures);
+        }
+        (self.report)(figures);
+        self.await_whole("idle", LOOK);
+    }
+
+    fn overload(&mut self) {
+        self.cluster.machines.iter_mut().for_each(|machine| machine.cpu.overload = OVERLOAD_FACTOR);
+        self.cluster.run_for(OVERLOAD);
+        self.cluster.machines.iter_mut().for_each(|machine| machine.cpu.overload = 1);
+        self.await_whole("after a minute of overload", WHOLE_AFTER_OVERLOAD);
+    }
+
+    /// Partitions stay writable through any node while `__meta` has no majority.
+    fn lose_voters(&mut self) {
+        let (voters, through, tables) = (self.cluster.meta_voters(), self.some_learner(), self.cluster.tables());
+        let lost: Vec<_> = voters.iter().take(voters.len() / 2 + 1).map(|node| self.cluster.places[node]).collect();
+        lost.iter().for_each(|ix| self.cluster.cut_power(*ix));
+        let began = self.cluster.queue.now;
+        self.converge("routes without a majority of __meta", began, 2 * FAILOVER, |it| it.first_wrong_route(&tables));
+        self.write(through);
+        lost.iter().for_each(|ix| self.cluster.start(*ix));
+        self.await_whole("the voters return", CONVERGE);
+    }
+
+    fn lose_a_tenth(&mut self) {
+        let voters = self.cluster.meta_voters();
+        let leader = self.cluster.machines.iter().position(|machine| machine.leads_meta);
+        let mut lost = BTreeSet::from_iter(leader);
+        while lost.len() < self.cluster.machines.len() / 10 {
+            let ix = self.cluster.random.below(self.cluster.machines.len() as u64) as usize;
+            lost.extend(Some(ix).filter(|ix| !voters.contains(&self.cluster.machines[*ix].node.id())));
+        }
+        lost.iter().for_each(|ix| self.cluster.cut_power(*ix));
+        self.await_whole("a tenth is lost, with the leader", 2 * FAILOVER);
+        self.write(self.some_learner());
+        // The leader would wait ten minutes before it says so.
+        let ids: Vec<NodeId> = lost.iter().map(|ix| self.cluster.machines[*ix].node.id()).collect();
+        let began = self.cluster.queue.now;
+        self.command_all(ids.into_iter().map(|node| Command::NodeLost { node, lost: true }));
+        self.converge("its replicas are rebuilt", began, 2 * CONVERGE, |it| {
+            it.first_unrepaired().or_else(|| it.first_lack())
+        });
+    }
+
+    fn lose_power(&mut self) {
+        let all = 0..self.cluster.machines.len();
+        all.clone().for_each(|ix| self.cluster.cut_power(ix));
+        all.for_each(|ix| self.cluster.start(ix));
+        self.await_whole("after a power cut", CONVERGE);
+        self.write(self.some_learner());
+    }
+}
+
+fn median_and_most<T: Ord + Copy + Default>(values: impl Iterator<Item = T>) -> (T, T) {
+    let sorted = values.sorted().collect_vec();
+    (sorted.get(sorted.len() / 2).copied().unwrap_or_default(), sorted.last().copied().unwrap_or_default())
+}
