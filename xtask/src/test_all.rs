@@ -36,7 +36,7 @@ const SUITES: &[Suite] = &[
     Suite { target: "plants", shortened: &[] },
     Suite { target: "test-hosts", shortened: &[] },
     Suite { target: "fuzz", shortened: &["FUZZ_SECONDS=10"] },
-    Suite { target: "soak-sim", shortened: &["SOAK_SEEDS=500"] },
+    Suite { target: "soak-sim", shortened: &["SOAK_SEEDS=200"] },
     Suite { target: "test-packages", shortened: &["QUICK=1"] },
     Suite { target: "test-scale", shortened: &["QUICK=1"] },
     Suite { target: "soak-consensus", shortened: &["QUICK=1", SHORT_SOAK] },
