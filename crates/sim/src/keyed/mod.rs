@@ -22,6 +22,8 @@ const WRITERS: usize = 3;
 const PATIENCE: Nanos = ms(1_000);
 /// From the last write until all replicas are compacted. After a full disk, archiver and compaction pause for a while.
 const FINISH: Nanos = ms(40_000);
+/// A replica that is made at the end of a long run compacts the whole log, with as few as 16 keys in a round.
+const FINISH_PER_RECORD: Nanos = ms(10);
 
 /// One of the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +133,8 @@ impl World {
             self.check("acknowledged records stay", self.checks.compaction.finish());
             return true;
         }
-        if self.queue.now > *self.keyed.finish_by.get_or_insert(self.queue.now + FINISH) {
+        let limit = FINISH + FINISH_PER_RECORD * end.unsigned_abs();
+        if self.queue.now > *self.keyed.finish_by.get_or_insert(self.queue.now + limit) {
             let what = format!("group {group} ends at {end}, and is not compacted on {behind:?}");
             self.fail("every replica is compacted in the end", what);
         }
