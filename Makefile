@@ -230,8 +230,8 @@ simulator:
 
 ## make plants  have the simulator find each planted mistake, and note the seeds in crates/sim/tests/fixtures/plants.md
 .PHONY: plants
-plants: simulator
-	$(SIMULATOR) plants --page crates/sim/tests/fixtures/plants.md
+plants:
+	$(CARGO) run -p sim --bin muster-sim -- plants --page crates/sim/tests/fixtures/plants.md
 
 ## make test-scale   30 and 100 real nodes, 512 simulated ones, and an upgrade of 15; NODES="30" for other real sizes
 .PHONY: test-scale
