@@ -202,17 +202,19 @@ fn a_websocket_outlasts_a_flood_of_idle_connections() {
 
 #[test]
 #[ignore = "part of make test-long"]
-fn slow_clients_and_silent_replicas_time_out() {
-    run(async |bench| {
+fn slow_clients_time_out_while_a_slow_replica_is_waited_for() {
+    run(async |mut bench| {
+        let mut waiting = bench.send(GET).await;
+        let (mut slow_replica, _) = bench.accept().await;
         let mut slow_head = bench.send("GET / HT").await;
         let mut short_body = bench.send("POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 9\r\n\r\nx").await;
         let mut long_body = bench.send("POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 999999\r\n\r\nx").await;
-        let mut unanswered = bench.send(GET).await;
         assert_eq!(status(&mut slow_head).await, "");
         assert_eq!(status(&mut short_body).await, "408");
         assert_eq!(status(&mut long_body).await, "408");
-        assert_eq!(status(&mut unanswered).await, "504");
-        assert_eq!(bench.dialled.len(), 2);
+        assert_eq!(bench.dialled.len(), 1);
+        slow_replica.write_all(OK).await.unwrap();
+        assert_eq!(status(&mut waiting).await, "200");
     });
 }
 
