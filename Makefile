@@ -238,7 +238,7 @@ plants:
 test-scale: test-programs simulator
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example scale -- $(NODES)
-	MUSTER_BIN=$(DIST) $(RUN_TESTS) --suite long -p testkit cluster::large::
+	MUSTER_BIN=$(DIST) $(RUN_TESTS) --suite scale -p testkit
 	$(SIMULATOR) scale --nodes 512
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5

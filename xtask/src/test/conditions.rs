@@ -17,6 +17,8 @@ pub enum Suite {
     Vms,
     /// Those of `make test-sql`, with TEST_LONG=1
     Sql,
+    /// Those of `make test-scale`, which need an optimized binary in MUSTER_BIN
+    Scale,
 }
 
 /// What a test needs in order to run.
@@ -34,9 +36,10 @@ pub enum Condition {
     DockerCompose,
 }
 
-const REASONS: [(Condition, &str); 8] = [
+const REASONS: [(Condition, &str); 9] = [
     (Condition::Suite(Suite::Long), "part of make test-long"),
     (Condition::Suite(Suite::Vms), "part of make test-vms"),
+    (Condition::Suite(Suite::Scale), "part of make test-scale"),
     (Condition::IdleMachine, "needs an idle machine"),
     (Condition::Root, "needs root"),
     (Condition::RealTime, "needs real-time priority"),

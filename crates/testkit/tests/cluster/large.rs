@@ -54,7 +54,8 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
         let diagnosis = cluster.nodes[asked].api().get("/v1/doctor")?.ok()?;
         ensure!(diagnosis["errors"] == 0, "{diagnosis}");
         cluster.nodes[hanging].signal(Signal::Stop)?;
-        let (asked, name) = (&cluster.nodes[asked], &cluster.nodes[hanging].name);
+        let asked = &cluster.nodes[asked];
+        let name = &cluster.nodes[hanging].name;
         wait_until(PATIENCE, "all other nodes answer", || {
             let nodes = asked.members()?;
             ensure!(nodes.iter().filter(|node| node["state"] == "ready").count() == NODES - 1, "{nodes:?}");
@@ -75,7 +76,7 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine, needs ../shared/released"]
+#[ignore = "part of make test-scale, needs an idle machine, needs ../shared/released"]
 fn fifteen_nodes_are_upgraded_from_0_3_under_load() {
     Folder::scenario("large-upgrade", |folder| {
         let program = RELEASE_0_3.unpack(folder)?;
