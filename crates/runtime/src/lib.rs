@@ -25,6 +25,7 @@ mod metrics;
 mod punctual;
 mod ring;
 pub mod roaming;
+mod starvation;
 mod supervisor;
 mod sys;
 mod thread;

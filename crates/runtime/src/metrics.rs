@@ -208,7 +208,8 @@ impl Registry {
 
     /// Leaves the series whose first label is `key="value"` out of the text, or shows them again. They keep their values.
     pub fn set_hidden(&self, key: &str, value: &str, is_hidden: bool) {
-        let (label, mut inner) = (render_labels(&[(key, value)]), self.inner.lock());
+        let label = render_labels(&[(key, value)]);
+        let mut inner = self.inner.lock();
         if is_hidden {
             inner.hidden.insert(label);
         } else {

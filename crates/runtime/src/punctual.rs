@@ -4,7 +4,7 @@
 //! whoever hands it work after each single piece, and does its work in pieces. It gives a sign of life, its *pulse*, at
 //! each tick. When that stays away, a guard has it run in real time until it comes again. A nice value alone does not do, since
 //! it counts only among the threads of one group (a session, a control group). [`Boost`] limits how much of its
-//! host the thread can take that way.
+//! host the thread can take that way, and [`Starvation`] how much all such threads of the host take together.
 //!
 //! ```text
 //!   thread:   beat ---- 25 ms ---- beat ---- waits for a core ... runs, beat ----
@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use rustix::thread::{Pid, gettid};
 
 use crate::boost::{Boost, Priority};
+use crate::starvation::Starvation;
 use crate::sys::{Policy, set_policy};
 use crate::thread::spawn_priority_thread;
 
@@ -89,7 +90,7 @@ pub fn spawn_punctual_thread<T: Send + 'static>(
     body: impl FnOnce(Pulse) -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     let (pulse, guarded) = (Pulse::default(), Arc::new(Mutex::new(None)));
-    guard(name, pulse.clone(), Arc::clone(&guarded))?;
+    guard(name, pulse.clone(), Arc::clone(&guarded), Starvation::of_this_process())?;
     spawn_priority_thread(name, NICE, move || {
         let _running = Running::of_this_thread(guarded);
         body(pulse)
@@ -97,7 +98,7 @@ pub fn spawn_punctual_thread<T: Send + 'static>(
 }
 
 /// Guards the thread until it ends.
-fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Result<()> {
+fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation: Starvation) -> io::Result<()> {
     let label = name.to_owned();
     // The kernel keeps 15 bytes of a name.
     let guard = std::thread::Builder::new().name(format!("{name}-guard"));
@@ -107,8 +108,11 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Resu
                  may be delayed on a busy machine (allow it with CAP_SYS_NICE)");
             return;
         }
-        let (mut priority, mut begun) = (Priority::Preferred, false);
-        let (mut boost, mut looked, mut runnable) = (Boost::new(), Instant::now(), None);
+        let mut priority = Priority::Preferred;
+        let mut begun = false;
+        let mut boost = Boost::new();
+        let mut looked = Instant::now();
+        let mut runnable = None;
         loop {
             std::thread::sleep(match priority {
                 Priority::Preferred => pulse.left().max(LOOK_MIN),
@@ -125,13 +129,16 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>) -> io::Resu
                 continue;
             };
             begun = true;
-            let (is_late, passed) = (pulse.is_late(), std::mem::replace(&mut looked, Instant::now()).elapsed());
+            let is_starved = starvation.is_acute();
+            let is_late = !is_starved && pulse.is_late();
+            let passed = std::mem::replace(&mut looked, Instant::now()).elapsed();
             let before = std::mem::replace(&mut runnable, is_late.then(|| runnable_time(thread)).flatten());
             // The last look at a thread that has caught up is not worth reading a file for.
             let spent = runnable
                 .zip(before)
                 .map_or(if is_late { passed } else { Duration::ZERO }, |(now, before)| now.saturating_sub(before));
-            let wanted = boost.look(is_late, passed, spent.min(passed));
+            let allowed = boost.look(is_late, passed, spent.min(passed));
+            let wanted = if is_starved { Priority::Ordinary } else { allowed };
             if wanted != priority && set_priority(thread, priority, wanted).is_ok() {
                 priority = wanted;
             }
@@ -213,9 +220,30 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs real-time priority"]
+    fn a_thread_that_is_on_time_does_without_its_nice_value_while_the_host_starves() {
+        let pulse = Pulse::default();
+        let guarded = Arc::new(Mutex::new(None));
+        let starvation = Starvation::default();
+        guard("modest", pulse.clone(), Arc::clone(&guarded), starvation.clone()).expect("it starts");
+        let thread = spawn_priority_thread("modest", NICE, move || {
+            let _running = Running::of_this_thread(guarded);
+            let began = Instant::now();
+            for (is_acute, nice) in [(true, 0), (false, NICE)] {
+                starvation.set(is_acute);
+                while rustix::process::getpriority_process(None) != Ok(nice) {
+                    pulse.beat(PULSE);
+                    assert!(began.elapsed() < PATIENCE, "its nice value does not become {nice}");
+                }
+            }
+        });
+        thread.expect("it starts").join().expect("no panic");
+    }
+
+    #[test]
     fn a_guard_ends_with_its_thread() {
         let guarded = Arc::new(Mutex::new(None));
-        guard("short", Pulse::default(), Arc::clone(&guarded)).expect("it starts");
+        guard("short", Pulse::default(), Arc::clone(&guarded), Starvation::default()).expect("it starts");
         let ends = Arc::downgrade(&guarded);
         drop(Running::of_this_thread(guarded));
         let began = Instant::now();

@@ -1,0 +1,112 @@
+//! Notices when raised priorities starve the other threads of the host.
+//!
+//! The budget of real time ([`crate::boost`]) does not cover this. With many nodes on one host, each punctual thread is nearly
+//! on time and needs little, but together they take every core, and their nice value leaves nothing for Kafka's listener or a
+//! shell. No node can see the others. So an ordinary thread of each process measures how long it waits for a core.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// The ordinary thread wakes this often.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Ordinary threads would cause such a wait only if about 150 of them were ready to run on each core.
+const STARVED_WAIT: Duration = Duration::from_millis(500);
+/// The host has room again when waits have been below `SHORT_WAIT` for `CALM`.
+const SHORT_WAIT: Duration = Duration::from_millis(10);
+const CALM: Duration = Duration::from_secs(5);
+/// After this the priorities are tried again, because the load that remains may be that of guests.
+const YIELD_MAX: Duration = Duration::from_secs(60);
+
+/// A time in which this process does without priorities.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+struct Yield {
+    lasted: Duration,
+    calm: Duration,
+}
+
+/// Returns the state after a wait for a core. `passed` is the time since the one before.
+fn after_wait(state: Option<Yield>, waited: Duration, passed: Duration) -> Option<Yield> {
+    let Some(Yield { lasted, calm }) = state else { return (waited >= STARVED_WAIT).then(Yield::default) };
+    let calm = if waited < SHORT_WAIT { calm + passed } else { Duration::ZERO };
+    Some(Yield { lasted: lasted + passed, calm }).filter(|next| next.calm < CALM && next.lasted < YIELD_MAX)
+}
+
+/// Says whether the punctual threads of this process have to run like any other.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Starvation(Arc<AtomicBool>);
+
+impl Starvation {
+    /// The first call starts the thread, which inherits the caller's priority. Without that thread, nothing counts as starved.
+    pub fn of_this_process() -> Starvation {
+        static WATCHED: OnceLock<Starvation> = OnceLock::new();
+        let start = || {
+            let starvation = Starvation::default();
+            let watched = starvation.clone();
+            if let Err(error) = std::thread::Builder::new().name("bystander".into()).spawn(move || watched.watch()) {
+                tracing::warn!(%error, "cannot watch whether raised priorities starve this host");
+            }
+            starvation
+        };
+        WATCHED.get_or_init(start).clone()
+    }
+
+    pub fn is_acute(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn set(&self, is_acute: bool) {
+        self.0.store(is_acute, Ordering::Relaxed);
+    }
+
+    fn watch(&self) {
+        let mut state = None;
+        let Some(mut total) = waited_for_a_core() else { return };
+        loop {
+            let began = Instant::now();
+            std::thread::sleep(INTERVAL);
+            let before = total;
+            total = waited_for_a_core().unwrap_or(before);
+            let waited = total.saturating_sub(before);
+            state = after_wait(state, waited, began.elapsed());
+            if state.is_some() && !self.is_acute() {
+                tracing::warn!(
+                    ?waited,
+                    "this host is overloaded, so the node gives up its raised priorities for a while"
+                );
+            }
+            self.set(state.is_some());
+        }
+    }
+}
+
+/// Unlike a clock, the kernel's count leaves out the time in which the process was stopped.
+fn waited_for_a_core() -> Option<Duration> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    text.split_whitespace().nth(1)?.parse().ok().map(Duration::from_nanos)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds without priorities, with one wait in each second.
+    fn yielding(waits_ms: impl IntoIterator<Item = u64>) -> usize {
+        let states = waits_ms.into_iter().scan(None, |state, ms| {
+            *state = after_wait(*state, Duration::from_millis(ms), INTERVAL);
+            Some(*state)
+        });
+        states.flatten().count()
+    }
+
+    #[test]
+    fn a_host_that_is_merely_busy_changes_nothing() {
+        assert_eq!(yielding([250; 100]), 0);
+    }
+
+    #[test]
+    fn priorities_return_when_the_host_has_room_or_after_a_minute() {
+        assert_eq!(yielding([900, 50, 50].into_iter().chain([1; 100])), 7);
+        assert_eq!(yielding([900].into_iter().chain([50; 100])), 60);
+    }
+}
