@@ -215,7 +215,8 @@ impl Deadlines {
     }
 
     async fn sparing_the_silent(call: &Call<Ports>) -> Deadlines {
-        let (me, usual) = (call.context.core.me(), fan_out_deadline(call));
+        let me = call.context.core.me();
+        let usual = fan_out_deadline(call);
         let silences = status_of(call, me, usual).await.map(|own| own.peers).unwrap_or_default();
         let heard = silences.into_iter().filter(|(_, ms)| *ms < NODE_UNREACHABLE_AFTER.0).map(|(node, _)| node);
         let soon = usual.min(call.clock.now().mono.plus(SILENT_WAIT));
@@ -264,7 +265,7 @@ async fn ask_each<T>(
     join_all(metadata.nodes.values().cloned().map(one)).await
 }
 
-fn is_large(call: &Call<Ports>) -> bool {
+pub(crate) fn is_large(call: &Call<Ports>) -> bool {
     Mesh::of(call.context.core.metadata().nodes.len()) == Mesh::Sparse
 }
 
@@ -317,7 +318,7 @@ pub(crate) fn find_node(metadata: &Metadata, wanted: &str) -> Result<NodeId, OpE
         [] => {
             let names: Vec<&str> = metadata.nodes.values().map(|node| node.member.name.as_str()).collect();
             let error = OpError::not_found(format!("there is no node with the name or id {wanted:?}"));
-            Err(error.hint(format!("the nodes are {}", names.join(", "))).suggest(wanted, names))
+            Err(error.hint(format!("the nodes are {}", some_names(&names))).suggest(wanted, names))
         }
         // New members cannot take a name that is in use, but clusters formed by older releases may have such nodes.
         _ => {

@@ -1,17 +1,21 @@
 //! Host calls to every member that can answer them.
 
+use std::pin::pin;
+
 use base::{ClusterVersion, Millis, Mono, NodeId};
 use engine::NodeStatus;
-use futures::future::join_all;
+use futures::future::{join_all, select};
 use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
 use rpc::{Call, OpError, human};
 
-use crate::Ports;
-use crate::common::{Deadlines, before_deadline, fan_out_deadline, find_node, node_name, status_of};
+use crate::common::{Deadlines, before_deadline, fan_out_deadline, find_node, is_large, node_name, status_of};
+use crate::{GetTime, Ports};
 
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(200);
+/// How often a node of a large cluster has to show that it still runs while it works on its answer.
+const PROBE_INTERVAL: Millis = Millis(400);
 
 /// What one member said.
 pub(crate) struct Surveyed<T> {
@@ -46,7 +50,8 @@ where
         return Err(crate::cluster::status::not_a_member_yet(call).await);
     }
     let only = only.map(|wanted| find_node(metadata, wanted)).transpose()?;
-    let (ask, deadlines) = (&ask, &Deadlines::new(call).await);
+    let ask = &ask;
+    let deadlines = &Deadlines::new(call).await;
     let one = |record: NodeRecord| async move {
         let node = record.member.node;
         let status = match deadlines.status_of(call, node).await {
@@ -58,7 +63,10 @@ where
         };
         let answer = if status.versions.max >= ClusterVersion::V3 || node == call.context.core.me() {
             let deadline = call.clock.now().mono.plus(wait).min(before_deadline(call, ANSWER_RESERVE));
-            ask(node, deadline).await.map_err(|error| Silence::Failed(error.message))
+            let answer = pin!(ask(node, deadline));
+            let hang = pin!(until_it_hangs(call, node));
+            let (answer, _) = select(answer, hang).await.factor_first();
+            answer.map_err(|error| Silence::Failed(error.message))
         } else {
             Err(Silence::Unsupported)
         };
@@ -67,6 +75,17 @@ where
     let wanted = metadata.nodes.values().filter(|record| only.is_none_or(|node| node == record.member.node));
     let wanted = wanted.cloned().sorted_by(|a, b| a.member.name.cmp(&b.member.name));
     Ok(join_all(wanted.map(one)).await)
+}
+
+/// Fails once the node answers nothing at all. In a small cluster it never ends, and a slow node gets its full time.
+async fn until_it_hangs<T>(call: &Call<Ports>, node: NodeId) -> Result<T, engine::RequestError> {
+    if !is_large(call) || node == call.context.core.me() {
+        return std::future::pending().await;
+    }
+    loop {
+        call.clock.sleep_until(call.clock.now().mono.plus(PROBE_INTERVAL)).await;
+        call.context.hosts.call(node, fan_out_deadline(call), GetTime).await?;
+    }
 }
 
 /// The end of a sentence about a node that does not answer.

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterVersion, GroupId, NodeId};
+use base::limits::NODE_UNREACHABLE_AFTER;
+use base::{ClusterVersion, GroupId, Mesh, NodeId};
 use futures::future::{join, join_all};
+use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
 use minicbor::{Decode, Encode};
-use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::common::{NodeAnswer, ask_every_node, fan_out_deadline, node_name};
+use crate::common::{NodeAnswer, ask_every_node, count, fan_out_deadline, node_name, some_names};
 use crate::{HostCall, Ports};
 
 /// Asks a node how it sends bulk data to the nodes that it is connected to.
@@ -25,19 +27,19 @@ impl HostCall for GetPeerPaths {
     type Answer = Paths;
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum ReplicationPath {
     Tcp,
     Quic,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     nodes: Vec<View>,
 }
 
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct View {
     node: String,
     /// Why it did not answer; null if it did.
@@ -51,6 +53,12 @@ struct View {
     replication: BTreeMap<String, ReplicationPath>,
     /// For those that get them over QUIC: why.
     without_tcp: BTreeMap<String, String>,
+}
+
+impl View {
+    fn misses(&self, peer: &str) -> bool {
+        peer != self.node && self.heard_ms.get(peer).is_none_or(|ms| *ms >= NODE_UNREACHABLE_AFTER.0)
+    }
 }
 
 const COLUMNS: &[Column] = &[
@@ -70,7 +78,45 @@ pub(crate) fn operation() -> Operation<Ports> {
         .examples(&[Example { command: "muster node peers", says: "who hears whom" }])
         .guard(Guard::Handler)
         .scope(Scope::EveryNode)
-        .table("/nodes", COLUMNS, "no nodes yet")
+        .text(text)
+        .verbose_text(table)
+}
+
+fn table(output: Output) -> String {
+    if output.nodes.is_empty() { "no nodes yet".to_owned() } else { human::table_of(COLUMNS, &output.nodes) }
+}
+
+/// The table of a large cluster would have a hundred names in each row, so it lists what is wrong instead.
+fn text(output: Output) -> String {
+    if Mesh::of(output.nodes.len()) == Mesh::Full {
+        return table(output);
+    }
+    let (answered, silent): (Vec<&View>, Vec<&View>) = output.nodes.iter().partition(|view| view.error.is_none());
+    let names = |views: &[&View]| some_names(&views.iter().map(|view| &view.node).collect_vec());
+    let mut lines = Vec::from_iter((!silent.is_empty()).then(|| format!("no answer from {}", names(&silent))));
+    let mut content = 0;
+    for view in &answered {
+        let missed = answered.iter().copied().filter(|peer| view.misses(&peer.node)).collect_vec();
+        if missed.is_empty() {
+            content += 1;
+        } else {
+            lines.push(format!("{} does not hear {}", view.node, names(&missed)));
+        }
+    }
+    for (leader, views) in answered
+        .iter()
+        .copied()
+        .into_group_map_by(|view| &view.leader)
+        .into_iter()
+        .sorted_by_key(|(leader, views)| (views.len(), *leader))
+    {
+        lines.push(format!("the leader is {} for {}", human::optional(leader.as_ref(), "unknown"), names(&views)));
+    }
+    lines.push(format!(
+        "{content} of {} hear all that answer; --verbose shows each view",
+        count(output.nodes.len(), "node")
+    ));
+    lines.iter().map(|line| human::one_line(line)).join("\n")
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
@@ -105,4 +151,28 @@ fn view(metadata: &Metadata, asked: &NodeAnswer, paths: Paths) -> View {
         view.without_tcp.extend(without_tcp.map(|reason| (peer, reason)));
     }
     view
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_cluster_lists_only_what_is_wrong() {
+        let names = || (1..=12).map(|number| format!("n{number}"));
+        let view = |node| View {
+            node,
+            leader: Some("n1".into()),
+            heard_ms: names().map(|peer| (peer, 10)).collect(),
+            ..View::default()
+        };
+        let mut nodes = names().map(view).collect_vec();
+        nodes[11].error = Some("it does not answer".into());
+        nodes[4].heard_ms.extend([("n1".into(), 9_000), ("n12".into(), 9_000)]);
+        nodes[4].leader = None;
+        let expected = "no answer from n12\nn5 does not hear n1\nthe leader is unknown for n5\n\
+                        the leader is n1 for n1, n2, n3, n4, n6, n7, n8, n9 and 2 more\n\
+                        10 of 12 nodes hear all that answer; --verbose shows each view";
+        assert_eq!(text(Output { nodes }), expected);
+    }
 }

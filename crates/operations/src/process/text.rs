@@ -1,14 +1,24 @@
 //! Processes as text for people.
 
+use base::Mesh;
+use itertools::Itertools;
 use rpc::human;
 
 use super::{Listing, NodeLoad, Process, Silent};
 use crate::beam::text::{paragraphs, section};
+use crate::common::some_names;
+
+/// How many nodes of a large cluster get a row, so that the processes fit on the screen too.
+const BUSIEST_NODES: usize = 5;
 
 /// Silent nodes come early, because a screen shows only the first lines.
 pub(super) fn top(listing: Listing) -> String {
     let count = format!("{} of {} processes", listing.processes.len(), listing.total);
-    paragraphs([nodes(&listing.nodes), silent(&listing.silent), processes(&listing.processes), count])
+    let load = match Mesh::of(listing.nodes.len() + listing.silent.len()) {
+        Mesh::Full => [nodes(&listing.nodes), silent(&listing.silent)],
+        Mesh::Sparse => [silent_names(&listing.silent), busiest(listing.nodes)],
+    };
+    paragraphs([paragraphs(load), processes(&listing.processes), count])
 }
 
 pub(super) fn list(listing: Listing) -> String {
@@ -25,6 +35,25 @@ pub(super) fn rest(shown: usize, total: u64) -> String {
 
 pub(super) fn silent(nodes: &[Silent]) -> String {
     section("No answer from", nodes.iter().map(|Silent { node, reason }| format!("{node}: {reason}")))
+}
+
+fn silent_names(nodes: &[Silent]) -> String {
+    match nodes {
+        [] | [_] => silent(nodes),
+        _ => format!("No answer from {}", some_names(&nodes.iter().map(|it| &it.node).collect_vec())),
+    }
+}
+
+/// The nodes that use most CPU time, and the sum of the others.
+fn busiest(mut all: Vec<NodeLoad>) -> String {
+    all.sort_by(|a, b| b.cpu_percent.total_cmp(&a.cpu_percent));
+    let (shown, others) = all.split_at(all.len().min(BUSIEST_NODES));
+    if others.is_empty() {
+        return nodes(shown);
+    }
+    let cpu = percent(others.iter().map(|it| it.cpu_percent).sum());
+    let memory = bytes(others.iter().map(|it| it.memory_bytes).sum());
+    format!("{}\n... and {} more, which use {cpu} CPU and {memory} together: see --node", nodes(shown), others.len())
 }
 
 /// Its details, and why it ended last.
@@ -67,4 +96,25 @@ fn percent(percent: f64) -> String {
 
 fn bytes(bytes: u64) -> String {
     if bytes < 1 << 10 { format!("{bytes} B") } else { rpc::human::size(bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_cluster_shows_its_silent_and_its_busiest_nodes() {
+        let load =
+            |number: u32| NodeLoad { node: format!("n{number}"), cpu_percent: number.into(), ..NodeLoad::default() };
+        let silent = |number: u32| Silent { node: format!("n{number}"), reason: "it does not answer".into() };
+        let text = top(Listing {
+            nodes: (1..=90).map(load).collect(),
+            silent: (91..=100).map(silent).collect(),
+            ..Listing::default()
+        });
+        let lines = text.lines().collect_vec();
+        assert_eq!(lines[0], "No answer from n91, n92, n93, n94, n95, n96, n97, n98 and 2 more");
+        assert!(lines[3].starts_with("n90 ") && lines[7].starts_with("n86 "), "{text}");
+        assert!(lines[8].starts_with("... and 85 more, which use 3655.0% CPU"), "{text}");
+    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::NodeId;
+use itertools::Itertools;
 use metadata::{HISTORY_TOPIC, Metadata};
 use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
@@ -21,6 +22,9 @@ struct NodeInput {
     /// How far back to look.
     #[serde(default)]
     period: Period,
+    /// One point for all nodes in each step: their sum, with the CPU of the busiest and the free space of the fullest.
+    #[serde(default)]
+    total: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -109,7 +113,24 @@ async fn of_nodes(call: Call<Ports>, input: NodeInput) -> Result<Chart<NodePoint
             sent_bytes_per_s: now.rate(before, |it| it.sent_bytes) as u64,
         })
     };
-    Ok(chart(&call, &metadata, input.period, only, point).await)
+    let chart = chart(&call, &metadata, input.period, only, point).await;
+    Ok(if input.total { Chart { points: totals(chart.points), ..chart } } else { chart })
+}
+
+/// Merges the points of each step, which follow each other.
+fn totals(points: Vec<NodePoint>) -> Vec<NodePoint> {
+    let merge = |a: NodePoint, b: NodePoint| NodePoint {
+        cpu_percent: a.cpu_percent.max(b.cpu_percent),
+        memory_used_bytes: a.memory_used_bytes + b.memory_used_bytes,
+        disk_used_bytes: a.disk_used_bytes + b.disk_used_bytes,
+        disk_free_bytes: a.disk_free_bytes.min(b.disk_free_bytes),
+        records_per_s: a.records_per_s + b.records_per_s,
+        received_bytes_per_s: a.received_bytes_per_s + b.received_bytes_per_s,
+        sent_bytes_per_s: a.sent_bytes_per_s + b.sent_bytes_per_s,
+        ..a
+    };
+    let steps = points.into_iter().coalesce(|a, b| if a.time_ms == b.time_ms { Ok(merge(a, b)) } else { Err((a, b)) });
+    steps.map(|point| NodePoint { node: "all".to_owned(), ..point }).collect()
 }
 
 async fn of_vm(call: Call<Ports>, input: VmInput) -> Result<Chart<VmPoint>, OpError> {

@@ -73,6 +73,7 @@ fn history_outlives_its_node_and_allows_a_restore() {
         for period in ["hour", "day", "week"] {
             shell.soon_says(&format!("muster node history node1 --period {period}"), "Z  node1 ")?;
         }
+        shell.says("muster node history --total", "Z  all ")?;
 
         let mut fresh = Node::new("fresh", folder.path())?;
         fresh.arguments.push("--history-interval=1s".into());
