@@ -1,12 +1,13 @@
 """The overview follows the cluster through failures."""
 
+import contextlib
 import re
 import signal
 
 import pytest
 from playwright.sync_api import expect
 
-from nodes import wait_until
+from nodes import Cluster, wait_until
 from tab import figure, rows
 
 
@@ -67,6 +68,29 @@ def test_nodes_that_stop_answering(own_cluster, visit):
     for node in own_cluster.nodes:
         node.process.send_signal(signal.SIGCONT)
     expect(page.get_by_role("table", name="Nodes").get_by_text("ready")).to_have_count(3)
+
+
+@pytest.mark.long
+def test_a_large_cluster_shows_its_problems_first(tmp_path, visit):
+    with contextlib.closing(Cluster(tmp_path, 11)) as cluster:
+        cluster.start()
+        console = visit(cluster.nodes[0].url)
+        page = console.open()
+        expect(page.get_by_text("11 of 11 nodes hear all that answer")).to_be_visible()
+        expect(page.get_by_role("table", name="Peers")).to_have_count(0)
+        learners = cluster.call("cluster.status")["meta"]["learners"]
+        hanging = [node for node in cluster.nodes if node.name in learners][-2:]
+        for node in hanging:
+            node.process.send_signal(signal.SIGSTOP)
+        findings = page.get_by_role("region", name="Health").get_by_role("listitem")
+        expect(findings.filter(has_text=hanging[0].name).filter(has_text=hanging[1].name).first).to_be_visible()
+        expect(page.get_by_text("9 of 11 nodes hear all that answer")).to_be_visible()
+        expect(rows(page, "Peers")).to_have_count(2)
+        console.check("overview-large")
+        links = console.open("nodes").get_by_role("table", name="Nodes").get_by_role("link")
+        for place, node in enumerate(hanging):
+            expect(links.nth(place)).to_have_text(node.name)
+        console.check("nodes-large")
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ import { toJson } from "./json";
 import { pause } from "./pause";
 
 const INTERVAL_MS = 3000;
-/** Between two loads, however many events arrive. */
+/** The least time between two loads, however many events arrive. */
 const GAP_MS = 400;
 const DEADLINE_MS = 8000;
 /** After these, earlier data is wrong rather than old. */
@@ -35,9 +35,12 @@ async function repeat(load: () => Promise<void>, everyMs: number, signal: AbortS
   for (let first = true; !signal.aborted; first = false) {
     const changed = new AbortController();
     const unsubscribe = changes.subscribe(() => changed.abort());
+    const began = performance.now();
     if (first || !document.hidden) await load();
-    await pause(GAP_MS, signal);
-    await pause(Math.min(everyMs - GAP_MS, 2 ** 30), AbortSignal.any([signal, changed.signal]));
+    // A cluster that answers slowly is busy, and it is often then that events come in floods.
+    const gap = Math.max(GAP_MS, Math.min(performance.now() - began, everyMs));
+    await pause(gap, signal);
+    await pause(Math.min(everyMs - gap, 2 ** 30), AbortSignal.any([signal, changed.signal]));
     unsubscribe();
   }
 }

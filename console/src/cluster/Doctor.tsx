@@ -2,6 +2,21 @@ import { useEffect, useState } from "preact/hooks";
 import { ApiError, call, may, type Output } from "../api";
 import { Badge, Dialog, Problem, Prose, Text } from "../components";
 import { plural } from "../format";
+import { someNames } from "./size";
+
+type Finding = Output<"cluster.doctor">["findings"][number];
+
+/** Nodes with the same finding share its lines. */
+function shared(findings: Finding[]) {
+  const groups = new Map<string, Finding & { nodes: string[] }>();
+  for (const finding of findings) {
+    const key = `${finding.check}\n${finding.message}\n${finding.remedy}`;
+    const group = groups.get(key) ?? { ...finding, nodes: [] };
+    if (finding.node) group.nodes.push(finding.node);
+    groups.set(key, group);
+  }
+  return [...groups.values()];
+}
 
 /** It runs once: its checks take seconds, and put load on the nodes. */
 function Findings() {
@@ -24,10 +39,10 @@ function Findings() {
       <p role="status">
         {report.findings.length - problems.length} of {plural(report.findings.length, "check")} passed.
       </p>
-      {problems.map(({ node, check, severity, message, remedy }, index) => (
+      {shared(problems).map(({ nodes, check, severity, message, remedy }, index) => (
         <div key={index}>
           <h3>
-            <Text value={[node, check].filter(Boolean).join(": ")} />{" "}
+            <Text value={[someNames(nodes), check].filter(Boolean).join(": ")} />{" "}
             <Badge tone={severity === "error" ? "bad" : "warn"}>{severity}</Badge>
           </h3>
           <p>

@@ -9,10 +9,10 @@ const figures = (cpu: string): Figure<Output<"node.history">["points"][number]>[
     lines: { In: (it) => it.received_bytes_per_s, Out: (it) => it.sent_bytes_per_s },
     format: bytesPerSecond,
   },
-  { title: "CPU", lines: { [cpu]: (it) => it.cpu_percent }, format: percent, combine: Math.max },
+  { title: "CPU", lines: { [cpu]: (it) => it.cpu_percent }, format: percent },
   { title: "Memory", lines: { Used: (it) => it.memory_used_bytes }, format: bytes },
   { title: "Disk", lines: { Used: (it) => it.disk_used_bytes }, format: bytes },
-  { title: "Free space", lines: { Least: (it) => it.disk_free_bytes }, format: bytes, combine: Math.min },
+  { title: "Free space", lines: { Least: (it) => it.disk_free_bytes }, format: bytes },
 ];
 
 /** The load of one node over time, or that of all nodes together. */
@@ -20,7 +20,7 @@ export function Load({ node }: { node?: string }) {
   const [period, everyMs] = usePeriod();
   return (
     <History
-      live={useLive("node.history", { node, period }, everyMs)}
+      live={useLive("node.history", { node, period, total: true }, everyMs)}
       figures={figures(node ? "Of all cores" : "Busiest node")}
     />
   );

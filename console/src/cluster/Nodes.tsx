@@ -19,6 +19,7 @@ import { Meter } from "../views/shared";
 import { Load } from "./Load";
 import { NodeUse } from "./NodeUse";
 import { Peers } from "./Peers";
+import { isLarge } from "./size";
 
 type Member = Output<"node.list">["nodes"][number];
 
@@ -53,9 +54,20 @@ const COLUMNS: Column<Member>[] = [
   share("Disk", (it) => it.disk_percent),
 ];
 
+const STATES_BY_URGENCY = ["unreachable", "joining", "ready"];
+
+function problemsFirst(nodes: Member[]): Member[] {
+  const rank = (node: Member) =>
+    2 * STATES_BY_URGENCY.indexOf(node.state) + Number(node.lifecycle === "active" && !node.disk_full);
+  return isLarge(nodes) ? nodes.toSorted((a, b) => rank(a) - rank(b)) : nodes;
+}
+
 export function Nodes() {
   const live = useLive("node.list", {});
-  const rows = useFilter(live.data?.nodes, (node) => `${node.name} ${node.state} ${texts(node.labels)}`);
+  const rows = useFilter(
+    live.data && problemsFirst(live.data.nodes),
+    (node) => `${node.name} ${node.state} ${texts(node.labels)}`,
+  );
   return (
     <Page
       title="Nodes"

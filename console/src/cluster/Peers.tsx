@@ -2,12 +2,11 @@
 
 import { type Output, useLive } from "../api";
 import { Badge, Card, type Column, Link, Loaded, Table } from "../components";
-import { duration } from "../format";
+import { duration, plural } from "../format";
+import { isLarge, someNames } from "./size";
 
 /** As `NODE_UNREACHABLE_AFTER` in the node. */
 const SILENT_MS = 1500;
-/** A larger cluster gets a list of the silent nodes in place of a matrix. */
-const MATRIX_NODES_MAX = 9;
 
 type View = Output<"node.peers">["nodes"][number];
 
@@ -20,25 +19,43 @@ function heard(view: View, peer: string) {
   return <Badge tone="bad">silent {peer in view.heard_ms && duration(view.heard_ms[peer])}</Badge>;
 }
 
-function columns(names: string[]): Column<View>[] {
-  const matrix = names.map((peer) => ({ title: peer, width: 112, cell: (view: View) => heard(view, peer) }));
-  const list = {
-    title: "Does not hear",
-    grow: 4,
-    cell: (view: View) => view.error ?? names.filter((peer) => misses(view, peer)).join(", "),
+const OBSERVER: Column<View>[] = [
+  { title: "Seen from", width: 90, cell: (view) => <Link to={["nodes", view.node]} /> },
+  { title: "Its leader", width: 80, cell: (view) => view.leader ?? (view.error ? "–" : "none") },
+];
+
+function Matrix({ views }: { views: View[] }) {
+  const peers = views.map(({ node }) => ({ title: node, width: 112, cell: (view: View) => heard(view, node) }));
+  return <Table label="Peers" rows={views} columns={[...OBSERVER, ...peers]} />;
+}
+
+/** A node that does not answer has one row, and is not repeated in the rows of all that miss it. */
+function Problems({ views }: { views: View[] }) {
+  const answering = views.filter((view) => !view.error).map((view) => view.node);
+  const problem = (view: View) => {
+    if (view.error) return `no answer: ${view.error}`;
+    const missed = answering.filter((peer) => misses(view, peer));
+    if (missed.length) return `does not hear ${someNames(missed)}`;
+    return view.leader ? undefined : "knows no leader";
   };
-  return [
-    { title: "Seen from", width: 90, cell: (view) => <Link to={["nodes", view.node]} /> },
-    { title: "Its leader", width: 80, cell: (view) => view.leader ?? (view.error ? "–" : "none") },
-    ...(names.length > MATRIX_NODES_MAX ? [list] : matrix),
-  ];
+  const rows = views.filter(problem);
+  return (
+    <>
+      {rows.length > 0 && (
+        <Table label="Peers" rows={rows} columns={[...OBSERVER, { title: "Problem", grow: 4, cell: problem }]} />
+      )}
+      <p class="muted">
+        {views.length - rows.length} of {plural(views.length, "node")} hear all that answer.
+      </p>
+    </>
+  );
 }
 
 export function Peers() {
   return (
     <Card title="How the nodes see each other">
       <Loaded live={useLive("node.peers", {})}>
-        {({ nodes }) => <Table label="Peers" rows={nodes} columns={columns(nodes.map((view) => view.node))} />}
+        {({ nodes }) => (isLarge(nodes) ? <Problems views={nodes} /> : <Matrix views={nodes} />)}
       </Loaded>
     </Card>
   );
