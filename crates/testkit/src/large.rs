@@ -19,7 +19,8 @@ impl Cluster {
     pub fn wait_whole(&mut self, limit: Duration) -> anyhow::Result<Value> {
         // Each status makes all nodes work, so they are asked one by one first.
         self.nodes.iter_mut().filter(|node| node.pid().is_some()).try_for_each(|node| node.wait_ready(limit))?;
-        let (first, count) = (self.running().next().context("no node runs")?, self.running().count());
+        let first = self.running().next().context("no node runs")?;
+        let count = self.running().count();
         wait_until(limit, &format!("{count} nodes are ready, and all partitions have leaders"), || {
             whole(first.api().get("/v1/status")?.ok()?, count)
         })

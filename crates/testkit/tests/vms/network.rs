@@ -84,6 +84,42 @@ fn guests_reach_what_they_may_and_nothing_else() -> Result<()> {
     })
 }
 
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_guest_of_a_large_cluster_is_kept_from_the_ports_of_distant_nodes() -> Result<()> {
+    const PORTS: std::ops::Range<u16> = 8100..8110;
+    isolated("large-egress", |folder| {
+        let _surroundings = surroundings(folder)?;
+        let mut cluster = Cluster::prepare(folder, PORTS.len())?;
+        let listen = |port| vec![format!("--schema-registry-listen=0.0.0.0:{port}")];
+        cluster.nodes.iter_mut().zip(PORTS).for_each(|(node, port)| node.arguments = listen(port));
+        cluster.form()?;
+        let status = cluster.wait_whole(LIMIT)?;
+        let learner = |number: usize| {
+            let name = &status["meta"]["learners"][number];
+            cluster.nodes.iter().position(|node| *name == node.name.as_str()).context("too few learners")
+        };
+        let host = &cluster.nodes[learner(0)?];
+        let distant = learner(1)?;
+        import(folder, host)?;
+        let guest = Guest::create(host, "open", 2301, &format!("--node {}", host.name))?;
+        guest.check("echo hello | nc a.test 80", "6 bytes")?;
+        for port in PORTS {
+            TcpStream::connect(("192.0.2.1", port))?;
+            guest.check(&format!("nc 192.0.2.1 {port}"), "Connection refused")?;
+        }
+
+        let node = &mut cluster.nodes[distant];
+        node.stop()?;
+        node.arguments = listen(PORTS.end);
+        node.start(&Start::Up)?;
+        wait_until(LIMIT, "it listens elsewhere", || Ok(TcpStream::connect(("192.0.2.1", PORTS.end))?))?;
+        wait_until(LIMIT, "its new port is guarded", || {
+            guest.check(&format!("nc -w 2 192.0.2.1 {}", PORTS.end), "Connection refused")
+        })
+    })
+}
+
 /// The context switches of the shims' network threads. Only this test's processes are visible.
 fn wake_ups() -> Result<String> {
     let script = "grep -h ctxt /dev/null $(grep -lsx 'Name:.guest-network' /proc/[0-9]*/task/*/status)";
