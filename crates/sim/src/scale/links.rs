@@ -81,10 +81,12 @@ impl Cluster<'_> {
     }
 
     fn link(&mut self, ix: NodeIx, peer: NodeIx) -> &mut Link {
-        let (mesh, random) = (self.mesh(ix), &mut self.random);
+        let mesh = self.mesh(ix);
+        let random = &mut self.random;
         self.machines[ix].links.entry(peer).or_insert_with(|| {
             let dialler = Dialler::new(random.next_u64());
-            let (patience, state) = (dialler.patience(mesh), State::Dormant);
+            let patience = dialler.patience(mesh);
+            let state = State::Dormant;
             Link {
                 dialler,
                 state,
@@ -138,9 +140,12 @@ impl Cluster<'_> {
     }
 
     fn transmit(&mut self, ix: NodeIx, peer: NodeIx, messages: Vec<PeerMessage>) {
-        let (sent, caller_boot) = (self.queue.now, self.machines[ix].node.boot);
+        let sent = self.queue.now;
+        let caller_boot = self.machines[ix].node.boot;
         let link = self.link(ix, peer);
-        let (epoch, idle, answered_by) = (link.epoch, ms(link.patience.idle.0), link.answered_by);
+        let epoch = link.epoch;
+        let idle = ms(link.patience.idle.0);
+        let answered_by = link.answered_by;
         self.machines[ix].frames_sent += 1;
         if self.machines[ix].cpu.backlog(sent) > idle {
             return self.step_at(sent + idle, (ix, peer), epoch, Step::Lost);
@@ -152,10 +157,13 @@ impl Cluster<'_> {
     }
 
     fn dial(&mut self, ix: NodeIx, peer: NodeIx) {
-        let (now, mesh, caller_boot) = (self.queue.now, self.mesh(ix), self.machines[ix].node.boot);
+        let now = self.queue.now;
+        let mesh = self.mesh(ix);
+        let caller_boot = self.machines[ix].node.boot;
         let link = self.link(ix, peer);
         link.patience = link.dialler.patience(mesh);
-        let (epoch, limit) = (link.enter(State::Dialling { since: now }), ms(link.patience.handshake.0));
+        let epoch = link.enter(State::Dialling { since: now });
+        let limit = ms(link.patience.handshake.0);
         self.step_at(now + limit, (ix, peer), epoch, Step::TimedOut);
         if self.machines[ix].cpu.backlog(now) < limit {
             self.handshakes += 1;
@@ -176,7 +184,8 @@ impl Cluster<'_> {
     pub fn on_link(&mut self, ix: NodeIx, peer: NodeIx, event: LinkEvent) {
         let now = self.queue.now;
         let is_listening = self.machines[ix].node.core.is_some() && self.machines[ix].cpu.backlog(now) < BACKLOG_MAX;
-        let (boot, from) = (self.machines[ix].node.boot, self.machines[peer].node.id());
+        let boot = self.machines[ix].node.boot;
+        let from = self.machines[peer].node.id();
         match event {
             LinkEvent::Call { caller_boot, epoch } if is_listening => {
                 let step = Step::Answer { boot, is_known: self.knows(ix, from) };
@@ -200,7 +209,8 @@ impl Cluster<'_> {
     }
 
     fn take_step(&mut self, ix: NodeIx, peer: NodeIx, step: Step) {
-        let (now, mesh) = (self.queue.now, self.mesh(ix));
+        let now = self.queue.now;
+        let mesh = self.mesh(ix);
         let Link { epoch, state, used_at, .. } = *self.link(ix, peer);
         match step {
             Step::Answer { boot, is_known: true } => {
@@ -271,7 +281,8 @@ impl Cluster<'_> {
     }
 
     fn give_up_attempt(&mut self, ix: NodeIx, peer: NodeIx) {
-        let (now, mesh) = (self.queue.now, self.mesh(ix));
+        let now = self.queue.now;
+        let mesh = self.mesh(ix);
         let link = self.link(ix, peer);
         let State::Dialling { since } = link.state else { return };
         link.lost_at.get_or_insert(now);
@@ -279,13 +290,18 @@ impl Cluster<'_> {
             link.waiting.clear();
         }
         let needed_since = if link.waiting.is_empty() { since } else { 0 };
-        let (epoch, pause) = (link.enter(State::Pausing { needed_since }), link.dialler.failed(mesh));
+        let epoch = link.enter(State::Pausing { needed_since });
+        let pause = link.dialler.failed(mesh);
         self.step_at(now + ms(pause.0), (ix, peer), epoch, Step::PauseOver);
+        if mesh == Mesh::Sparse {
+            self.tell(ix, Event::PeerDown { node: self.machines[peer].node.id() });
+        }
     }
 
     /// Ends the connection, if there is one.
     fn lose(&mut self, ix: NodeIx, peer: NodeIx) {
-        let (now, mesh) = (self.queue.now, self.mesh(ix));
+        let now = self.queue.now;
+        let mesh = self.mesh(ix);
         let Some(link) = self.machines[ix].links.get_mut(&peer) else { return };
         let State::Up { since } = link.state else { return };
         link.lost_at = Some(now);
