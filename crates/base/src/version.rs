@@ -46,7 +46,8 @@ impl ClusterVersion {
     pub const V3: ClusterVersion = ClusterVersion(3);
     /// The cluster has Kafka's broker settings, and partitions date records that have no timestamp.
     pub const V4: ClusterVersion = ClusterVersion(4);
-    /// Templates name the features of their processor, and guests under KVM have a real-time clock.
+    /// Templates name the features of their processor, and guests under KVM have a real-time clock. Clusters of more than
+    /// nine nodes get news from the voters instead of gossip from everybody, and place partitions in copysets.
     pub const V5: ClusterVersion = ClusterVersion(5);
 
     /// The highest that this binary can.

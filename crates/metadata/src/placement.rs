@@ -149,7 +149,8 @@ mod tests {
     }
 
     fn add_nodes(tables: &mut Metadata, ids: impl Iterator<Item = u64>, zones: &str) {
-        let (first, mut zones) = (tables.nodes[&NodeId(1)].clone(), zones.chars().cycle());
+        let first = tables.nodes[&NodeId(1)].clone();
+        let mut zones = zones.chars().cycle();
         for id in ids {
             let labels = zones.next().map(|zone| (ZONE_LABEL.to_owned(), zone.to_string())).into_iter().collect();
             let member = Member { node: NodeId(id), labels, ..first.member.clone() };
@@ -159,7 +160,9 @@ mod tests {
 
     /// Returns the nodes of each new partition.
     fn create(tables: &mut Metadata, partitions: u32, factor: u16, silent: &[u64]) -> Vec<Vec<NodeId>> {
-        let (name, topic_id, index) = (format!("t{}", tables.applied), TopicId([2; 16]), tables.applied + 1);
+        let name = format!("t{}", tables.applied);
+        let topic_id = TopicId([2; 16]);
+        let index = tables.applied + 1;
         let command =
             Command::CreateTopic { name, topic_id, partitions, replication_factor: Some(factor), config: vec![] };
         let silent = silent.iter().copied().map(NodeId).collect();

@@ -164,7 +164,8 @@ mod tests {
     use crate::ReplicaRecord;
 
     fn node() -> NodeRecord {
-        let (member, lifecycle) = (wire::Member::default(), NodeLifecycle::Active);
+        let member = wire::Member::default();
+        let lifecycle = NodeLifecycle::Active;
         NodeRecord { member, meta_replica: ReplicaId(1), joined: Wall(0), lifecycle, successor: None }
     }
 
@@ -188,10 +189,13 @@ mod tests {
     #[test]
     fn an_index_that_followed_changes_equals_one_that_counts_from_scratch() {
         let mut random = SplitMix64::new(1);
-        let (mut nodes, mut partitions, mut followed) = (OrdMap::new(), OrdMap::new(), ReplicaIndex::default());
+        let mut nodes = OrdMap::new();
+        let mut partitions = OrdMap::new();
+        let mut followed = ReplicaIndex::default();
         for round in 0..120 {
             for _ in 0..random.below(if round % 4 == 0 { 100 } else { 3 }) {
-                let (group, id) = (GroupId(random.below(1_500)), NodeId(random.below(30)));
+                let group = GroupId(random.below(1_500));
+                let id = NodeId(random.below(30));
                 match random.below(10) {
                     0 => drop(nodes.remove(&id)),
                     1 | 2 => drop(nodes.insert(id, node())),

@@ -101,7 +101,9 @@ pub async fn connect(
         let connecting = endpoint.connect_with_opts(addr, ALPN, options).await.map_err(|error| error.to_string())?;
         connecting.await.map_err(|error| error.to_string())
     };
-    let (began, limit, idle) = (Instant::now(), duration(patience.handshake), duration(patience.idle));
+    let began = Instant::now();
+    let limit = duration(patience.handshake);
+    let idle = duration(patience.idle);
     match timeout(limit, connect).await {
         Ok(Ok(conn)) => Ok(conn),
         // QUIC itself gives up on a handshake in which nothing comes back.
@@ -149,7 +151,8 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
     // Jitter needs no secret; without randomness the peer's id spreads it well enough.
     let mut dialler = Dialler::new(getrandom::u64().unwrap_or(peer.node.0));
     while context.cancel.run_until_cancelled(peer.until_needed()).await.is_some() {
-        let (mesh, failures) = (peer.mesh(), dialler.failures());
+        let mesh = peer.mesh();
+        let failures = dialler.failures();
         let patience = dialler.patience(mesh);
         let attempt = tokio::select! {
             attempt = call(&shared, &peer, failures, patience) => attempt,
@@ -191,7 +194,8 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
 
 /// Tells the engine what a refusal means for this node, and the log why the peer was not reached.
 fn report_failure(shared: &Shared, peer: &Peer, error: &DialError) {
-    let (reason, by) = (error.to_string(), peer.node);
+    let reason = error.to_string();
+    let by = peer.node;
     peer.unreachable(&reason);
     let refusal = if let DialError::Refused(refusal) = error { Some(refusal) } else { None };
     if let Some(refusal) = refusal {

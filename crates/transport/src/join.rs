@@ -35,9 +35,11 @@ pub async fn join(
     }
     let versions = request.member.versions;
     let hello = Hello { protocol: PROTOCOL_VERSION, purpose: HelloPurpose::Join(Box::new(request)), versions };
-    let (began, mut retries) = (Instant::now(), JoinRetries::new(getrandom::u64().unwrap_or_default()));
+    let began = Instant::now();
+    let mut retries = JoinRetries::new(getrandom::u64().unwrap_or_default());
     loop {
-        let (mut failures, mut was_answered) = (Vec::new(), false);
+        let mut failures = Vec::new();
+        let mut was_answered = false;
         for seed in &seeds {
             let error = match ask(&shared, seed, &hello, retries.patience()).await {
                 Ok(accepted) => return Ok(accepted),
@@ -49,7 +51,8 @@ pub async fn join(
                 Err(error) => error,
             };
             was_answered |= matches!(error, DialError::Refused(_) | DialError::Lost(_));
-            let (addresses, reason) = (seed.direct.join(", "), error.to_string());
+            let addresses = seed.direct.join(", ");
+            let reason = error.to_string();
             if shared.log.allow(format!("join {addresses} {reason}")).is_some() {
                 tracing::warn!(endpoint = %seed.endpoint, addresses, reason, "a node from the join token did not accept this node");
             }

@@ -12,7 +12,8 @@ use crate::common::*;
 
 /// Two nodes of a cluster whose other members do not run.
 async fn two_of_many() -> (Node, Node, Arc<Members>) {
-    let (first, second) = (Node::start(1).await, Node::start(2).await);
+    let first = Node::start(1).await;
+    let second = Node::start(2).await;
     let absent = (3..=FULL_MESH_NODES_MAX as u64 + 1)
         .map(|n| place(n, &identity(n), std::net::SocketAddr::from(([127, 0, 0, 1], testkit::free_port().unwrap()))));
     let members: Arc<Members> = Arc::new(absent.chain([first.place(), second.place()]).collect());

@@ -152,10 +152,8 @@ fn frames_of_peers() {
     let timing = RaftTiming { heartbeat_interval: Millis(300), election_timeout: Millis(2_000) };
     let lagging = Gossip { lagging: Some(vec![(GroupId(7), NodeId(2))]), ..gossip.clone() };
     frame(&mut fixtures, ClusterVersion::V3, "GossipWithLag", vec![PeerMessage::Gossip(lagging)]);
-    let (after, leaders) = (
-        wire::NewsCursor { incarnation: Incarnation(2), leaders: 40, lagging: 3 },
-        vec![wire::KnownLeader { group: GroupId(7), term: 3, node: NodeId(2) }],
-    );
+    let after = wire::NewsCursor { incarnation: Incarnation(2), leaders: 40, lagging: 3 };
+    let leaders = vec![wire::KnownLeader { group: GroupId(7), term: 3, node: NodeId(2) }];
     let request = wire::NewsRequest { after, leads: leaders.clone(), missing: vec![GroupId(8)] };
     let silent = Some(vec![(NodeId(4), Some(Millis(1_600))), (NodeId(5), None)]);
     let news = wire::News { through: after, leaders, silent, lagging: Some(vec![(GroupId(7), NodeId(4))]) };

@@ -47,7 +47,7 @@ pub(crate) struct Lag {
     unsent: Option<Vec<Replica>>,
     /// The sum of `reports`, and the number of its changes.
     first_hand: (u64, BTreeSet<Replica>),
-    /// What the voters of a large cluster have passed on.
+    /// The lagging replicas that each voter of a large cluster has named in its news.
     relayed: BTreeMap<NodeId, Vec<Replica>>,
     shown: BTreeSet<Replica>,
 }
@@ -111,7 +111,7 @@ impl Lag {
         self.reports.get(&me).map(|(_, replicas)| replicas.clone()).unwrap_or_default()
     }
 
-    /// What leaders have told this node, with a number that changes whenever that does.
+    /// Returns a version number, and the lagging replicas that leaders have reported directly.
     pub fn first_hand(&self) -> (u64, impl Iterator<Item = Replica> + '_) {
         (self.first_hand.0, self.first_hand.1.iter().copied().take(LAGGING_REPLICAS_MAX))
     }

@@ -15,7 +15,7 @@ use crate::limits::REPLICAS_MOVING_MAX;
 #[derive(Debug, Default)]
 pub(super) struct ReplicaPlanner {
     index: ReplicaIndex,
-    /// What the last plan that had nothing to do was made of.
+    /// The inputs of the last empty plan. Planning is skipped while they stay the same.
     content_with: Option<Inputs>,
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct Subset<K: Ord, V> {
     rows: BTreeMap<K, V>,
 }
 
-/// What has happened to a table.
+/// The difference between two versions of a table.
 pub(crate) struct Changes<K> {
     pub concern_subset: bool,
     /// The keys that are gone from the whole table.
@@ -66,7 +66,9 @@ mod tests {
 
     #[test]
     fn a_subset_has_the_rows_that_a_search_finds() {
-        let (mut random, mut table, mut subset) = (SplitMix64::new(1), OrdMap::new(), Subset::default());
+        let mut random = SplitMix64::new(1);
+        let mut table = OrdMap::new();
+        let mut subset = Subset::default();
         let belongs = |row: &u64| row.is_multiple_of(3);
         for _ in 0..300 {
             let before = table.clone();

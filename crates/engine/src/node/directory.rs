@@ -633,7 +633,8 @@ mod tests {
 
     #[test]
     fn in_a_large_cluster_only_a_node_that_is_stuck_is_told_the_members() {
-        let (mut peers, tables) = (learner(), table(10, &[1]));
+        let mut peers = learner();
+        let tables = table(10, &[1]);
         let told = [(3, 0), (4, 1_900), (4, 3_800), (4, 3_900), (4, 4_800), (4, 5_900)]
             .map(|(applied, ms)| peers.members_for(NodeId(3), applied, &tables, at(ms)).is_some());
         assert_eq!(told, [false, false, false, true, false, true]);

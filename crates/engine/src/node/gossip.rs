@@ -181,7 +181,8 @@ impl NodeCore {
 
     /// A node that is still reading the cluster's state does not know whether it is alone.
     pub(crate) fn compare_clocks(&mut self) {
-        let (me, members) = (self.me(), &self.replicas.metadata.nodes);
+        let me = self.me();
+        let members = &self.replicas.metadata.nodes;
         if self.stage != Stage::Running || !members.contains_key(&me) {
             return;
         }

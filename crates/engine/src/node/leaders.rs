@@ -15,7 +15,7 @@ struct Belief {
     leader: Option<NodeId>,
     /// The number under which the leader was learned; 0 without a leader.
     number: u64,
-    /// What was last given out.
+    /// The leader that the rest of the node was last told about.
     told: Option<LeaderInfo>,
 }
 
@@ -176,7 +176,8 @@ mod tests {
 
     #[test]
     fn a_leader_whose_node_fell_silent_is_told_as_unknown() {
-        let (mut leaders, mut peers) = (Leaders::default(), Peers::default());
+        let mut leaders = Leaders::default();
+        let mut peers = Peers::default();
         peers.heard(NodeId(1), Mono(0));
         leaders.learn(GROUP, 2, Some(NodeId(1)));
         assert_eq!(leaders.take_changed(&peers, Mono(0))[0].leader, Some(NodeId(1)));

@@ -44,7 +44,8 @@ impl NodeCore {
     /// `None` if this node has to gossip with all others: the cluster is small, or has nodes that expect it. A joiner does not
     /// know the latter yet. It answers whoever gossips to it, which is all that those nodes need.
     pub(crate) fn find_neighbours(&self) -> Option<Neighbours> {
-        let (me, metadata) = (self.me(), &self.replicas.metadata);
+        let me = self.me();
+        let metadata = &self.replicas.metadata;
         let is_understood = metadata.cluster_version >= ClusterVersion::V5 || !metadata.nodes.contains_key(&me);
         if Mesh::of(self.peers.count()) == Mesh::Full || !is_understood {
             return None;

@@ -105,7 +105,8 @@ impl<'a> Cluster<'a> {
     }
 
     pub fn start(&mut self, ix: NodeIx) {
-        let (now, node) = (self.queue.now, &mut self.machines[ix].node);
+        let now = self.queue.now;
+        let node = &mut self.machines[ix].node;
         node.boot += 1;
         let Some(drawn) = node.config(self.seed, Engines::ONE) else { return };
         let config = CoreConfig {
@@ -208,7 +209,8 @@ impl<'a> Cluster<'a> {
 
     fn turn(&mut self, ix: NodeIx) {
         let machine = &mut self.machines[ix];
-        let (node, began) = (&mut machine.node, machine.leads_meta.then(self.stopwatch));
+        let node = &mut machine.node;
+        let began = machine.leads_meta.then(self.stopwatch);
         let now = node.now(self.queue.now);
         let Some(core) = &mut node.core else { return };
         let count = node.inbox.len().min(EVENTS_PER_FLUSH_MAX);
@@ -225,7 +227,8 @@ impl<'a> Cluster<'a> {
     }
 
     fn carry_out(&mut self, ix: NodeIx, effect: Effect) {
-        let (now, node) = (self.queue.now, &mut self.machines[ix].node);
+        let now = self.queue.now;
+        let node = &mut self.machines[ix].node;
         match effect {
             Effect::Disk(op) => {
                 let id = op.id;

@@ -96,8 +96,11 @@ impl Life<'_> {
 
     /// Has `through` ask for each of these until it has succeeded. Returns the replies by group.
     fn ask_all(&mut self, through: NodeId, requests: Vec<(GroupId, Request)>) -> Vec<(GroupId, Reply)> {
-        let (ix, began) = (self.cluster.places[&through], self.cluster.queue.now);
-        let (mut waiting, mut asked, mut replies) = (VecDeque::from(requests), BTreeMap::new(), Vec::new());
+        let ix = self.cluster.places[&through];
+        let began = self.cluster.queue.now;
+        let mut waiting = VecDeque::from(requests);
+        let mut asked = BTreeMap::new();
+        let mut replies = Vec::new();
         let mut last_error = String::new();
         while (!waiting.is_empty() || !asked.is_empty()) && self.cluster.violation.is_none() {
             while asked.len() < REQUESTS_AT_ONCE
@@ -175,9 +178,11 @@ impl Life<'_> {
     }
 
     fn fill(&mut self) {
-        let (count, began) = (PER_NODE * self.cluster.machines.len(), self.cluster.queue.now);
+        let count = PER_NODE * self.cluster.machines.len();
+        let began = self.cluster.queue.now;
         for (number, first) in (0..count).step_by(TOPIC_PARTITIONS).enumerate() {
-            let (name, topic_id) = (format!("t{number}"), TopicId([1 + number as u8; 16]));
+            let name = format!("t{number}");
+            let topic_id = TopicId([1 + number as u8; 16]);
             let partitions = TOPIC_PARTITIONS.min(count - first) as u32;
             let topic =
                 Command::CreateTopic { name, topic_id, partitions, replication_factor: Some(3), config: Vec::new() };
@@ -198,7 +203,9 @@ impl Life<'_> {
         self.cluster.run_for(ms(dialling::UNUSED_MAX.0 + 1_000));
         self.cluster.machines.iter_mut().for_each(|machine| machine.frames_sent = 0);
         self.cluster.run_for(ms(1_000 * SECONDS));
-        let (voters, tables, mut index) = (self.cluster.meta_voters(), self.cluster.tables(), ReplicaIndex::default());
+        let voters = self.cluster.meta_voters();
+        let tables = self.cluster.tables();
+        let mut index = ReplicaIndex::default();
         index.follow(&tables.nodes, &tables.partitions);
         let learners = || self.cluster.machines.iter().filter(|machine| !voters.contains(&machine.node.id()));
         let (frames, frames_max) = median_and_most(learners().map(|machine| machine.frames_sent / SECONDS));
@@ -227,7 +234,9 @@ impl Life<'_> {
 
     /// Partitions stay writable through any node while `__meta` has no majority.
     fn lose_voters(&mut self) {
-        let (voters, through, tables) = (self.cluster.meta_voters(), self.some_learner(), self.cluster.tables());
+        let voters = self.cluster.meta_voters();
+        let through = self.some_learner();
+        let tables = self.cluster.tables();
         let lost: Vec<_> = voters.iter().take(voters.len() / 2 + 1).map(|node| self.cluster.places[node]).collect();
         lost.iter().for_each(|ix| self.cluster.cut_power(*ix));
         let began = self.cluster.queue.now;

@@ -50,7 +50,8 @@ struct Route {
 
 impl Route {
     async fn write_all(&self, mut quic: SendStream) -> Result<Infallible, WriteError> {
-        let (mut number, mut pause) = (self.write_while_light(&mut quic).await?, Duration::ZERO);
+        let mut number = self.write_while_light(&mut quic).await?;
+        let mut pause = Duration::ZERO;
         loop {
             // A task of its own, so that a handshake goes on while QUIC makes this one wait.
             let mut connecting = JoinSet::new();
@@ -83,7 +84,9 @@ impl Route {
 
     /// In a large cluster, most lanes carry too little to be worth a handshake. Returns the number of frames written.
     async fn write_while_light(&self, quic: &mut SendStream) -> Result<u64, WriteError> {
-        let (mut number, mut bytes, mut second) = (0, 0, Instant::now());
+        let mut number = 0;
+        let mut bytes = 0;
+        let mut second = Instant::now();
         if self.peer.mesh() == Mesh::Full {
             return Ok(number);
         }

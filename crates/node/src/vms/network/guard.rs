@@ -83,9 +83,11 @@ impl Survey {
     }
 
     fn serve_answers_of_all(&self) {
-        let (survey, latest) = (self.clone(), Arc::new(Mutex::new(None::<(Members, Instant, Answers)>)));
+        let survey = self.clone();
+        let latest = Arc::new(Mutex::new(None::<(Members, Instant, Answers)>));
         self.services.serve(SERVICE_OF_ALL, move |_, mut stream| {
-            let (survey, latest) = (survey.clone(), latest.clone());
+            let survey = survey.clone();
+            let latest = latest.clone();
             async move {
                 let arrived = Instant::now();
                 let mut latest = latest.lock().await;
@@ -169,7 +171,8 @@ impl Survey {
             {
                 tracing::warn!(%error, file = %self.file.display(), "cannot store which ports are closed to guests");
             }
-            let (members, is_large) = (Members::of(&metadata), metadata.is_large());
+            let members = Members::of(&metadata);
+            let is_large = metadata.is_large();
             drop(metadata);
             if is_large {
                 // When many nodes start, the leader would otherwise be asked by all of them for each.
