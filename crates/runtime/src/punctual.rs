@@ -35,6 +35,8 @@ const LOOK: Duration = Duration::from_millis(5);
 const LOOK_MIN: Duration = Duration::from_millis(1);
 /// ... and that of one whose budget is used up so often.
 const LOOK_WHILE_YIELDING: Duration = Duration::from_millis(250);
+/// Without the right to real time, a guard only looks whether the host starves.
+const LOOK_WITHOUT_REAL_TIME: Duration = Duration::from_secs(1);
 /// A pulse is late so long after it was expected: a turn may take some time.
 const LATE: Duration = Duration::from_millis(10);
 
@@ -81,7 +83,7 @@ impl Pulse {
 }
 
 /// Starts a thread named `name` that must be on time and hands its `Pulse` to a [`crate::Ticker`], and the one that guards it.
-/// Without CAP_SYS_NICE (or RLIMIT_RTPRIO) there is no guard; it is logged once.
+/// Without CAP_SYS_NICE (or RLIMIT_RTPRIO) it never runs in real time; that is logged once.
 ///
 /// # Errors
 /// If a thread cannot be made.
@@ -103,11 +105,12 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
     // The kernel keeps 15 bytes of a name.
     let guard = std::thread::Builder::new().name(format!("{name}-guard"));
     guard.spawn(move || {
-        if let Err(error) = set_policy(gettid(), Policy::RealTime) {
-            tracing::info!(thread = label, %error, "no real-time priority for a thread that is late: heartbeats \
-                 may be delayed on a busy machine (allow it with CAP_SYS_NICE)");
-            return;
-        }
+        let has_real_time = set_policy(gettid(), Policy::RealTime)
+            .inspect_err(|error| {
+                tracing::info!(thread = label, %error, "no real-time priority for a thread that is late: heartbeats \
+                     may be delayed on a busy machine (allow it with CAP_SYS_NICE)");
+            })
+            .is_ok();
         let mut priority = Priority::Preferred;
         let mut begun = false;
         let mut boost = Boost::new();
@@ -115,6 +118,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
         let mut runnable = None;
         loop {
             std::thread::sleep(match priority {
+                _ if !has_real_time => LOOK_WITHOUT_REAL_TIME,
                 Priority::Preferred => pulse.left().max(LOOK_MIN),
                 Priority::RealTime => LOOK,
                 Priority::Ordinary => LOOK_WHILE_YIELDING,
@@ -130,7 +134,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
             };
             begun = true;
             let is_starved = starvation.is_acute();
-            let is_late = !is_starved && pulse.is_late();
+            let is_late = has_real_time && !is_starved && pulse.is_late();
             let passed = std::mem::replace(&mut looked, Instant::now()).elapsed();
             let before = std::mem::replace(&mut runnable, is_late.then(|| runnable_time(thread)).flatten());
             // The last look at a thread that has caught up is not worth reading a file for.
@@ -155,7 +159,9 @@ fn runnable_time(thread: Pid) -> Option<Duration> {
 }
 
 fn set_priority(thread: Pid, from: Priority, to: Priority) -> io::Result<()> {
-    set_policy(thread, if to == Priority::RealTime { Policy::RealTime } else { Policy::Fair })?;
+    if [from, to].contains(&Priority::RealTime) {
+        set_policy(thread, if to == Priority::RealTime { Policy::RealTime } else { Policy::Fair })?;
+    }
     if [from, to].contains(&Priority::Ordinary) {
         // On Linux this concerns the one thread. The right to real time need not include that to a low nice value.
         let _ = rustix::process::setpriority_process(Some(thread), if to == Priority::Ordinary { 0 } else { NICE });

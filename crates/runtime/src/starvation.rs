@@ -17,19 +17,55 @@ const SHORT_WAIT: Duration = Duration::from_millis(10);
 const CALM: Duration = Duration::from_secs(5);
 /// After this the priorities are tried again, because the load that remains may be that of guests.
 const YIELD_MAX: Duration = Duration::from_secs(60);
+/// How often in a row a wait has to be that long. A single one can have many causes.
+const LONG_WAITS_TO_YIELD: u32 = 2;
+/// If so many more follow, the priorities were not the cause.
+const LONG_WAITS_IN_VAIN: u32 = 3;
 
-/// A time in which this process does without priorities.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-struct Yield {
-    lasted: Duration,
-    calm: Duration,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Watching {
+        long_waits: u32,
+    },
+    /// The process does without priorities.
+    Yielding {
+        lasted: Duration,
+        calm: Duration,
+        long_waits: u32,
+    },
+    /// Yielding has not helped, and is not tried for a while.
+    Innocent {
+        lasted: Duration,
+    },
 }
 
-/// Returns the state after a wait for a core. `passed` is the time since the one before.
-fn after_wait(state: Option<Yield>, waited: Duration, passed: Duration) -> Option<Yield> {
-    let Some(Yield { lasted, calm }) = state else { return (waited >= STARVED_WAIT).then(Yield::default) };
-    let calm = if waited < SHORT_WAIT { calm + passed } else { Duration::ZERO };
-    Some(Yield { lasted: lasted + passed, calm }).filter(|next| next.calm < CALM && next.lasted < YIELD_MAX)
+impl State {
+    const START: State = State::Watching { long_waits: 0 };
+
+    /// `passed` is the time since the wait before.
+    fn after_wait(self, waited: Duration, passed: Duration) -> State {
+        let count = |long_waits: u32| if waited >= STARVED_WAIT { long_waits + 1 } else { 0 };
+        match self {
+            State::Watching { long_waits } if count(long_waits) >= LONG_WAITS_TO_YIELD => {
+                State::Yielding { lasted: Duration::ZERO, calm: Duration::ZERO, long_waits: 0 }
+            }
+            State::Watching { long_waits } => State::Watching { long_waits: count(long_waits) },
+            State::Yielding { long_waits, .. } if count(long_waits) >= LONG_WAITS_IN_VAIN => {
+                State::Innocent { lasted: Duration::ZERO }
+            }
+            State::Yielding { lasted, .. } | State::Innocent { lasted } if lasted + passed >= YIELD_MAX => State::START,
+            State::Yielding { lasted, calm, long_waits } => {
+                let calm = if waited < SHORT_WAIT { calm + passed } else { Duration::ZERO };
+                let next = State::Yielding { lasted: lasted + passed, calm, long_waits: count(long_waits) };
+                if calm < CALM { next } else { State::START }
+            }
+            State::Innocent { lasted } => State::Innocent { lasted: lasted + passed },
+        }
+    }
+
+    fn is_yielding(self) -> bool {
+        matches!(self, State::Yielding { .. })
+    }
 }
 
 /// Says whether the punctual threads of this process have to run like any other.
@@ -60,7 +96,7 @@ impl Starvation {
     }
 
     fn watch(&self) {
-        let mut state = None;
+        let mut state = State::START;
         let Some(mut total) = waited_for_a_core() else { return };
         loop {
             let began = Instant::now();
@@ -68,14 +104,11 @@ impl Starvation {
             let before = total;
             total = waited_for_a_core().unwrap_or(before);
             let waited = total.saturating_sub(before);
-            state = after_wait(state, waited, began.elapsed());
-            if state.is_some() && !self.is_acute() {
-                tracing::warn!(
-                    ?waited,
-                    "this host is overloaded, so the node gives up its raised priorities for a while"
-                );
+            state = state.after_wait(waited, began.elapsed());
+            if state.is_yielding() && !self.is_acute() {
+                tracing::warn!(?waited, "this host is overloaded: the node runs without raised priorities for a while");
             }
-            self.set(state.is_some());
+            self.set(state.is_yielding());
         }
     }
 }
@@ -92,21 +125,27 @@ mod tests {
 
     /// The seconds without priorities, with one wait in each second.
     fn yielding(waits_ms: impl IntoIterator<Item = u64>) -> usize {
-        let states = waits_ms.into_iter().scan(None, |state, ms| {
-            *state = after_wait(*state, Duration::from_millis(ms), INTERVAL);
+        let states = waits_ms.into_iter().scan(State::START, |state, ms| {
+            *state = state.after_wait(Duration::from_millis(ms), INTERVAL);
             Some(*state)
         });
-        states.flatten().count()
+        states.filter(|state| state.is_yielding()).count()
     }
 
     #[test]
     fn a_host_that_is_merely_busy_changes_nothing() {
         assert_eq!(yielding([250; 100]), 0);
+        assert_eq!(yielding([900, 250].repeat(50)), 0);
+    }
+
+    #[test]
+    fn priorities_return_soon_if_they_were_not_the_cause() {
+        assert_eq!(yielding([900; 60]), 3);
     }
 
     #[test]
     fn priorities_return_when_the_host_has_room_or_after_a_minute() {
-        assert_eq!(yielding([900, 50, 50].into_iter().chain([1; 100])), 7);
-        assert_eq!(yielding([900].into_iter().chain([50; 100])), 60);
+        assert_eq!(yielding([900, 900, 50, 50].into_iter().chain([1; 100])), 7);
+        assert_eq!(yielding([900, 900].into_iter().chain([50; 100])), 60);
     }
 }
