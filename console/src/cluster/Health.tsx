@@ -28,45 +28,44 @@ function alertLink({ alert, subject }: Alert): string | undefined {
   return /^(node|disk)_/.test(alert) ? href(["nodes", subject]) : undefined;
 }
 
-/** In a large cluster, the nodes that share a problem share one finding, so that they hide no other problem. */
-function merged<T>(items: T[], kind: (item: T) => string, one: (item: T) => Finding, many: (items: T[]) => Finding) {
-  const groups = new Map<string, T[]>();
-  for (const item of items) groups.set(kind(item), [...(groups.get(kind(item)) ?? []), item]);
-  return [...groups.values()].flatMap((group) => (group.length > 1 ? many(group) : group.map(one)));
+type Member = Status["nodes"][number];
+
+const unreadyNode = ({ name, state, reason }: Member): Finding => ({
+  summary: `${name} is ${state}${reason && `: ${reason}`}`,
+  remedy: "if this lasts, read its log, and run `muster doctor`",
+  link: href(["nodes", name]),
+});
+
+/** The nodes in one state share a finding, so that they hide no other problem. */
+function unreadyGroups(nodes: Member[], alerts: Alert[]): (Finding & { names: string[] })[] {
+  const states = new Set(nodes.map((it) => it.state).filter((state) => state !== "ready"));
+  const groups = [...states].map((state) => {
+    const names = nodes.filter((it) => it.state === state).map((it) => it.name);
+    const isCritical = alerts.some((it) => isUnreachable(it, names) && it.severity === "critical");
+    return {
+      names,
+      severity: isCritical ? "critical" : undefined,
+      summary: `${names.length} nodes are ${state}: ${someNames(names)}`,
+      remedy: "if this lasts, read their logs, and run `muster doctor`",
+      link: href(["nodes"]),
+    };
+  });
+  return groups.filter((it) => it.names.length > 1);
 }
 
-function alertFindings(alerts: Alert[], large: boolean): Finding[] {
-  const one = (it: Alert) => ({ ...it, link: alertLink(it) });
-  const many = ([first, ...others]: Alert[]) => ({
-    ...first,
-    summary: `${first?.summary} (the same for ${someNames(others.map((it) => it.subject))})`,
-    link: /^(node|disk)_/.test(first?.alert ?? "") ? href(["nodes"]) : undefined,
-  });
-  return large ? merged(alerts, (it) => `${it.alert} ${it.severity}`, one, many) : alerts.map(one);
-}
-
-function nodeFindings(unready: Status["nodes"], large: boolean): Finding[] {
-  const one = ({ name, state, reason }: Status["nodes"][number]) => ({
-    summary: `${name} is ${state}${reason && `: ${reason}`}`,
-    remedy: "if this lasts, read its log, and run `muster doctor`",
-    link: href(["nodes", name]),
-  });
-  const many = (nodes: Status["nodes"]) => ({
-    summary: `${nodes.length} nodes are ${nodes[0]?.state}: ${someNames(nodes.map((it) => it.name))}`,
-    remedy: "if this lasts, read their logs, and run `muster doctor`",
-    link: href(["nodes"]),
-  });
-  return large ? merged(unready, (it) => it.state, one, many) : unready.map(one);
-}
+const isUnreachable = (it: Alert, names: string[]) => it.alert === "node_unreachable" && names.includes(it.subject);
 
 function findings({ alerts = [], warnings, nodes, vms }: Status & { alerts?: Alert[] }): Finding[] {
+  const groups = isLarge(nodes) ? unreadyGroups(nodes, alerts) : [];
+  const grouped = groups.flatMap((it) => it.names);
   // Such as a node that is still joining.
   const unready = nodes.filter(({ name, state }) => state !== "ready" && !alerts.some((it) => it.subject === name));
   const ailing = vms.filter((vm) => vm.phase === "Failed" || vm.health === "unhealthy");
   const others = alerts.filter((it) => it.alert !== "vm_down" || !ailing.some(({ name }) => name === it.subject));
   return [
-    ...alertFindings(others, isLarge(nodes)),
-    ...nodeFindings(unready, isLarge(nodes)),
+    ...groups,
+    ...others.filter((it) => !isUnreachable(it, grouped)).map((it) => ({ ...it, link: alertLink(it) })),
+    ...unready.filter((it) => !grouped.includes(it.name)).map(unreadyNode),
     ...warnings.map((summary) => ({ summary })),
     ...ailing.map(({ name, phase, reason }) => ({
       summary: phase === "Failed" ? `VM ${name} has failed: ${reason}` : `VM ${name} fails its health check`,

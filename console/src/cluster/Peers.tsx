@@ -39,13 +39,14 @@ function Problems({ views }: { views: View[] }) {
     return view.leader ? undefined : "knows no leader";
   };
   const rows = views.filter(problem);
+  const hearing = views.filter((view) => !view.error && !answering.some((peer) => misses(view, peer)));
   return (
     <>
       {rows.length > 0 && (
         <Table label="Peers" rows={rows} columns={[...OBSERVER, { title: "Problem", grow: 4, cell: problem }]} />
       )}
       <p class="muted">
-        {views.length - rows.length} of {plural(views.length, "node")} hear all that answer.
+        {hearing.length} of {plural(views.length, "node")} hear all that answer.
       </p>
     </>
   );

@@ -52,6 +52,8 @@ where
     let only = only.map(|wanted| find_node(metadata, wanted)).transpose()?;
     let ask = &ask;
     let deadlines = &Deadlines::new(call).await;
+    // A node that is asked alone holds no other answer up.
+    let is_probed = only.is_none() && is_large(call);
     let one = |record: NodeRecord| async move {
         let node = record.member.node;
         let status = match deadlines.status_of(call, node).await {
@@ -64,7 +66,7 @@ where
         let answer = if status.versions.max >= ClusterVersion::V3 || node == call.context.core.me() {
             let deadline = call.clock.now().mono.plus(wait).min(before_deadline(call, ANSWER_RESERVE));
             let answer = pin!(ask(node, deadline));
-            let hang = pin!(until_it_hangs(call, node));
+            let hang = pin!(until_it_hangs(call, node, is_probed));
             let (answer, _) = select(answer, hang).await.factor_first();
             answer.map_err(|error| Silence::Failed(error.message))
         } else {
@@ -77,9 +79,9 @@ where
     Ok(join_all(wanted.map(one)).await)
 }
 
-/// Fails once the node answers nothing at all. In a small cluster it never ends, and a slow node gets its full time.
-async fn until_it_hangs<T>(call: &Call<Ports>, node: NodeId) -> Result<T, engine::RequestError> {
-    if !is_large(call) || node == call.context.core.me() {
+/// Fails once the node answers nothing at all. Without probes it never ends, and a slow node gets its full time.
+async fn until_it_hangs<T>(call: &Call<Ports>, node: NodeId, is_probed: bool) -> Result<T, engine::RequestError> {
+    if !is_probed || node == call.context.core.me() {
         return std::future::pending().await;
     }
     loop {

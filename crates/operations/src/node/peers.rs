@@ -94,15 +94,13 @@ fn text(output: Output) -> String {
     let (answered, silent): (Vec<&View>, Vec<&View>) = output.nodes.iter().partition(|view| view.error.is_none());
     let names = |views: &[&View]| some_names(&views.iter().map(|view| &view.node).collect_vec());
     let mut lines = Vec::from_iter((!silent.is_empty()).then(|| format!("no answer from {}", names(&silent))));
-    let mut content = 0;
+    let missed_by = |view: &View| answered.iter().copied().filter(|peer| view.misses(&peer.node)).collect_vec();
+    let mut by_missed: BTreeMap<String, Vec<&View>> = BTreeMap::new();
     for view in &answered {
-        let missed = answered.iter().copied().filter(|peer| view.misses(&peer.node)).collect_vec();
-        if missed.is_empty() {
-            content += 1;
-        } else {
-            lines.push(format!("{} does not hear {}", view.node, names(&missed)));
-        }
+        by_missed.entry(names(&missed_by(view))).or_default().push(view);
     }
+    let content = by_missed.remove("").map_or(0, |views| views.len());
+    lines.extend(by_missed.iter().map(|(missed, views)| format!("{} cannot hear {missed}", names(views))));
     for (leader, views) in answered
         .iter()
         .copied()
@@ -170,7 +168,7 @@ mod tests {
         nodes[11].error = Some("it does not answer".into());
         nodes[4].heard_ms.extend([("n1".into(), 9_000), ("n12".into(), 9_000)]);
         nodes[4].leader = None;
-        let expected = "no answer from n12\nn5 does not hear n1\nthe leader is unknown for n5\n\
+        let expected = "no answer from n12\nn5 cannot hear n1\nthe leader is unknown for n5\n\
                         the leader is n1 for n1, n2, n3, n4, n6, n7, n8, n9 and 2 more\n\
                         10 of 12 nodes hear all that answer; --verbose shows each view";
         assert_eq!(text(Output { nodes }), expected);

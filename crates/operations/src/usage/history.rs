@@ -114,7 +114,7 @@ async fn of_nodes(call: Call<Ports>, input: NodeInput) -> Result<Chart<NodePoint
         })
     };
     let chart = chart(&call, &metadata, input.period, only, point).await;
-    Ok(if input.total { Chart { points: totals(chart.points), ..chart } } else { chart })
+    Ok(if input.total && only.is_none() { Chart { points: totals(chart.points), ..chart } } else { chart })
 }
 
 /// Merges the points of each step, which follow each other.
