@@ -237,9 +237,9 @@ plants:
 .PHONY: test-scale
 test-scale: test-programs simulator
 	$(BUILD_DIST)
-	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example scale -- $(NODES)
-	MUSTER_BIN=$(DIST) $(RUN_TESTS) --suite scale -p testkit
-	$(SIMULATOR) scale --nodes 512
+	failed=0; MUSTER_BIN=$(DIST) $(RUN_TESTS) --suite scale -p testkit || failed=1; \
+		$(SIMULATOR) scale --nodes 512 || failed=1; \
+		MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example scale -- $(NODES) && exit $$failed
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
 SOAK_SEED ?= 1
