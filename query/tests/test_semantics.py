@@ -75,12 +75,15 @@ ANSWERS = {
     "select a, i.item.unitCount from t cross join unnest(items) as i(item) order by a": [[1, 1], [2, 2]],
     "select a, item.unitCount from t, unnest(t.items) item where a = 2": [[2, 2]],
     "select a from t where n = any('{100,\"x y\"}') and a <> all('{1}')": [[2]],
+    "select a from t order by (1.5 - a) * 0, a": [[1], [2]],
+    "select rank() over (order by (1.5 - a) * 0) from t": [[1], [1]],
     "select tablename from pg_tables where tablename = 't'": [["t"]],
 }
 WARNINGS = {
     "select a * 0.1 + 0.2 from t": "rounding error",
     "select round(x) from (select a + 1.5 as x from t) y": "even neighbour",
     "select extract(second from timestamp '2026-01-01 00:00:01.5')": "cut off a fraction",
+    "select extract(month from date '2026-05-01') / (a + 1) from t": "extract gives an integer",
     "select round(2.5::float8)": "even neighbour",
     "select distinct x from (values (interval '1 day'), (interval '24 hours')) v(x)": "count as different",
     "select * from pg_catalog.pg_locks": "has no table pg_locks",
@@ -110,6 +113,8 @@ def test_the_warning(cluster, query):
 
 def test_a_usual_calculation_gets_no_warning(cluster):
     assert cluster.sql("select round(a / 100.0), a / 3.0, extract(second from date '2026-01-01') from t").warnings == []
+    month = "extract(month from date '2026-05-01')"
+    assert cluster.sql(f"select {month} / 5, {month}::int / 2, {month} / 2.0, a / 2 from t").warnings == []
 
 
 def test_explain_analyze_counts_rows(cluster):

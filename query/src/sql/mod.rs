@@ -23,6 +23,7 @@ mod syntax;
 mod tables;
 mod times;
 mod unnest;
+mod zeros;
 
 use std::sync::Arc;
 
@@ -236,8 +237,10 @@ fn new_session(effort: Effort) -> Result<SessionContext> {
         .get_or_insert_default()
         .rules
         .splice(..0, [Comparable::Numbers, Comparable::Times].map(|it| Arc::new(it) as _));
-    let state =
-        state.with_analyzer_rule(Arc::new(Comparable::Intervals)).with_analyzer_rule(Arc::new(exact::ExactIntegers));
+    let state = state
+        .with_analyzer_rule(Arc::new(Comparable::Intervals))
+        .with_analyzer_rule(Arc::new(exact::ExactIntegers))
+        .with_analyzer_rule(Arc::new(zeros::EqualZeros));
     let session = SessionContext::new_with_state(state.build());
     session.register_udf(times::EpochAsTime::function());
     json::functions().into_iter().for_each(|function| session.register_udf(function));
