@@ -129,8 +129,9 @@ fn totals(points: Vec<NodePoint>) -> Vec<NodePoint> {
         sent_bytes_per_s: a.sent_bytes_per_s + b.sent_bytes_per_s,
         ..a
     };
-    let steps = points.into_iter().coalesce(|a, b| if a.time_ms == b.time_ms { Ok(merge(a, b)) } else { Err((a, b)) });
-    steps.map(|point| NodePoint { node: "all".to_owned(), ..point }).collect()
+    let steps = points.into_iter().chunk_by(|point| point.time_ms);
+    let sums = steps.into_iter().filter_map(|(_, step)| step.reduce(merge));
+    sums.map(|point| NodePoint { node: "all".to_owned(), ..point }).collect()
 }
 
 async fn of_vm(call: Call<Ports>, input: VmInput) -> Result<Chart<VmPoint>, OpError> {
