@@ -83,7 +83,6 @@ WARNINGS = {
     "select a * 0.1 + 0.2 from t": "rounding error",
     "select round(x) from (select a + 1.5 as x from t) y": "even neighbour",
     "select extract(second from timestamp '2026-01-01 00:00:01.5')": "cut off a fraction",
-    "select extract(month from date '2026-05-01') / (a + 1) from t": "extract gives an integer",
     "select round(2.5::float8)": "even neighbour",
     "select distinct x from (values (interval '1 day'), (interval '24 hours')) v(x)": "count as different",
     "select * from pg_catalog.pg_locks": "has no table pg_locks",
@@ -113,8 +112,46 @@ def test_the_warning(cluster, query):
 
 def test_a_usual_calculation_gets_no_warning(cluster):
     assert cluster.sql("select round(a / 100.0), a / 3.0, extract(second from date '2026-01-01') from t").warnings == []
-    month = "extract(month from date '2026-05-01')"
-    assert cluster.sql(f"select {month} / 5, {month}::int / 2, {month} / 2.0, a / 2 from t").warnings == []
+
+
+MAY = "extract(month from date '2026-05-01')"
+# Each gives 2.5 in PostgreSQL.
+DIVIDED_PARTS = [
+    "select {may} / 2",
+    "select {may} / (a + 1) from t where a = 1",
+    "select m / 2 from (select {may} as m) x",
+    "with x(m) as (select {may} + 0), y as (select * from x) select y.m / 2 from y join t on a = 1",
+    "select sum(m) / count(*) from (select {may} as m union all select 0) x",
+    "select max(m) / 2 from (select 0 as m union select {may}) x",
+    "select {may} * a / 2 from t where a = 1 group by {may} * a",
+    "select m / 2 from (select {may} as m) x group by grouping sets ((m))",
+    "select w / 2 from (select max({may}) over () as w) x",
+    "select (select {may}) / 2",
+    "select (select max(m / 2) from (select {may} as m) x)",
+    "select m / 2 from (select distinct on (a) {may} as m from t where a = 1) x",
+    "select max(m) / 2 from (values (1), ({may})) v(m)",
+    "select m / 2 from (select unnest(array[{may}]) as m) x",
+    "select coalesce(case when a = 1 then m end, 0) / 2 from t, (select {may} as m) x where a = 1",
+    "with recursive r(m, n) as (select {may}, 0 union all select m / 2, n + 1 from r where n < 1) select min(m) from r",
+    "select {may}" + " / 1" * 30 + " / 2",
+]
+# Each gives 2 in PostgreSQL too.
+DIVIDED_INTEGERS = [
+    "select {may}::int / 2",
+    "select m::bigint / 2 from (select {may} as m) x",
+    "select (m - 1) / 2 from (select {may} as m) x",
+    "select case when {may} = 5 then 5 end / 2",
+    "select (count(m) + 4) / 2 from (select {may} as m) x",
+    "select (t.a + 4) / 2 from t, (select {may} as a) x where t.a = 1",
+    "select a from t where a <> 1 and (a + {may} - 1) / (a - 1) = 6",
+]
+
+
+@pytest.mark.parametrize("query", DIVIDED_PARTS + DIVIDED_INTEGERS, ids=lambda it: it[:40])
+def test_a_divided_part_of_a_time_warns_wherever_a_fraction_is_lost(cluster, query):
+    result = cluster.sql(query.format(may=MAY))
+    assert result.rows == [[2]]
+    assert ("extract gives an integer" in str(result.warnings)) == (query in DIVIDED_PARTS)
 
 
 def test_explain_analyze_counts_rows(cluster):

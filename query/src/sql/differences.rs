@@ -5,12 +5,11 @@
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::{DatePart, date_part};
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int32Type};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::{
-    BinaryExpr, ColumnarValue, Expr, ExprSchemable, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility, lit,
+    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
 use crate::report;
@@ -24,8 +23,6 @@ enum Difference {
     WholeSeconds,
     /// PostgreSQL's empty array has no dimension.
     LengthOfEmpty,
-    /// PostgreSQL's `extract` gives a decimal, so its quotients have fractions.
-    DividedPart,
 }
 
 impl Difference {
@@ -42,9 +39,6 @@ impl Difference {
             }
             Difference::WholeSeconds => {
                 "extract has cut off a fraction that PostgreSQL keeps; extract microseconds to get it"
-            }
-            Difference::DividedPart => {
-                "extract gives an integer here, so a division has cut off a fraction that PostgreSQL keeps; cast it to float or to int"
             }
         }
     }
@@ -67,7 +61,6 @@ impl Difference {
             }
             Difference::WholeSeconds => date_part(values, DatePart::Microsecond)
                 .is_ok_and(|micros| micros.as_primitive::<Int32Type>().iter().flatten().any(|it| it % 1_000_000 != 0)),
-            Difference::DividedPart => values.as_boolean_opt().is_some_and(|has_rest| has_rest.true_count() > 0),
         }
     }
 }
@@ -80,9 +73,6 @@ pub fn watch(mut expr: Expr, schema: &DFSchema) -> Expr {
             |part: &Expr| matches!(part, Expr::Column(_)) && part.get_type(schema).is_ok_and(|it| it.is_floating());
         expr.exists(|part| Ok(is_double(part))).unwrap_or(false)
     };
-    if let Some(has_rest) = rest_of_divided_part(&expr, schema) {
-        return watch_call(Difference::DividedPart, vec![expr, has_rest]);
-    }
     match &mut expr {
         Expr::BinaryExpr(it) if it.op.is_numerical_operators() => {
             let has_literal =
@@ -106,24 +96,6 @@ pub fn watch(mut expr: Expr, schema: &DFSchema) -> Expr {
     expr
 }
 
-/// If this divides integers that come from `extract`, the condition under which a fraction is lost.
-fn rest_of_divided_part(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Divide, right }) = expr else { return None };
-    let zero = ScalarValue::new_zero(&expr.get_type(schema).ok().filter(DataType::is_integer)?).ok()?;
-    has_part_of_time(expr).then(|| ((**left).clone() % (**right).clone()).not_eq(lit(zero)))
-}
-
-/// A cast to `int` makes it an integer in PostgreSQL too. One to `bigint` cannot be told from those that coercion adds.
-fn has_part_of_time(expr: &Expr) -> bool {
-    let mut found = false;
-    let _ = expr.apply(|part| {
-        found |= matches!(part, Expr::ScalarFunction(call) if call.name() == "date_part");
-        let is_cast = matches!(part, Expr::Cast(it) if *it.field.data_type() == DataType::Int32);
-        Ok(if is_cast { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
-    });
-    found
-}
-
 /// Whether a number such as 0.1 goes into it without a cast, which makes it a decimal in PostgreSQL.
 fn has_bare_literal(expr: &Expr) -> bool {
     let is_double = |expr: &Expr| matches!(expr.as_literal(), Some(ScalarValue::Float64(_)));
@@ -141,16 +113,12 @@ fn watched(value: Expr, difference: Difference) -> Expr {
     if matches!(&value, Expr::ScalarFunction(call) if call.name() == NAME) {
         return value;
     }
-    watch_call(difference, vec![value])
-}
-
-fn watch_call(difference: Difference, arguments: Vec<Expr>) -> Expr {
-    ScalarUDF::from(Watch(difference, Signature::any(arguments.len(), Volatility::Immutable))).call(arguments)
+    ScalarUDF::from(Watch(difference, Signature::any(1, Volatility::Immutable))).call(vec![value])
 }
 
 const NAME: &str = "watched";
 
-/// Looks at its last argument, and returns its first.
+/// Looks at its argument, and returns it.
 #[derive(PartialEq, Eq, Hash, Debug)]
 struct Watch(Difference, Signature);
 
@@ -168,11 +136,11 @@ impl ScalarUDFImpl for Watch {
     }
 
     fn invoke_with_args(&self, mut call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let last = &call.args[call.args.len() - 1];
-        let values = last.to_array(if matches!(last, ColumnarValue::Scalar(_)) { 1 } else { call.number_rows })?;
+        let value = call.args.swap_remove(0);
+        let values = value.to_array(if matches!(value, ColumnarValue::Scalar(_)) { 1 } else { call.number_rows })?;
         if !values.is_empty() && self.0.shows_in(&values) {
             report::warn(self.0.warning().to_owned());
         }
-        Ok(call.args.swap_remove(0))
+        Ok(value)
     }
 }

@@ -8,6 +8,8 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator};
 
+use super::divided_parts::QUOTIENT;
+
 pub fn guarded(condition: Expr, schema: &DFSchema) -> Expr {
     let (fallible, safe): (Vec<_>, _) =
         split_conjunction(&condition).into_iter().cloned().partition(|it| can_fail(it, schema));
@@ -26,6 +28,7 @@ fn can_fail(condition: &Expr, schema: &DFSchema) -> bool {
         Expr::BinaryExpr(BinaryExpr { op: Operator::Divide | Operator::Modulo, right, .. }) => {
             right.as_literal().is_none()
         }
+        Expr::ScalarFunction(call) if call.name() == QUOTIENT => call.args[1].as_literal().is_none(),
         _ => false,
     };
     condition.exists(|expr| Ok(is_fallible(expr))).unwrap_or(false)

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod differences;
+mod divided_parts;
 mod exact;
 mod few_groups;
 mod guards;
@@ -35,6 +36,7 @@ use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
@@ -232,11 +234,9 @@ fn new_session(effort: Effort) -> Result<SessionContext> {
     if effort != Effort::QUICK {
         planners.insert(0, Arc::new(samples::MembersOfNull));
     }
-    state
-        .analyzer()
-        .get_or_insert_default()
-        .rules
-        .splice(..0, [Comparable::Numbers, Comparable::Times].map(|it| Arc::new(it) as _));
+    let before_coercion: [Arc<dyn AnalyzerRule + Send + Sync>; 3] =
+        [Arc::new(Comparable::Numbers), Arc::new(Comparable::Times), Arc::new(divided_parts::DividedParts)];
+    state.analyzer().get_or_insert_default().rules.splice(..0, before_coercion);
     let state = state
         .with_analyzer_rule(Arc::new(Comparable::Intervals))
         .with_analyzer_rule(Arc::new(exact::ExactIntegers))
