@@ -71,6 +71,13 @@ ANSWERS = {
         ["9", 2]
     ],
     "select a from t join unnest((select array_agg(a + 1) from t)) u(x) on x = a": [[2]],
+    "select max(m / 2) from (select extract(month from date '2026-05-01') as m union all select 7.5) x": [[3.75]],
+    "select distinct on (z) a, count(*) over (partition by z) from (select a, round(0.75 - a * 0.5) as z from t) x order by z, a": [
+        [1, 2]
+    ],
+    "select string_agg(n, ',' order by z, a) from (select *, round(0.75 - a * 0.5) as z from t) x": [["9,100"]],
+    "select upper(n), count(*) from t group by n order by 1": [["100", 1], ["9", 1]],
+    "select distinct upper(n), sum(a) + 1 from t group by 1 order by 2 desc, 1": [["100", 3], ["9", 2]],
     "select o ->> 'city', items -> 0 ->> 'unitCount' from t order by a": [["x", "1"], ["y", "2"]],
     "select a, i.item.unitCount from t cross join unnest(items) as i(item) order by a": [[1, 1], [2, 2]],
     "select a, item.unitCount from t, unnest(t.items) item where a = 2": [[2, 2]],
@@ -83,6 +90,8 @@ WARNINGS = {
     "select a * 0.1 + 0.2 from t": "rounding error",
     "select round(x) from (select a + 1.5 as x from t) y": "even neighbour",
     "select extract(second from timestamp '2026-01-01 00:00:01.5')": "cut off a fraction",
+    "select a / 7::numeric from t": "cut off digits",
+    "select floor(-extract(month from date '2026-05-01') / 2)": "cut off a fraction",
     "select round(2.5::float8)": "even neighbour",
     "select distinct x from (values (interval '1 day'), (interval '24 hours')) v(x)": "count as different",
     "select * from pg_catalog.pg_locks": "has no table pg_locks",
@@ -116,7 +125,7 @@ def test_a_usual_calculation_gets_no_warning(cluster):
 
 MAY = "extract(month from date '2026-05-01')"
 # Each gives 2.5 in PostgreSQL.
-DIVIDED_PARTS = [
+DIVIDED_DECIMALS = [
     "select {may} / 2",
     "select {may} / (a + 1) from t where a = 1",
     "select m / 2 from (select {may} as m) x",
@@ -133,6 +142,9 @@ DIVIDED_PARTS = [
     "select m / 2 from (select unnest(array[{may}]) as m) x",
     "select coalesce(case when a = 1 then m end, 0) / 2 from t, (select {may} as m) x where a = 1",
     "with recursive r(m, n) as (select {may}, 0 union all select m / 2, n + 1 from r where n < 1) select min(m) from r",
+    "select sum(a + 1) / count(*) from t",
+    "select m / 2 from (select 5 as m intersect select {may}) x",
+    "select {may} / 2 + grouping({may} / 2) from t group by {may} / 2",
     "select {may}" + " / 1" * 30 + " / 2",
 ]
 # Each gives 2 in PostgreSQL too.
@@ -143,15 +155,19 @@ DIVIDED_INTEGERS = [
     "select case when {may} = 5 then 5 end / 2",
     "select (count(m) + 4) / 2 from (select {may} as m) x",
     "select (t.a + 4) / 2 from t, (select {may} as a) x where t.a = 1",
+    "with x as (select {may} as m), y as (select m::int as m from x) select m / 2 from y",
+    "select floor({may} / 2)",
+    "select sum(case when a = 1 then 5 else 0 end) / count(*) from t",
+    "select sum(a + 1)::bigint / count(*) from t",
     "select a from t where a <> 1 and (a + {may} - 1) / (a - 1) = 6",
 ]
 
 
-@pytest.mark.parametrize("query", DIVIDED_PARTS + DIVIDED_INTEGERS, ids=lambda it: it[:40])
-def test_a_divided_part_of_a_time_warns_wherever_a_fraction_is_lost(cluster, query):
+@pytest.mark.parametrize("query", DIVIDED_DECIMALS + DIVIDED_INTEGERS, ids=lambda it: it[:40])
+def test_a_division_warns_wherever_postgresql_keeps_a_fraction(cluster, query):
     result = cluster.sql(query.format(may=MAY))
     assert result.rows == [[2]]
-    assert ("extract gives an integer" in str(result.warnings)) == (query in DIVIDED_PARTS)
+    assert ("has cut off a fraction" in str(result.warnings)) == (query in DIVIDED_DECIMALS)
 
 
 def test_explain_analyze_counts_rows(cluster):

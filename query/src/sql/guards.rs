@@ -8,7 +8,7 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator};
 
-use super::divided_parts::QUOTIENT;
+use super::quotients::QUOTIENT;
 
 pub fn guarded(condition: Expr, schema: &DFSchema) -> Expr {
     let (fallible, safe): (Vec<_>, _) =

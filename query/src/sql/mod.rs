@@ -2,7 +2,6 @@
 
 mod catalog;
 mod differences;
-mod divided_parts;
 mod exact;
 mod few_groups;
 mod guards;
@@ -14,6 +13,7 @@ mod ordering;
 mod output;
 mod parameters;
 mod postgres;
+mod quotients;
 mod relations;
 mod samples;
 mod semantics;
@@ -235,8 +235,11 @@ fn new_session(effort: Effort) -> Result<SessionContext> {
         planners.insert(0, Arc::new(samples::MembersOfNull));
     }
     let before_coercion: [Arc<dyn AnalyzerRule + Send + Sync>; 3] =
-        [Arc::new(Comparable::Numbers), Arc::new(Comparable::Times), Arc::new(divided_parts::DividedParts)];
-    state.analyzer().get_or_insert_default().rules.splice(..0, before_coercion);
+        [Arc::new(Comparable::Numbers), Arc::new(Comparable::Times), Arc::new(quotients::WatchQuotients)];
+    // The rules before coercion need the keys of `grouping()` as they were written.
+    let rules = &mut state.analyzer().get_or_insert_default().rules;
+    let coercion = rules.iter().position(|rule| rule.name() == "type_coercion").unwrap_or(0);
+    rules.splice(coercion..coercion, before_coercion);
     let state = state
         .with_analyzer_rule(Arc::new(Comparable::Intervals))
         .with_analyzer_rule(Arc::new(exact::ExactIntegers))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use datafusion::arrow::datatypes::Fields;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectNamePart, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
+    Expr, GroupByExpr, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
 };
 use itertools::Itertools;
 
@@ -128,6 +128,27 @@ impl VisitorMut for Adjuster<'_> {
     fn pre_visit_ident(&mut self, ident: &mut Ident) -> Flow {
         if let Some(name) = self.spelling(ident) {
             *ident = Ident::with_quote_and_span('"', ident.span, name);
+        }
+        Flow::Continue(())
+    }
+
+    /// In a grouped query, DataFusion finds a computed column by its position only if it has an alias.
+    fn post_visit_query(&mut self, query: &mut Query) -> Flow {
+        let (Some(OrderByKind::Expressions(keys)), SetExpr::Select(select)) =
+            (query.order_by.as_ref().map(|it| &it.kind), &mut *query.body)
+        else {
+            return Flow::Continue(());
+        };
+        let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        for position in keys.iter().filter_map(|key| key.expr.to_string().parse::<usize>().ok()) {
+            if is_grouped
+                && let Some(item) = select.projection.get_mut(position.wrapping_sub(1))
+                && let SelectItem::UnnamedExpr(expr) = &*item
+                && column_name(expr).is_none()
+            {
+                *item =
+                    SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', expr.to_string()) };
+            }
         }
         Flow::Continue(())
     }

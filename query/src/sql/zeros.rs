@@ -7,7 +7,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, SortExpr, lit};
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, SortExpr, lit};
 use datafusion::optimizer::AnalyzerRule;
 
 /// Runs after the types were coerced.
@@ -23,9 +23,12 @@ impl AnalyzerRule for EqualZeros {
         plan.transform_up_with_subqueries(|mut plan| {
             let schema = merge_schema(&plan.inputs());
             match &mut plan {
-                // Peers in the last key may come in any order, and a bare column is what makes `limit` fast.
-                LogicalPlan::Sort(sort) => sort.expr.iter_mut().rev().skip(1).for_each(|key| drop_sign(key, &schema)),
-                LogicalPlan::Window(_) => return in_windows(plan, &schema),
+                LogicalPlan::Sort(sort) => drop_signs_before_last(&mut sort.expr, &schema),
+                LogicalPlan::Distinct(Distinct::On(it)) => {
+                    let keys = it.sort_expr.iter_mut().flatten().map(|key| &mut key.expr);
+                    keys.chain(&mut it.on_expr).for_each(|key| drop_sign(key, &schema));
+                }
+                LogicalPlan::Window(_) | LogicalPlan::Aggregate(_) => return in_calls(plan, &schema),
                 _ => return Ok(Transformed::no(plan)),
             }
             Ok(Transformed::yes(plan))
@@ -34,13 +37,18 @@ impl AnalyzerRule for EqualZeros {
     }
 }
 
-fn in_windows(plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<LogicalPlan>> {
+fn in_calls(plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<LogicalPlan>> {
     let names = NamePreserver::new(&plan);
     plan.map_expressions(|expr| {
         let name = names.save(&expr);
         let rewritten = expr.transform_up(|mut part| {
-            if let Expr::WindowFunction(call) = &mut part {
-                call.params.order_by.iter_mut().for_each(|key| drop_sign(key, schema));
+            match &mut part {
+                Expr::WindowFunction(call) => {
+                    let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+                    keys.chain(&mut call.params.partition_by).for_each(|key| drop_sign(key, schema));
+                }
+                Expr::AggregateFunction(call) => drop_signs_before_last(&mut call.params.order_by, schema),
+                _ => return Ok(Transformed::no(part)),
             }
             Ok(Transformed::yes(part))
         })?;
@@ -48,12 +56,17 @@ fn in_windows(plan: LogicalPlan, schema: &DFSchema) -> Result<Transformed<Logica
     })
 }
 
+/// Peers in the last key may come in any order, and a bare column is what makes `limit` fast.
+fn drop_signs_before_last(keys: &mut [SortExpr], schema: &DFSchema) {
+    keys.iter_mut().rev().skip(1).for_each(|key| drop_sign(&mut key.expr, schema));
+}
+
 /// Adding zero turns -0 into 0, and changes no other value.
-fn drop_sign(key: &mut SortExpr, schema: &DFSchema) {
-    let zero = match key.expr.get_type(schema) {
+fn drop_sign(key: &mut Expr, schema: &DFSchema) {
+    let zero = match key.get_type(schema) {
         Ok(DataType::Float64) => lit(0_f64),
         Ok(DataType::Float32) => lit(0_f32),
         _ => return,
     };
-    key.expr = std::mem::take(&mut key.expr) + zero;
+    *key = std::mem::take(key) + zero;
 }
