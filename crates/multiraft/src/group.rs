@@ -24,6 +24,7 @@ use crate::api::{
     Committed, GroupAppend, GroupInit, Install, LogRead, MultiRaftConfig, Outgoing, Output, ReadState, Role, RoleChange,
 };
 use crate::convert;
+use crate::election_timeout::ElectionTimeout;
 use crate::init::raft_config;
 use crate::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_RESIDENT_BYTES_MAX};
 use crate::log::GroupLog;
@@ -65,8 +66,7 @@ pub(crate) struct Group {
     pub(crate) replica: u64,
     seed: u64,
     pub(crate) raw: RawNode<GroupLog>,
-    /// (term it is for, ticks).
-    timeout: (u64, usize),
+    timeout: ElectionTimeout,
     /// The hard state that was last handed out.
     emitted: HardState,
     write_seq: u64,
@@ -127,7 +127,7 @@ impl Group {
             replica,
             seed: config.seed,
             raw,
-            timeout: (u64::MAX, 0),
+            timeout: ElectionTimeout::default(),
             emitted,
             write_seq: 0,
             vote_seq: 0,
@@ -199,14 +199,14 @@ impl Group {
     /// that the crate drew, and gives up what a leader had under way once it is none.
     pub(crate) fn settle(&mut self) {
         let raft = &mut self.raw.raft;
-        if self.timeout.0 != raft.term {
+        let timeout = self.timeout.ticks(raft.term, raft.leader_id != raft::INVALID_ID, || {
             let least = raft.election_timeout();
             let parts = [self.seed, self.replica, self.id.0, raft.term];
             let parts = if planted(Plant::SameTimeouts) { &[][..] } else { &parts[..] };
-            self.timeout = (raft.term, least + (hash64(parts) % least as u64) as usize);
-        }
-        if raft.randomized_election_timeout() != self.timeout.1 {
-            raft.set_randomized_election_timeout(self.timeout.1);
+            least + (hash64(parts) % least as u64) as usize
+        });
+        if raft.randomized_election_timeout() != timeout {
+            raft.set_randomized_election_timeout(timeout);
         }
         if raft.state != StateRole::Leader || raft.term != self.surfaced.term {
             self.dropped_reads.extend(std::mem::take(&mut self.reads));

@@ -120,6 +120,7 @@ pub(crate) fn raft_config(config: &MultiRaftConfig, replica: u64, applied: u64) 
     Config {
         id: replica,
         election_tick: config.election_ticks as usize,
+        max_election_tick: crate::election_timeout::FACTOR_MAX * config.election_ticks as usize,
         heartbeat_tick: config.heartbeat_ticks as usize,
         applied,
         max_size_per_msg: RAFT_MESSAGE_BYTES_MAX,

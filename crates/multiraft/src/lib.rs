@@ -28,6 +28,7 @@ mod api;
 mod clock;
 mod commit_notice;
 mod convert;
+mod election_timeout;
 mod group;
 mod groups;
 mod init;

@@ -745,3 +745,13 @@ fn election_timeouts_follow_from_seed_replica_group_and_term() {
     assert!(all.iter().all(|ticks| (20..40).contains(ticks)), "{all:?}");
     assert!(all.iter().collect::<std::collections::BTreeSet<_>>().len() > 10, "{all:?}");
 }
+
+#[test]
+fn elections_overtake_each_other_while_disks_are_slow() {
+    for seed in 0..20 {
+        let mut cluster = Cluster::new(seed, &[1, 2, 3], &[]);
+        cluster.nodes.values_mut().for_each(|node| node.disk_ms = 6_000);
+        cluster.start_all();
+        cluster.run_until(60_000, "a leader", |cluster| cluster.leader().is_some()).unwrap();
+    }
+}
