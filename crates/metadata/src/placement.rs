@@ -88,24 +88,33 @@ impl<'a> Copysets<'a> {
         new.flatten().or_else(|| self.emptiest_copyset(emptiest)).or_else(|| self.new_copyset(emptiest, usize::MAX))
     }
 
-    /// Tells whether a node can join those chosen so far, and no other node would spread them better.
-    fn fits(&self, chosen: &[NodeId]) -> impl Fn(&NodeId) -> bool {
+    /// Tells whether no other zone would spread the nodes chosen so far better. A node without a zone always fits.
+    fn fitting_zones(&self, chosen: &[NodeId]) -> impl Fn(Option<&str>) -> bool {
         let zones: Vec<Option<&str>> = chosen.iter().map(|node| self.tables.nodes.get(node)?.zone()).collect();
         let taken = move |zone: Option<&str>| zones.iter().filter(|it| **it == zone).count();
         let open = self.eligible.iter().filter(|(zone, nodes)| taken(**zone) < **nodes);
         let least_crowd = open.map(|(zone, _)| zone.map_or(0, |_| taken(*zone))).min().unwrap_or(0);
+        move |zone| zone.is_none() || taken(zone) <= least_crowd
+    }
+
+    fn is_free(&self, node: NodeId, chosen: &[NodeId]) -> bool {
+        !chosen.contains(&node) && !self.silent.contains(&node)
+    }
+
+    /// Tells whether a node can join those chosen so far.
+    fn fits(&self, chosen: &[NodeId]) -> impl Fn(&NodeId) -> bool {
+        let zone_fits = self.fitting_zones(chosen);
         move |node| {
             let record = self.tables.nodes.get(node).filter(|record| record.lifecycle == NodeLifecycle::Active);
-            record.is_some_and(|record| record.zone().is_none() || taken(record.zone()) <= least_crowd)
-                && !chosen.contains(node)
-                && !self.silent.contains(node)
+            record.is_some_and(|record| zone_fits(record.zone())) && self.is_free(*node, chosen)
         }
     }
 
     /// Adds the nodes with the fewest partners, and where it can only strangers to each other.
     fn new_copyset(&self, first: NodeId, partners_max: usize) -> Option<Vec<NodeId>> {
         self.complete(vec![first], |chosen| {
-            let mut fitting = self.index.loneliest(partners_max).filter(self.fits(chosen)).peekable();
+            let lonely = self.index.loneliest(partners_max, self.fitting_zones(chosen));
+            let mut fitting = lonely.filter(|node| self.is_free(*node, chosen)).peekable();
             let loneliest = *fitting.peek()?;
             fitting.find(|node| !chosen.iter().any(|it| self.index.are_partners(*it, *node))).or(Some(loneliest))
         })

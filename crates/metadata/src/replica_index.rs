@@ -8,6 +8,7 @@ use std::fmt;
 use base::{GroupId, NodeId};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
+use itertools::Itertools;
 
 use crate::{NodeLifecycle, NodeRecord, PartitionRecord};
 
@@ -19,7 +20,12 @@ pub(crate) struct Load {
     pub first: usize,
     /// How many partitions it shares with each other node. Retired replicas do not count.
     pub partners: OrdMap<NodeId, usize>,
+    /// `None` unless the node is an active member.
+    active_in: Option<Zone>,
 }
+
+/// `None` stands for all nodes without a zone.
+type Zone = Option<String>;
 
 /// See the module.
 #[derive(Clone, Default)]
@@ -27,12 +33,10 @@ pub struct ReplicaIndex {
     counted_nodes: OrdMap<NodeId, NodeRecord>,
     counted_partitions: OrdMap<GroupId, PartitionRecord>,
     loads: OrdMap<NodeId, Load>,
-    /// The number of active members by zone.
-    active: OrdMap<Option<String>, usize>,
     /// The members as (replicas, node).
     by_replicas: OrdSet<(usize, NodeId)>,
-    /// The members as (partners, replicas, node).
-    by_partners: OrdSet<(usize, usize, NodeId)>,
+    /// The active members of each zone as (partners, replicas, node).
+    by_partners: OrdMap<Zone, OrdSet<(usize, usize, NodeId)>>,
 }
 
 impl ReplicaIndex {
@@ -40,21 +44,9 @@ impl ReplicaIndex {
     pub fn follow(&mut self, nodes: &OrdMap<NodeId, NodeRecord>, partitions: &OrdMap<GroupId, PartitionRecord>) {
         let nodes_before = std::mem::replace(&mut self.counted_nodes, nodes.clone());
         for change in nodes_before.diff(nodes) {
-            let (node, old, new) = match change {
-                DiffItem::Add(node, new) => (node, None, Some(new)),
-                DiffItem::Remove(node, old) => (node, Some(old), None),
-                DiffItem::Update { old: (node, old), new: (_, new) } => (node, Some(old), Some(new)),
-            };
-            self.change(*node, |_| {});
-            let zone_if_active = |record: &NodeRecord| {
-                (record.lifecycle == NodeLifecycle::Active).then(|| record.zone().map(str::to_owned))
-            };
-            if let Some(zone) = old.and_then(zone_if_active) {
-                self.active[&zone] -= 1;
-            }
-            if let Some(zone) = new.and_then(zone_if_active) {
-                *self.active.entry(zone).or_default() += 1;
-            }
+            let (DiffItem::Add(node, _) | DiffItem::Remove(node, _) | DiffItem::Update { new: (node, _), .. }) = change;
+            let active = nodes.get(node).filter(|record| record.lifecycle == NodeLifecycle::Active);
+            self.change(*node, |load| load.active_in = active.map(|record| record.zone().map(str::to_owned)));
         }
         let partitions_before = std::mem::replace(&mut self.counted_partitions, partitions.clone());
         for change in partitions_before.diff(partitions) {
@@ -93,11 +85,15 @@ impl ReplicaIndex {
     fn change(&mut self, node: NodeId, edit: impl FnOnce(&mut Load)) {
         let load = self.loads.entry(node).or_default();
         self.by_replicas.remove(&(load.replicas, node));
-        self.by_partners.remove(&(load.partners.len(), load.replicas, node));
+        if let Some(members) = load.active_in.as_ref().and_then(|zone| self.by_partners.get_mut(zone)) {
+            members.remove(&(load.partners.len(), load.replicas, node));
+        }
         edit(load);
+        if let Some(zone) = &load.active_in {
+            self.by_partners.entry(zone.clone()).or_default().insert((load.partners.len(), load.replicas, node));
+        }
         if self.counted_nodes.contains_key(&node) {
             self.by_replicas.insert((load.replicas, node));
-            self.by_partners.insert((load.partners.len(), load.replicas, node));
         } else if load.replicas == 0 {
             self.loads.remove(&node);
         }
@@ -133,13 +129,20 @@ impl ReplicaIndex {
         self.by_replicas.iter().map(|(_, node)| *node)
     }
 
-    /// The members with at most so many partners, those with the fewest first.
-    pub(crate) fn loneliest(&self, partners_max: usize) -> impl Iterator<Item = NodeId> + '_ {
-        self.by_partners.iter().take_while(move |(partners, ..)| *partners <= partners_max).map(|(_, _, node)| *node)
+    /// The active members of some zones that have at most so many partners, those with the fewest first.
+    pub(crate) fn loneliest(
+        &self,
+        partners_max: usize,
+        is_wanted: impl Fn(Option<&str>) -> bool,
+    ) -> impl Iterator<Item = NodeId> {
+        let zones = self.by_partners.iter().filter(move |(zone, _)| is_wanted(zone.as_deref()));
+        let members = zones.map(|(_, members)| members).kmerge();
+        members.take_while(move |(partners, ..)| *partners <= partners_max).map(|(_, _, node)| *node)
     }
 
     pub(crate) fn active_by_zone(&self) -> impl Iterator<Item = (Option<&str>, usize)> {
-        self.active.iter().filter(|(_, nodes)| **nodes > 0).map(|(zone, nodes)| (zone.as_deref(), *nodes))
+        let zones = self.by_partners.iter().filter(|(_, members)| !members.is_empty());
+        zones.map(|(zone, members)| (zone.as_deref(), members.len()))
     }
 }
 
@@ -158,7 +161,6 @@ impl fmt::Debug for ReplicaIndex {
 #[cfg(test)]
 mod tests {
     use base::{ReplicaId, SplitMix64, Wall};
-    use itertools::Itertools;
 
     use super::*;
     use crate::ReplicaRecord;
@@ -207,7 +209,10 @@ mod tests {
             let mut fresh = ReplicaIndex::default();
             fresh.follow(&nodes, &partitions);
             assert!(followed.loads.iter().eq(fresh.loads.iter()), "round {round}");
-            assert!(followed.emptiest().eq(fresh.emptiest()) && followed.loneliest(99).eq(fresh.loneliest(99)));
+            assert!(
+                followed.emptiest().eq(fresh.emptiest())
+                    && followed.loneliest(99, |_| true).eq(fresh.loneliest(99, |_| true))
+            );
             assert!(followed.active_by_zone().eq(fresh.active_by_zone()));
         }
     }
