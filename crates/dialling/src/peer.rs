@@ -8,6 +8,8 @@ pub const UNUSED_MAX: Millis = Millis(75_000);
 pub const TCP_AFTER_BYTES_PER_SECOND: usize = 64 << 10;
 
 const HANDSHAKE_MIN: Millis = Millis(1_000);
+/// A question to all nodes begins hundreds of handshakes at once, which wait for each other.
+const SPARSE_HANDSHAKE_MIN: Millis = Millis(4_000);
 const HANDSHAKE_MAX: Millis = Millis(8_000);
 const PAUSE_MIN: Millis = Millis(50);
 const FULL_PAUSE_MAX: Millis = Millis(1_000);
@@ -15,6 +17,8 @@ const FULL_PAUSE_MAX: Millis = Millis(1_000);
 const SPARSE_PAUSE_MAX: Millis = Millis(4_000);
 /// In a sparse mesh, a connection that ends sooner counts as a failed attempt.
 const STABLE_AFTER: Millis = Millis(10_000);
+/// In a sparse mesh, so many failed attempts take two to three minutes. Overload is usually over by then.
+const FAILURES_PER_FRESH_START: u32 = 24;
 
 /// How long one attempt, and the connection that comes of it, waits for the other side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,6 +32,8 @@ pub struct Patience {
     /// The connection ends after so much silence.
     pub idle: Millis,
     pub keep_alive: Millis,
+    /// The other side is asked to acknowledge each packet at once. Where packets come singly, a delay only wakes it again.
+    pub wants_prompt_acks: bool,
 }
 
 impl Patience {
@@ -66,16 +72,18 @@ impl Dialler {
                 undisturbed: Millis(100),
                 idle: Millis(1_250),
                 keep_alive: Millis(250),
+                wants_prompt_acks: false,
             },
             // Neighbours gossip more often than the keep-alive, so only other connections pay for it.
             Mesh::Sparse => {
-                let handshake = doubled(HANDSHAKE_MIN, self.failures, HANDSHAKE_MAX);
+                let handshake = doubled(SPARSE_HANDSHAKE_MIN, self.failures, HANDSHAKE_MAX);
                 Patience {
                     handshake,
                     answer: Millis(handshake.0 + HANDSHAKE_MIN.0),
                     undisturbed: HANDSHAKE_MIN,
                     idle: Patience::IDLE_MAX,
                     keep_alive: Millis(1_250),
+                    wants_prompt_acks: true,
                 }
             }
         }
@@ -106,7 +114,7 @@ impl Dialler {
     /// has moved, which takes a new process, and only makes more work if it is slow.
     #[must_use]
     pub fn starts_afresh(&self, mesh: Mesh, is_new_process: bool) -> bool {
-        mesh == Mesh::Full || is_new_process || self.patience(mesh).handshake == HANDSHAKE_MAX
+        mesh == Mesh::Full || is_new_process || self.failures.saturating_add(1).is_multiple_of(FAILURES_PER_FRESH_START)
     }
 }
 
@@ -138,8 +146,10 @@ mod tests {
         let mut dialler = Dialler::new(1);
         assert!(!dialler.starts_afresh(Mesh::Sparse, false) && dialler.starts_afresh(Mesh::Sparse, true));
         let (handshakes, pause) = fail(&mut dialler, Mesh::Sparse, 8);
-        assert_eq!(handshakes[..5], [1_000, 2_000, 4_000, 8_000, 8_000]);
-        assert!((2_000..=4_000).contains(&pause) && dialler.starts_afresh(Mesh::Sparse, false));
+        assert_eq!(handshakes[..3], [4_000, 8_000, 8_000]);
+        assert!((2_000..=4_000).contains(&pause) && !dialler.starts_afresh(Mesh::Sparse, false));
+        fail(&mut dialler, Mesh::Sparse, 15);
+        assert!(dialler.starts_afresh(Mesh::Sparse, false));
         assert!(dialler.lost(Mesh::Sparse, Millis(5_000)).0 >= 2_000);
         assert!(dialler.lost(Mesh::Sparse, STABLE_AFTER) <= PAUSE_MIN);
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::RequestId;
 use base::limits::EVENTS_PER_FLUSH_MAX;
+use base::{Mesh, RequestId};
 use engine::{Arrivals, Effect, EngineId, Event, Mail, NodeCore, Reply, RequestError, TaskLine};
 
 use metadata::Metadata;
@@ -13,6 +13,7 @@ use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, WhenWoken, ta
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::{Inbox, Incoming, Transport};
 
+use crate::crowding::Crowding;
 use crate::data_dir::ClusterRecordWriter;
 use crate::disk::Disk;
 use crate::handle::{CoreRequest, NodeHandle, Views};
@@ -47,6 +48,8 @@ pub(crate) enum End {
 pub(crate) struct Sources {
     pub control: Inbox,
     pub bulk: Inbox,
+    /// Read only before a tick, which saves an idle node of a large cluster a third of its wake-ups.
+    pub gossip: Inbox,
     pub disk: mpsc::Receiver<Event>,
     pub requests: mpsc::Receiver<CoreRequest>,
     pub vms: mpsc::Receiver<Event>,
@@ -119,6 +122,7 @@ pub(crate) struct Driver {
     metadata_stale: bool,
     /// Reads and computations that run outside of the core's thread.
     offload: Offload,
+    crowding: Crowding,
 }
 
 impl Driver {
@@ -134,13 +138,14 @@ impl Driver {
             handle,
             metadata_stale: false,
             offload,
+            crowding: Crowding::default(),
         }
     }
 
     /// Runs until `stop`, or until the core ends the node. It ticks twice as often as Raft does, so that heartbeats leave
     /// evenly, and while the core is idle only when Raft does. `pulse` beats after each tick.
     pub async fn run(&mut self, stop: CancellationToken, pulse: Pulse) -> End {
-        let mut ticker = Ticker::new(pulse);
+        let mut ticker = Ticker::new(pulse.clone());
         let mut flush_duration = Duration::ZERO;
         let mut stopped = WhenWoken::new(stop.cancelled());
         let views = self.sinks.views.clone();
@@ -174,6 +179,7 @@ impl Driver {
             due |= ticker.is_due();
             if due {
                 ticker.begin();
+                pulse.set_relaxed(Mesh::of(self.core.metadata().nodes.len()) == Mesh::Sparse);
                 taken += self.tick();
             }
             let intake_duration = began.elapsed();
@@ -215,6 +221,7 @@ impl Driver {
         self.core.handle(Clock.system(), Event::Tick);
         if self.sinks.node.is_some() {
             Clock.follow(self.core.agreed_clock());
+            self.crowding.follow_role(self.core.relays_news());
         }
         taken
     }
@@ -278,13 +285,17 @@ impl Driver {
     /// count as missed and its leader as lost. The time is limited, because forwarded requests use this queue too and
     /// this node's own heartbeats are waiting.
     fn take_waiting_control(&mut self) -> usize {
+        self.take_waiting(|sources| &mut sources.gossip) + self.take_waiting(|sources| &mut sources.control)
+    }
+
+    fn take_waiting(&mut self, inbox: fn(&mut Sources) -> &mut Inbox) -> usize {
         let began = Instant::now();
-        let waiting = self.sources.control.len();
+        let waiting = inbox(&mut self.sources).len();
         for taken in 0..waiting {
             if began.elapsed() >= TURN_MAX {
                 return taken;
             }
-            let Some(incoming) = self.sources.control.try_recv() else { return taken };
+            let Some(incoming) = inbox(&mut self.sources).try_recv() else { return taken };
             self.on_incoming(incoming);
         }
         waiting
@@ -399,7 +410,8 @@ impl Driver {
         }
     }
 
-    fn connect(&self, members: Vec<wire::Member>, departed: Vec<(base::NodeId, base::EndpointId)>) {
+    fn connect(&mut self, members: Vec<wire::Member>, departed: Vec<(base::NodeId, base::EndpointId)>) {
+        self.crowding.count_members(self.handle.me(), &members);
         let departed = departed.into_iter().map(|(node, endpoint)| (endpoint, node)).collect();
         let members = members.into_iter().map(|it| (it.address.endpoint, (it.node, it.address))).collect();
         if let Err(error) = self.sinks.transport.set_members(&Arc::new(members), Arc::new(departed)) {

@@ -287,7 +287,7 @@ impl Probes for Scraper {
     }
 
     fn metrics(&self) -> BoxFuture<'static, String> {
-        Box::pin(self.clone().scrape(crate::limits::METRICS_GROUPS_MAX))
+        Box::pin(self.clone().scrape())
     }
 
     fn cluster_metrics(&self) -> BoxFuture<'static, String> {

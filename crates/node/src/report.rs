@@ -64,7 +64,7 @@ pub(crate) fn serve(services: &Services, scraper: &Scraper, config: &Config) {
     services.answer(move |GetNodeReport| {
         let (scraper, config) = (scraper.clone(), config.clone());
         async move {
-            let mut metrics = scraper.scrape(crate::limits::METRICS_GROUPS_MAX).await;
+            let mut metrics = scraper.scrape().await;
             metrics.truncate(metrics.floor_char_boundary(METRICS_BYTES_MAX));
             let log = RECENT.lock().clone();
             let log = String::from_utf8_lossy(&Vec::from(log)).into_owned();

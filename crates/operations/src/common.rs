@@ -15,8 +15,8 @@ use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::limits::API_LIST_BYTES_MAX;
+use crate::{Ports, Stragglers};
 
 /// The rows of a list that fit into one answer, which counts them by their `size` in bytes, and the `key` of the last
 /// one if there are more. One row always fits.
@@ -62,6 +62,8 @@ pub(crate) fn random<const N: usize>(call: &Call<Ports>) -> Result<[u8; N], OpEr
 const STATUS_WAIT: Millis = Millis(2_000);
 /// The same in a large cluster, where some node is nearly always slow. Most answers take a second round.
 const LARGE_STATUS_WAIT: Millis = Millis(1_500);
+/// The same while most nodes of a large cluster have not answered.
+const SLOW_ROUND_WAIT: Millis = Millis(6_000);
 /// How many nodes a message names.
 const NAMED_MAX: usize = 8;
 const SILENT_WAIT: Millis = Millis(300);
@@ -187,7 +189,7 @@ pub(crate) async fn ask_every_node(call: &Call<Ports>, metadata: &Metadata) -> V
 
 /// The same, but even in a small cluster gives a member that has not been heard of lately only a moment to answer.
 pub(crate) async fn ask_heard_nodes(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeAnswer> {
-    let deadlines = Deadlines::sparing_the_silent(call).await;
+    let deadlines = Deadlines::sparing_the_silent(call, metadata.nodes.len()).await;
     ask_each(call, metadata, &deadlines, &Request::Status, into_status).await
 }
 
@@ -203,30 +205,46 @@ pub(crate) struct Deadlines {
     usual: Mono,
     /// The nodes that have been heard of lately, and the deadline of the others.
     heard: Option<(BTreeSet<NodeId>, Mono)>,
+    /// Only in a large cluster.
+    stragglers: Option<Stragglers>,
 }
 
 impl Deadlines {
-    /// A large cluster nearly always has a node that is down, which must not hold up every answer.
-    pub async fn new(call: &Call<Ports>) -> Deadlines {
+    /// For a question to so many nodes. A large cluster nearly always has one that is down, which must not hold up every answer.
+    pub async fn new(call: &Call<Ports>, asked: usize) -> Deadlines {
         match is_large(call) {
-            true => Deadlines::sparing_the_silent(call).await,
-            false => Deadlines { usual: fan_out_deadline(call), heard: None },
+            true => Deadlines::sparing_the_silent(call, asked).await,
+            false => Deadlines { usual: fan_out_deadline(call), heard: None, stragglers: None },
         }
     }
 
-    async fn sparing_the_silent(call: &Call<Ports>) -> Deadlines {
+    async fn sparing_the_silent(call: &Call<Ports>, asked: usize) -> Deadlines {
         let me = call.context.core.me();
         let usual = fan_out_deadline(call);
         let silences = status_of(call, me, usual).await.map(|own| own.peers).unwrap_or_default();
         let heard = silences.into_iter().filter(|(_, ms)| *ms < NODE_UNREACHABLE_AFTER.0).map(|(node, _)| node);
         let soon = usual.min(call.clock.now().mono.plus(SILENT_WAIT));
-        Deadlines { usual, heard: Some((heard.chain([me]).collect(), soon)) }
+        let stragglers = is_large(call).then(|| Stragglers::among(asked));
+        Deadlines { usual, heard: Some((heard.chain([me]).collect(), soon)), stragglers }
     }
 
     /// Asks one node.
     pub async fn ask(&self, call: &Call<Ports>, node: NodeId, request: Request) -> Result<Reply, RequestError> {
+        let Some(stragglers) = &self.stragglers else { return self.ask_until(call, node, self.usual, request).await };
+        let latest = call.clock.now().mono.plus(SLOW_ROUND_WAIT).min(before_deadline(call, ANSWER_RESERVE));
+        let answer = stragglers.wait_for(&call.clock, self.usual, self.ask_until(call, node, latest, request)).await;
+        answer.unwrap_or_else(|| Err(no_answer(call)))
+    }
+
+    async fn ask_until(
+        &self,
+        call: &Call<Ports>,
+        node: NodeId,
+        deadline: Mono,
+        request: Request,
+    ) -> Result<Reply, RequestError> {
         let Some((_, soon)) = self.heard.as_ref().filter(|(heard, _)| !heard.contains(&node)) else {
-            return ask_node(call, node, self.usual, request).await;
+            return ask_node(call, node, deadline, request).await;
         };
         let silent =
             |_| RequestError { code: ErrorCode::Unreachable, message: "it does not answer".into(), leader: None };
@@ -245,7 +263,7 @@ pub(crate) async fn ask_every<T>(
     request: &Request,
     take: fn(Reply) -> Option<T>,
 ) -> Vec<NodeAnswer<T>> {
-    ask_each(call, metadata, &Deadlines::new(call).await, request, take).await
+    ask_each(call, metadata, &Deadlines::new(call, metadata.nodes.len()).await, request, take).await
 }
 
 async fn ask_each<T>(
@@ -278,6 +296,14 @@ pub(crate) fn fan_out_deadline(call: &Call<Ports>) -> Mono {
     call.clock.now().mono.plus(status_wait(call)).min(before_deadline(call, ANSWER_RESERVE))
 }
 
+fn no_answer(call: &Call<Ports>) -> RequestError {
+    RequestError {
+        code: ErrorCode::Unreachable,
+        message: format!("no answer within {}", status_wait(call)),
+        leader: None,
+    }
+}
+
 /// The first few names, and how many more there are.
 pub(crate) fn some_names(names: &[impl AsRef<str>]) -> String {
     let first = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
@@ -300,11 +326,7 @@ pub(crate) async fn within<T>(
 ) -> Result<T, RequestError> {
     match select(answer.boxed(), call.clock.sleep_until(deadline)).await {
         Either::Left((answer, _)) => answer,
-        Either::Right(_) => Err(RequestError {
-            code: ErrorCode::Unreachable,
-            message: format!("no answer within {}", status_wait(call)),
-            leader: None,
-        }),
+        Either::Right(_) => Err(no_answer(call)),
     }
 }
 

@@ -10,7 +10,7 @@ use metadata::{Metadata, NodeRecord};
 use rpc::{Call, OpError, human};
 
 use crate::common::{Deadlines, before_deadline, fan_out_deadline, find_node, is_large, node_name, status_of};
-use crate::{GetTime, Ports};
+use crate::{GetTime, Ports, Stragglers};
 
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(200);
@@ -51,9 +51,11 @@ where
     }
     let only = only.map(|wanted| find_node(metadata, wanted)).transpose()?;
     let ask = &ask;
-    let deadlines = &Deadlines::new(call).await;
+    let asked = only.map_or(metadata.nodes.len(), |_| 1);
+    let deadlines = &Deadlines::new(call, asked).await;
+    let stragglers = &Stragglers::among(asked);
     // A node that is asked alone holds no other answer up.
-    let is_probed = only.is_none() && is_large(call);
+    let probed = (only.is_none() && is_large(call)).then_some(stragglers);
     let one = |record: NodeRecord| async move {
         let node = record.member.node;
         let status = match deadlines.status_of(call, node).await {
@@ -66,7 +68,7 @@ where
         let answer = if status.versions.max >= ClusterVersion::V3 || node == call.context.core.me() {
             let deadline = call.clock.now().mono.plus(wait).min(before_deadline(call, ANSWER_RESERVE));
             let answer = pin!(ask(node, deadline));
-            let hang = pin!(until_it_hangs(call, node, is_probed));
+            let hang = pin!(until_it_hangs(call, node, probed));
             let (answer, _) = select(answer, hang).await.factor_first();
             answer.map_err(|error| Silence::Failed(error.message))
         } else {
@@ -76,17 +78,24 @@ where
     };
     let wanted = metadata.nodes.values().filter(|record| only.is_none_or(|node| node == record.member.node));
     let wanted = wanted.cloned().sorted_by(|a, b| a.member.name.cmp(&b.member.name));
-    Ok(join_all(wanted.map(one)).await)
+    Ok(join_all(wanted.map(|record| stragglers.count(one(record)))).await)
 }
 
-/// Fails once the node answers nothing at all. Without probes it never ends, and a slow node gets its full time.
-async fn until_it_hangs<T>(call: &Call<Ports>, node: NodeId, is_probed: bool) -> Result<T, engine::RequestError> {
-    if !is_probed || node == call.context.core.me() {
+/// Fails once the node is among the last few and answers nothing at all. Without probes it never ends, and a slow node gets its
+/// full time.
+async fn until_it_hangs<T>(
+    call: &Call<Ports>,
+    node: NodeId,
+    probed: Option<&Stragglers>,
+) -> Result<T, engine::RequestError> {
+    let Some(stragglers) = probed.filter(|_| node != call.context.core.me()) else {
         return std::future::pending().await;
-    }
+    };
     loop {
         call.clock.sleep_until(call.clock.now().mono.plus(PROBE_INTERVAL)).await;
-        call.context.hosts.call(node, fan_out_deadline(call), GetTime).await?;
+        if stragglers.are_few() {
+            call.context.hosts.call(node, fan_out_deadline(call), GetTime).await?;
+        }
     }
 }
 

@@ -41,6 +41,7 @@ pub use log_limiter::LogLimiter;
 pub use metrics::{Counter, Gauge, Histogram, LATENCY_BUCKETS_S, Registry};
 pub use punctual::{Pulse, spawn_punctual_thread};
 pub use ring::Ring;
+pub use starvation::{Entitlement, set_entitlement};
 pub use supervisor::{
     Cause, HistoryEntry, NodeEnd, RestartPolicy, ShutdownReport, Supervisor, SupervisorError, TaskContext, TaskFailure,
     TaskResult, TaskSnapshot, TaskSpec, TaskState,

@@ -101,6 +101,10 @@ impl Histogram {
         (up_to, count)
     }
 
+    fn sum(&self) -> f64 {
+        f64::from_bits(self.0.sum.load(Ordering::Relaxed))
+    }
+
     /// Values counted so far.
     #[must_use]
     pub fn count(&self) -> u64 {
@@ -122,6 +126,29 @@ enum Series {
 }
 
 impl Series {
+    /// A new series of the same kind and buckets.
+    fn empty(&self) -> Series {
+        match self {
+            Series::Counter(_) => Series::Counter(Counter::default()),
+            Series::Gauge(_) => Series::Gauge(Gauge::default()),
+            Series::Histogram(histogram) => Series::Histogram(Histogram::new(histogram.0.bounds)),
+        }
+    }
+
+    /// Adds what another counter or histogram of its family has counted.
+    fn add(&self, other: &Series) {
+        match (self, other) {
+            (Series::Counter(sum), Series::Counter(other)) => sum.add(other.get()),
+            (Series::Histogram(sum), Series::Histogram(other)) => {
+                for (sum, count) in sum.0.counts.iter().zip(&other.0.counts) {
+                    sum.fetch_add(count.load(Ordering::Relaxed), Ordering::Relaxed);
+                }
+                add_f64(&sum.0.sum, other.sum());
+            }
+            _ => {}
+        }
+    }
+
     fn kind(&self) -> Kind {
         match self {
             Series::Counter(_) => Kind::Counter,
@@ -235,19 +262,37 @@ impl Registry {
 
     /// Adds everything to a text, sorted, so that equal states give equal texts.
     pub fn render_into(&self, out: &mut Exposition) {
+        self.render_with(out, None);
+    }
+
+    /// The same, but shorter: counters and histograms whose first label is `key` are summed over its values, hidden ones too,
+    /// and histograms that have counted nothing are left out.
+    pub fn summarize_into(&self, out: &mut Exposition, key: &str) {
+        self.render_with(out, Some(&format!("{key}=")));
+    }
+
+    fn render_with(&self, out: &mut Exposition, summed_label: Option<&str>) {
         let inner = self.inner.lock();
         for (name, family) in inner.families.iter().filter(|(_, family)| !family.series.is_empty()) {
             let mut text = out.family(name, family.kind, family.help);
-            let is_hidden =
-                |labels: &str| split_labels(labels).next().is_some_and(|first| inner.hidden.contains(first));
-            for (labels, series) in family.series.iter().filter(|(labels, _)| !is_hidden(labels)) {
+            let mut shown: BTreeMap<&str, Series> = BTreeMap::new();
+            for (labels, series) in &family.series {
+                let first = split_labels(labels).next().unwrap_or_default();
+                if family.kind != Kind::Gauge && summed_label.is_some_and(|key| first.starts_with(key)) {
+                    let rest = labels[first.len()..].trim_start_matches(',');
+                    shown.entry(rest).or_insert_with(|| series.empty()).add(series);
+                } else if !inner.hidden.contains(first) {
+                    shown.insert(labels, series.clone());
+                }
+            }
+            for (labels, series) in shown {
                 match series {
                     Series::Counter(counter) => text.rendered(labels, counter.get()),
                     Series::Gauge(gauge) => text.rendered(labels, Number(gauge.get())),
+                    Series::Histogram(histogram) if summed_label.is_some() && histogram.count() == 0 => {}
                     Series::Histogram(histogram) => {
                         let (buckets, count) = histogram.cumulative();
-                        let sum = f64::from_bits(histogram.0.sum.load(Ordering::Relaxed));
-                        text.rendered_histogram(labels, buckets.into_iter(), sum, count);
+                        text.rendered_histogram(labels, buckets.into_iter(), histogram.sum(), count);
                     }
                 }
             }
@@ -365,5 +410,30 @@ muster_metrics_refused_total 0
         assert!(text.contains("n_total{peer=\"2\","), "another one stays, its quoted comma does not confuse");
         registry.counter("n_total", "", &[("peer", "new")]).inc();
         assert!(registry.render().contains("n_total{peer=\"new\"} 1\n"), "there is room again");
+    }
+
+    #[test]
+    fn a_summary_adds_up_what_only_grows_and_keeps_the_gauges() {
+        let registry = Registry::new();
+        for peer in ["1", "2"] {
+            registry.counter("sent_total", "", &[("peer", peer), ("channel", "bulk")]).add(2);
+            registry.gauge("connected", "", &[("peer", peer)]).set(1.0);
+            registry.histogram("delay", "", &[("peer", peer)], &[1.0]).observe(0.25);
+        }
+        let _unused = registry.histogram("request", "", &[], &[1.0]);
+        registry.set_hidden("peer", "2", true);
+        let mut out = Exposition::new();
+        registry.summarize_into(&mut out, "peer");
+        let text = out.finish();
+        let expected = [
+            r#"connected{peer="1"} 1"#,
+            r#"delay_bucket{le="1"} 2"#,
+            r#"delay_bucket{le="+Inf"} 2"#,
+            "delay_sum 0.5",
+            "delay_count 2",
+            r#"sent_total{channel="bulk"} 4"#,
+            "muster_metrics_refused_total 0",
+        ];
+        assert_eq!(text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>(), expected);
     }
 }

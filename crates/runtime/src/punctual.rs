@@ -13,7 +13,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ use rustix::thread::{Pid, gettid};
 
 use crate::boost::{Boost, Priority};
 use crate::starvation::Starvation;
-use crate::sys::{Policy, set_policy};
+use crate::sys::{Policy, scheduler_times, set_policy};
 use crate::thread::spawn_priority_thread;
 
 /// The nice value: they get a core before clients, guests and the disk's threads of their group do.
@@ -39,6 +39,8 @@ const LOOK_WHILE_YIELDING: Duration = Duration::from_millis(250);
 const LOOK_WITHOUT_REAL_TIME: Duration = Duration::from_secs(1);
 /// A pulse is late so long after it was expected: a turn may take some time.
 const LATE: Duration = Duration::from_millis(10);
+/// The same for a [relaxed](Pulse::set_relaxed) pulse.
+const RELAXED_LATE: Duration = Duration::from_millis(60);
 
 /// Where a thread gives its signs of life.
 #[derive(Clone, Debug)]
@@ -46,21 +48,33 @@ pub struct Pulse {
     began: Instant,
     /// Microseconds from `began` until the next one is late.
     late_at: Arc<AtomicU64>,
+    is_relaxed: Arc<AtomicBool>,
 }
 
 impl Default for Pulse {
     /// One that nobody looks at yet.
     fn default() -> Self {
-        let pulse = Pulse { began: Instant::now(), late_at: Arc::default() };
+        let pulse = Pulse { began: Instant::now(), late_at: Arc::default(), is_relaxed: Arc::default() };
         pulse.beat(PULSE);
         pulse
     }
 }
 
 impl Pulse {
+    /// A relaxed thread may be later before it gets real time, so its guard wakes less often. That suits a large cluster, in which
+    /// a node's idle cost counts for more than the evenness of its heartbeats.
+    pub fn set_relaxed(&self, is_relaxed: bool) {
+        self.is_relaxed.store(is_relaxed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_relaxed(&self) -> bool {
+        self.is_relaxed.load(Ordering::Relaxed)
+    }
+
     /// What was due is done: the thread is on time, and says so again within `next`.
     pub(crate) fn beat(&self, next: Duration) {
-        self.late_at.store(self.now() + (next + LATE).as_micros() as u64, Ordering::Relaxed);
+        let late = if self.is_relaxed() { RELAXED_LATE } else { LATE };
+        self.late_at.store(self.now() + (next + late).as_micros() as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn is_late(&self) -> bool {
@@ -91,7 +105,15 @@ pub fn spawn_punctual_thread<T: Send + 'static>(
     name: &str,
     body: impl FnOnce(Pulse) -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    let (pulse, guarded) = (Pulse::default(), Arc::new(Mutex::new(None)));
+    spawn_with_pulse(name, Pulse::default(), body)
+}
+
+pub(crate) fn spawn_with_pulse<T: Send + 'static>(
+    name: &str,
+    pulse: Pulse,
+    body: impl FnOnce(Pulse) -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    let guarded = Arc::new(Mutex::new(None));
     guard(name, pulse.clone(), Arc::clone(&guarded), Starvation::of_this_process())?;
     spawn_priority_thread(name, NICE, move || {
         let _running = Running::of_this_thread(guarded);
@@ -113,6 +135,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
             .is_ok();
         let mut priority = Priority::Preferred;
         let mut begun = false;
+        let mut is_starved = false;
         let mut boost = Boost::new();
         let mut looked = Instant::now();
         let mut runnable = None;
@@ -133,7 +156,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
                 continue;
             };
             begun = true;
-            let is_starved = starvation.is_acute();
+            is_starved = starvation.is_acute().unwrap_or(is_starved);
             let is_late = has_real_time && !is_starved && pulse.is_late();
             let passed = std::mem::replace(&mut looked, Instant::now()).elapsed();
             let before = std::mem::replace(&mut runnable, is_late.then(|| runnable_time(thread)).flatten());
@@ -153,9 +176,7 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
 
 /// For how long the thread has run or waited for a core, if the kernel says.
 fn runnable_time(thread: Pid) -> Option<Duration> {
-    let text = std::fs::read_to_string(format!("/proc/self/task/{}/schedstat", thread.as_raw_nonzero())).ok()?;
-    let nanos: Option<u64> = text.split_whitespace().take(2).map(|field| field.parse::<u64>().ok()).sum();
-    nanos.map(Duration::from_nanos)
+    scheduler_times(thread).map(|times| times.ran + times.waited)
 }
 
 fn set_priority(thread: Pid, from: Priority, to: Priority) -> io::Result<()> {

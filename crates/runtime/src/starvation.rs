@@ -1,17 +1,21 @@
-//! Notices when raised priorities starve the other threads of the host.
+//! Keeps raised priorities from starving the other threads of the host.
 //!
 //! The budget of real time ([`crate::boost`]) does not cover this. With many nodes on one host, each punctual thread is nearly
 //! on time and needs little, but together they take every core, and their nice value leaves nothing for Kafka's listener or a
-//! shell. No node can see the others. So an ordinary thread of each process measures how long it waits for a core.
+//! shell. If those nodes know of each other, they settle beforehand who has priorities ([`Entitlement`]). For the other cases, an
+//! ordinary thread of each process measures how long it waits for a core.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The ordinary thread wakes this often.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Ordinary threads would cause such a wait only if about 150 of them were ready to run on each core.
 const STARVED_WAIT: Duration = Duration::from_millis(500);
+/// The thread cannot report a wait before it is over, so one of this length counts at once.
+const OVERDUE: Duration = Duration::from_secs(2);
 /// The host has room again when waits have been below `SHORT_WAIT` for `CALM`.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 const CALM: Duration = Duration::from_secs(5);
@@ -68,9 +72,42 @@ impl State {
     }
 }
 
+/// When the punctual threads of this process have raised priorities.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Entitlement {
+    #[default]
+    UnlessStarving,
+    /// The other nodes of the host do without, so this one is not what starves it.
+    Always,
+    Never,
+}
+
+/// Sets the entitlement of this process. It may wait for an ordinary thread, so call it only when that changes.
+pub fn set_entitlement(entitlement: Entitlement) {
+    Starvation::of_this_process().0.lock().entitlement = entitlement;
+}
+
 /// Says whether the punctual threads of this process have to run like any other.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Starvation(Arc<AtomicBool>);
+pub(crate) struct Starvation(Arc<Mutex<Verdict>>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Verdict {
+    entitlement: Entitlement,
+    is_yielding: bool,
+    /// When the ordinary thread should run next. `None` while its waits do not count.
+    next_look: Option<Instant>,
+}
+
+impl Verdict {
+    fn is_acute(self, now: Instant) -> bool {
+        match self.entitlement {
+            Entitlement::UnlessStarving => self.is_yielding || self.next_look.is_some_and(|due| now >= due + OVERDUE),
+            Entitlement::Always => false,
+            Entitlement::Never => true,
+        }
+    }
+}
 
 impl Starvation {
     /// The first call starts the thread, which inherits the caller's priority. Without that thread, nothing counts as starved.
@@ -87,12 +124,14 @@ impl Starvation {
         WATCHED.get_or_init(start).clone()
     }
 
-    pub fn is_acute(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+    /// A guard runs in real time, so it never waits for the lock: the thread that holds it may be the starved one.
+    pub fn is_acute(&self) -> Option<bool> {
+        self.0.try_lock().map(|verdict| verdict.is_acute(Instant::now()))
     }
 
+    #[cfg(test)]
     pub fn set(&self, is_acute: bool) {
-        self.0.store(is_acute, Ordering::Relaxed);
+        self.0.lock().is_yielding = is_acute;
     }
 
     fn watch(&self) {
@@ -105,18 +144,25 @@ impl Starvation {
             total = waited_for_a_core().unwrap_or(before);
             let waited = total.saturating_sub(before);
             state = state.after_wait(waited, began.elapsed());
-            if state.is_yielding() && !self.is_acute() {
+            if self.publish(state) {
                 tracing::warn!(?waited, "this host is overloaded: the node runs without raised priorities for a while");
             }
-            self.set(state.is_yielding());
         }
+    }
+
+    /// Returns whether the process loses its priorities by that.
+    fn publish(&self, state: State) -> bool {
+        let next_look = matches!(state, State::Watching { .. }).then(|| Instant::now() + INTERVAL);
+        let mut verdict = self.0.lock();
+        verdict.next_look = next_look;
+        let was_yielding = std::mem::replace(&mut verdict.is_yielding, state.is_yielding());
+        state.is_yielding() && !was_yielding && verdict.entitlement == Entitlement::UnlessStarving
     }
 }
 
 /// Unlike a clock, the kernel's count leaves out the time in which the process was stopped.
 fn waited_for_a_core() -> Option<Duration> {
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    text.split_whitespace().nth(1)?.parse().ok().map(Duration::from_nanos)
+    crate::sys::scheduler_times(rustix::thread::gettid()).map(|times| times.waited)
 }
 
 #[cfg(test)]
@@ -147,5 +193,14 @@ mod tests {
     fn priorities_return_when_the_host_has_room_or_after_a_minute() {
         assert_eq!(yielding([900, 900, 50, 50].into_iter().chain([1; 100])), 7);
         assert_eq!(yielding([900, 900].into_iter().chain([50; 100])), 60);
+    }
+
+    #[test]
+    fn a_wait_that_does_not_end_counts_unless_the_nodes_of_the_host_have_settled_it() {
+        let due = Instant::now();
+        let is_acute =
+            |entitlement, late| Verdict { entitlement, is_yielding: false, next_look: Some(due) }.is_acute(due + late);
+        assert!(!is_acute(Entitlement::UnlessStarving, INTERVAL) && is_acute(Entitlement::UnlessStarving, OVERDUE));
+        assert!(!is_acute(Entitlement::Always, OVERDUE) && is_acute(Entitlement::Never, Duration::ZERO));
     }
 }

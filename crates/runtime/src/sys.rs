@@ -2,6 +2,7 @@
 #![allow(unsafe_code)]
 
 use std::io;
+use std::time::Duration;
 
 use rustix::thread::Pid;
 
@@ -39,6 +40,20 @@ pub fn set_policy(thread: Pid, policy: Policy) -> io::Result<()> {
 pub fn may_run_in_real_time() -> bool {
     let attempt = std::thread::Builder::new().spawn(|| set_policy(rustix::thread::gettid(), Policy::RealTime).is_ok());
     attempt.is_ok_and(|thread| thread.join().unwrap_or(false))
+}
+
+/// What the scheduler has counted for a thread.
+pub struct SchedulerTimes {
+    pub ran: Duration,
+    /// It was ready to run, but had no core.
+    pub waited: Duration,
+}
+
+/// The times of a thread of this process, if the kernel counts them.
+pub fn scheduler_times(thread: Pid) -> Option<SchedulerTimes> {
+    let text = std::fs::read_to_string(format!("/proc/self/task/{}/schedstat", thread.as_raw_nonzero())).ok()?;
+    let mut times = text.split_whitespace().map(|nanos| nanos.parse().ok().map(Duration::from_nanos));
+    Some(SchedulerTimes { ran: times.next()??, waited: times.next()?? })
 }
 
 /// Whether a time service keeps the clock, by the rule of `timedatectl`: the kernel's bound on its error is below 16 s.

@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::punctual::{Pulse, spawn_punctual_thread};
+use crate::punctual::{Pulse, spawn_with_pulse};
 use crate::ticker::Ticker;
 
 /// Starts a thread named `name` that tries to set its nice value to `nice` (-20..=19) and then runs `body`. Raising it is
@@ -49,11 +49,12 @@ pub fn take_ready<T>(queue: &mut mpsc::Receiver<T>) -> Option<T> {
     }
 }
 
-/// A tokio runtime of one thread that must be on time ([`spawn_punctual_thread`]). Whatever is spawned on its
+/// A tokio runtime of one thread that must be on time ([`crate::spawn_punctual_thread`]). Whatever is spawned on its
 /// [`handle`](Self::handle) runs there and nowhere else, so nothing spawned there may block or compute for long.
 #[derive(Debug)]
 pub struct PriorityRuntime {
     handle: Handle,
+    pulse: Pulse,
     stop: CancellationToken,
     ended: CancellationToken,
 }
@@ -68,19 +69,25 @@ impl PriorityRuntime {
         let handle = runtime.handle().clone();
         let (stop, ended) = (CancellationToken::new(), CancellationToken::new());
         let (stopped, done) = (stop.clone(), ended.clone().drop_guard());
-        spawn_punctual_thread(name, move |pulse| {
+        let pulse = Pulse::default();
+        spawn_with_pulse(name, pulse.clone(), move |pulse| {
             runtime.block_on(beat_until(stopped, pulse));
             // Drops every task that is left, and with them their sockets, before `ended` is told.
             runtime.shutdown_timeout(Duration::from_millis(100));
             drop(done);
         })?;
-        Ok(PriorityRuntime { handle, stop, ended })
+        Ok(PriorityRuntime { handle, pulse, stop, ended })
     }
 
     /// Where to spawn.
     #[must_use]
     pub fn handle(&self) -> &Handle {
         &self.handle
+    }
+
+    /// See [`Pulse::set_relaxed`].
+    pub fn set_relaxed(&self, is_relaxed: bool) {
+        self.pulse.set_relaxed(is_relaxed);
     }
 
     /// Stops the thread, dropping every task on it at its next await; returns when all are gone.
@@ -104,7 +111,7 @@ async fn beat_until(stopped: CancellationToken, pulse: Pulse) {
         loop {
             ticker.due().await;
             ticker.begin();
-            ticker.done(true);
+            ticker.done_without_work();
         }
     };
     stopped.run_until_cancelled(beats).await;

@@ -13,6 +13,8 @@ use crate::punctual::{PULSE, Pulse};
 
 /// So long after a thread was late it leaves out no tick.
 const WARY_FOR: Duration = Duration::from_secs(2);
+/// A relaxed thread whose ticks have no work leaves out so many after each.
+const RELAXED_LEFT_OUT: u32 = 7;
 
 /// See the module. For each tick: [`due`](Self::due) or [`is_due`](Self::is_due), [`begin`](Self::begin), the work,
 /// [`done`](Self::done).
@@ -53,11 +55,20 @@ impl Ticker {
 
     /// The tick's work is done, and the pulse beats; `idle`: the next one would find none.
     pub fn done(&mut self, idle: bool) {
+        self.leave_out(u32::from(idle));
+    }
+
+    /// The same for a thread whose ticks never have work.
+    pub(crate) fn done_without_work(&mut self) {
+        self.leave_out(if self.pulse.is_relaxed() { RELAXED_LEFT_OUT } else { 1 });
+    }
+
+    fn leave_out(&mut self, ticks: u32) {
         let now = Instant::now();
         if self.pulse.is_late() {
             self.wary_until = now + WARY_FOR;
         }
-        let left_out = if idle && now >= self.wary_until { PULSE } else { Duration::ZERO };
+        let left_out = if now >= self.wary_until { ticks * PULSE } else { Duration::ZERO };
         self.pulse.beat(PULSE + left_out);
         self.timer.as_mut().reset(self.next + left_out);
     }
@@ -121,5 +132,20 @@ mod tests {
         }
         assert_eq!(times[..3], [110, 125, 150]);
         assert_eq!(times[80..], [2_100, 2_125, 2_175, 2_225]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_relaxed_thread_without_work_ticks_rarely_until_it_is_late() {
+        let (mut ticker, began) = (Ticker::new(Pulse::default()), Instant::now());
+        ticker.pulse.set_relaxed(true);
+        let mut times = Vec::new();
+        for late in [false, false, true, false] {
+            ticker.due().await;
+            ticker.begin();
+            pulse(&ticker, late);
+            ticker.done_without_work();
+            times.push(began.elapsed().as_millis());
+        }
+        assert_eq!(times, [0, 200, 400, 425]);
     }
 }

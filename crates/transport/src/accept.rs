@@ -151,7 +151,7 @@ impl Caller {
         let (reply, answer) = oneshot::channel();
         let join = Incoming::Join { request, endpoint: self.endpoint, reply };
         let decided = async {
-            self.shared.delivery.control.send(join, HELLO_FRAME_BYTES_MAX).await.ok()?;
+            self.shared.delivery.control().send(join, HELLO_FRAME_BYTES_MAX).await.ok()?;
             answer.await.ok()
         };
         let refused = |code, reason: &str| HelloAck::Refused(Refusal::new(code, reason));
@@ -297,6 +297,6 @@ pub async fn deliver(shared: &Shared, peer: &Peer, channel: Channel, bytes: Vec<
         }
     }
     // Without an engine the node is stopping, and what still arrives is for nobody.
-    let _ = shared.delivery.frame(peer.node, channel, messages, size).await;
+    let _ = shared.delivery.frame(peer.node, peer.mesh(), channel, messages, size).await;
     Ok(())
 }

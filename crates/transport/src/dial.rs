@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base::{EndpointId, ErrorCode, Mesh, Millis};
 use dialling::{Dialler, Patience, UNUSED_MAX};
-use iroh::endpoint::{ConnectOptions, Connection, ConnectionError};
+use iroh::endpoint::{AckFrequencyConfig, ConnectOptions, Connection, ConnectionError, VarInt};
 use iroh::{EndpointAddr, RelayUrl};
 use runtime::{TaskContext, TaskResult};
 use tokio::task::JoinSet;
@@ -96,7 +96,9 @@ pub async fn connect(
     addr: EndpointAddr,
     patience: Patience,
 ) -> Result<Connection, DialError> {
-    let options = ConnectOptions::new().with_transport_config(quic_config(patience.idle, patience.keep_alive));
+    let config = quic_config(patience.idle, patience.keep_alive)
+        .ack_frequency_config(patience.wants_prompt_acks.then(acknowledge_each_packet));
+    let options = ConnectOptions::new().with_transport_config(config.build());
     let connect = async {
         let connecting = endpoint.connect_with_opts(addr, ALPN, options).await.map_err(|error| error.to_string())?;
         connecting.await.map_err(|error| error.to_string())
@@ -111,6 +113,12 @@ pub async fn connect(
         Ok(Err(reason)) => Err(DialError::Connect(reason)),
         Err(_) => Err(DialError::Timeout(limit)),
     }
+}
+
+fn acknowledge_each_packet() -> AckFrequencyConfig {
+    let mut config = AckFrequencyConfig::default();
+    config.ack_eliciting_threshold(VarInt::from_u32(0));
+    config
 }
 
 /// Says hello and waits for the answer, and for the offer of TCP that may follow a welcome.
@@ -207,7 +215,7 @@ fn report_failure(shared: &Shared, peer: &Peer, error: &DialError) {
         ];
         for news in news.into_iter().flatten() {
             // It is said again at the next attempt, should there be no room for it now.
-            shared.delivery.control.try_send(news);
+            shared.delivery.control().try_send(news);
         }
     }
     if let Some(held_back) = shared.log.allow(format!("dial {by} {reason}")) {
@@ -335,7 +343,7 @@ async fn serve(shared: &Arc<Shared>, peer: &Arc<Peer>, welcomed: Welcomed, conte
     }
     let down = shared.delivery.to_all(|| Incoming::Down { node: peer.node });
     // Once the engine has stopped reading there is nobody left to tell.
-    tokio::select! { _ = down => {} () = context.cancel.cancelled() => { shared.delivery.control.try_send(Incoming::Down { node: peer.node }); } }
+    tokio::select! { _ = down => {} () = context.cancel.cancelled() => { shared.delivery.control().try_send(Incoming::Down { node: peer.node }); } }
     Ending::Lost(reason)
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use base::{EndpointId, Incarnation, NodeId};
+use base::{EndpointId, Incarnation, Mesh, NodeId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use wire::{Channel, HelloAck, JoinRequest, PeerMessage};
 
@@ -12,7 +12,7 @@ use crate::limits::{INBOX_BYTES_MAX, INBOX_FRAMES_MAX};
 /// Bytes that one unit of the inbox's budget stands for.
 const UNIT_BYTES: usize = 1 << 10;
 
-/// One thing that arrived. All but bulk messages come by the control inbox.
+/// One thing that arrived. All but bulk messages and the gossip of a large cluster come by the control inbox.
 #[derive(Debug)]
 pub enum Incoming {
     /// Messages of a member, in its order.
@@ -148,17 +148,27 @@ pub type Split = Box<dyn Fn(Vec<PeerMessage>) -> Vec<Vec<PeerMessage>> + Send + 
 
 /// The inboxes of all engines of a node.
 pub struct Delivery {
-    /// Of the first engine, which alone hears of joins and refusals.
-    pub control: InboxSender,
+    first: Senders,
+    others: OnceLock<(Vec<Senders>, Split)>,
+}
+
+/// The sending ends of one engine's [`Inboxes`].
+struct Senders {
+    control: InboxSender,
     bulk: InboxSender,
-    others: OnceLock<(Vec<[InboxSender; 2]>, Split)>,
+    gossip: InboxSender,
 }
 
 impl Delivery {
     /// For one engine.
     pub fn new() -> (Delivery, Inboxes) {
-        let ([control, bulk], inboxes) = inboxes();
-        (Delivery { control, bulk, others: OnceLock::new() }, inboxes)
+        let (first, inboxes) = inboxes();
+        (Delivery { first, others: OnceLock::new() }, inboxes)
+    }
+
+    /// The control inbox of the first engine, which alone hears of joins and refusals.
+    pub fn control(&self) -> &InboxSender {
+        &self.first.control
     }
 
     /// See [`crate::Transport::add_engines`].
@@ -170,32 +180,36 @@ impl Delivery {
         inboxes
     }
 
-    fn senders(&self, channel: Channel) -> impl Iterator<Item = &InboxSender> {
-        let others = self.others.get().into_iter().flat_map(|(senders, _)| senders);
-        let all = [(&self.control, &self.bulk)].into_iter().chain(others.map(|[control, bulk]| (control, bulk)));
-        all.map(move |(control, bulk)| if channel == Channel::Control { control } else { bulk })
+    fn engines(&self) -> impl Iterator<Item = &Senders> {
+        std::iter::once(&self.first).chain(self.others.get().into_iter().flat_map(|(senders, _)| senders))
     }
 
     /// Hands over the messages of a frame of so many bytes, once there is room. If this is cancelled, no engine has any.
     pub async fn frame(
         &self,
         from: NodeId,
+        mesh: Mesh,
         channel: Channel,
         messages: Vec<PeerMessage>,
         bytes: usize,
     ) -> Result<(), InboxGone> {
-        let Some((_, split)) = self.others.get() else {
-            let inbox = if channel == Channel::Control { &self.control } else { &self.bulk };
-            return inbox.send(Incoming::Peer { from, channel, messages }, bytes).await;
+        let is_gossip = messages.iter().all(|message| matches!(message, PeerMessage::Gossip(_)));
+        let inbox: fn(&Senders) -> &InboxSender = match channel {
+            Channel::Bulk => |engine| &engine.bulk,
+            Channel::Control if is_gossip && mesh == Mesh::Sparse => |engine| &engine.gossip,
+            Channel::Control => |engine| &engine.control,
         };
-        let shares = self.senders(channel).zip(split(messages)).filter(|(_, messages)| !messages.is_empty());
+        let Some((_, split)) = self.others.get() else {
+            return inbox(&self.first).send(Incoming::Peer { from, channel, messages }, bytes).await;
+        };
+        let shares = self.engines().map(inbox).zip(split(messages)).filter(|(_, messages)| !messages.is_empty());
         send_all(shares.map(|(inbox, messages)| (inbox, Incoming::Peer { from, channel, messages })).collect(), bytes)
             .await
     }
 
     /// Tells every engine, once there is room. If this is cancelled, it has told none.
     pub async fn to_all(&self, incoming: impl Fn() -> Incoming) -> Result<(), InboxGone> {
-        send_all(self.senders(Channel::Control).map(|inbox| (inbox, incoming())).collect(), 0).await
+        send_all(self.engines().map(|engine| (&engine.control, incoming())).collect(), 0).await
     }
 }
 
@@ -210,9 +224,11 @@ async fn send_all(shares: Vec<(&InboxSender, Incoming)>, bytes: usize) -> Result
     Ok(())
 }
 
-fn inboxes() -> ([InboxSender; 2], Inboxes) {
-    let ((to_control, control), (to_bulk, bulk)) = (inbox(), inbox());
-    ([to_control, to_bulk], Inboxes { control, bulk })
+fn inboxes() -> (Senders, Inboxes) {
+    let (to_control, control) = inbox();
+    let (to_bulk, bulk) = inbox();
+    let (to_gossip, gossip) = inbox();
+    (Senders { control: to_control, bulk: to_bulk, gossip: to_gossip }, Inboxes { control, bulk, gossip })
 }
 
 #[cfg(test)]
@@ -226,7 +242,7 @@ mod tests {
         let mut second = delivery.add_engines(1, Box::new(to_both)).remove(0);
         let frame = || {
             let messages = vec![PeerMessage::Gossip(wire::Gossip::default())];
-            delivery.frame(NodeId(2), Channel::Bulk, messages, INBOX_BYTES_MAX)
+            delivery.frame(NodeId(2), Mesh::Full, Channel::Bulk, messages, INBOX_BYTES_MAX)
         };
         frame().await.expect("room");
         assert!(first.bulk.try_recv().is_some());
@@ -251,5 +267,21 @@ mod tests {
         assert!(matches!(inbox.recv().await, Some(Incoming::Down { node: NodeId(2) })));
         sender.send(down(3), usize::MAX).await.expect("room");
         assert!(inbox.try_recv().is_some() && inbox.try_recv().is_none());
+    }
+
+    #[tokio::test]
+    async fn only_mere_gossip_of_a_large_cluster_waits_for_a_tick() {
+        let (delivery, inboxes) = Delivery::new();
+        let gossip = PeerMessage::Gossip(wire::Gossip::default());
+        let answer = PeerMessage::ForwardReply(wire::ForwardReply { id: 1, body: Default::default() });
+        let frames = [
+            (Mesh::Full, vec![gossip.clone()], [1, 0]),
+            (Mesh::Sparse, vec![gossip.clone(), answer], [2, 0]),
+            (Mesh::Sparse, vec![gossip], [2, 1]),
+        ];
+        for (mesh, messages, waiting) in frames {
+            delivery.frame(NodeId(2), mesh, Channel::Control, messages, 1).await.expect("room");
+            assert_eq!([inboxes.control.len(), inboxes.gossip.len()], waiting);
+        }
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use base::{ClusterVersion, EndpointId, Incarnation, Mesh, Millis, NodeId};
 use dialling::Patience;
 use iroh::endpoint::{
-    AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig, Side, VarInt,
-    presets,
+    AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig,
+    QuicTransportConfigBuilder, Side, VarInt, presets,
 };
 use iroh::{Endpoint, RelayMode, RelayUrl};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -49,6 +49,9 @@ const STRANGER_RECEIVE_WINDOW: VarInt = VarInt::from_u32(128 << 10);
 /// How long closing may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The name of each task that keeps a peer connected begins with this.
+pub const PEER_TASKS: &str = "transport/peer/";
+
 /// How to start.
 #[derive(Clone, Debug)]
 pub struct TransportConfig {
@@ -72,6 +75,8 @@ pub struct Inboxes {
     pub control: Inbox,
     /// Bulk messages. Left unread, it makes peers wait and in the end drop what they would send.
     pub bulk: Inbox,
+    /// The gossip of a large cluster. Nobody is woken for it: the engine reads it before each tick.
+    pub gossip: Inbox,
 }
 
 /// A node's connections to the other members. Clones are handles to the same transport.
@@ -267,6 +272,7 @@ impl Transport {
         let shared = &self.shared;
         shared.gate.roster.write().set_members(members.clone(), departed);
         let mesh = Mesh::of(members.len());
+        shared.network.set_relaxed(mesh == Mesh::Sparse);
         let mut peers = shared.peers.write();
         let is_member = |peer: &Peer| members.get(&peer.endpoint).is_some_and(|(node, _)| *node == peer.node);
         let gone: Vec<_> = peers.extract_if(.., |_, peer| !is_member(peer)).map(|(_, peer)| peer).collect();
@@ -378,7 +384,7 @@ impl Shared {
 }
 
 fn task_name(node: NodeId) -> String {
-    format!("transport/peer/{node}")
+    format!("{PEER_TASKS}{node}")
 }
 
 /// iroh reports a port in use only in words, so the port is tried beforehand.
@@ -418,7 +424,7 @@ async fn bind_endpoint(
         .relay_mode(relay)
         .clear_address_lookup()
         .portmapper_config(PortmapperConfig::Disabled)
-        .transport_config(quic_config(Patience::IDLE_MAX, CALLED_KEEP_ALIVE))
+        .transport_config(quic_config(Patience::IDLE_MAX, CALLED_KEEP_ALIVE).build())
         .hooks(Doorkeeper(gate.clone()))
         .clear_ip_transports()
         .bind_addr(address)
@@ -453,7 +459,7 @@ fn parse_relay(url: &str) -> Result<RelayUrl, TransportError> {
 
 /// Windows stay at their defaults except where they are smaller: stream windows of 8 MiB and more break connections.
 /// Streams of frames are allowed only after the hello was accepted. The shorter `idle` of the two sides holds.
-pub fn quic_config(idle: Millis, keep_alive: Millis) -> QuicTransportConfig {
+pub fn quic_config(idle: Millis, keep_alive: Millis) -> QuicTransportConfigBuilder {
     QuicTransportConfig::builder()
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(u32::try_from(idle.0).unwrap_or(u32::MAX)))))
         .keep_alive_interval(Duration::from_millis(keep_alive.0))
@@ -462,7 +468,6 @@ pub fn quic_config(idle: Millis, keep_alive: Millis) -> QuicTransportConfig {
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .receive_window(STRANGER_RECEIVE_WINDOW)
         .datagram_receive_buffer_size(None)
-        .build()
 }
 
 /// Holds the endpoint until the node stops, then closes it, so that peers hear of it at once.

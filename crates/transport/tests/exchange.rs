@@ -144,7 +144,7 @@ async fn a_hundred_mebibytes_of_bulk_do_not_delay_control() {
     let second = nodes.remove(1);
     let mut first = nodes.remove(0);
     let echo_link = second.transport.clone();
-    let Inboxes { mut control, mut bulk } = second.inboxes;
+    let Inboxes { mut control, mut bulk, .. } = second.inboxes;
     let echo = tokio::spawn(async move {
         while let Some(incoming) = control.recv().await {
             if let Some(n) = pinged(&incoming) {

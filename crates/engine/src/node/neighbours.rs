@@ -41,6 +41,12 @@ impl Neighbours {
 }
 
 impl NodeCore {
+    /// Whether this is a voter of a large cluster, which all other nodes ask for news.
+    #[must_use]
+    pub fn relays_news(&self) -> bool {
+        self.peers.neighbours().is_some_and(|neighbours| neighbours.is_voter)
+    }
+
     /// `None` if this node has to gossip with all others: the cluster is small, or has nodes that expect it. A joiner does not
     /// know the latter yet. It answers whoever gossips to it, which is all that those nodes need.
     pub(crate) fn find_neighbours(&self) -> Option<Neighbours> {

@@ -9,16 +9,16 @@ use std::fmt::Write as _;
 use base::{ClusterVersion, Mesh, Millis};
 use futures::future::join_all;
 use metadata::{NodeLifecycle, NodeRecord};
-use operations::{GetMetrics, Hosts};
+use operations::{GetMetrics, Hosts, Stragglers};
 use runtime::{Clock, Exposition, Kind};
 
-use super::Scraper;
+use super::{Detail, Scraper};
 use crate::limits::METRICS_GROUPS_MAX;
 
 /// Well within the 10 s that Prometheus waits by default.
 const NODES_WITHIN: Millis = Millis(4_000);
-/// The same in a large cluster, where some node is nearly always slow.
-const MANY_NODES_WITHIN: Millis = Millis(1_500);
+/// The same for the last few nodes of a large cluster.
+const STRAGGLERS_WITHIN: Millis = Millis(1_500);
 /// Replicas of groups with series of their own, over all nodes.
 const REPLICAS_MAX: u32 = 3 * METRICS_GROUPS_MAX;
 
@@ -29,12 +29,22 @@ pub(super) struct NodeMetrics {
     pub text: String,
 }
 
+impl NodeMetrics {
+    fn down(record: &NodeRecord) -> NodeMetrics {
+        NodeMetrics { name: record.member.name.clone(), up: false, text: String::new() }
+    }
+}
+
 impl Scraper {
     /// Answers the nodes that collect the metrics of all.
     pub fn serve(&self) {
         let scraper = self.clone();
         self.services.answer(move |GetMetrics { groups_max }| {
-            let scrape = scraper.clone().scrape(groups_max.min(METRICS_GROUPS_MAX));
+            let detail = match Mesh::of(scraper.handle.metadata().nodes.len()) {
+                Mesh::Full => Detail::Full,
+                Mesh::Sparse => Detail::Summary,
+            };
+            let scrape = scraper.clone().scrape_in(detail, groups_max.min(METRICS_GROUPS_MAX));
             async { Ok(scrape.await) }
         });
     }
@@ -43,8 +53,18 @@ impl Scraper {
         let metadata = self.handle.metadata();
         let groups_max = REPLICAS_MAX / metadata.nodes.len().max(1) as u32;
         // An operator has declared the others dead.
-        let members = metadata.nodes.values().filter(|record| record.lifecycle != NodeLifecycle::Removing);
-        let asked: Vec<_> = members.map(|record| self.scrape_node(record, groups_max)).collect();
+        let members: Vec<_> =
+            metadata.nodes.values().filter(|record| record.lifecycle != NodeLifecycle::Removing).collect();
+        let stragglers = Stragglers::among(members.len());
+        let usual = Clock.now().mono.plus(match Mesh::of(metadata.nodes.len()) {
+            Mesh::Full => NODES_WITHIN,
+            Mesh::Sparse => STRAGGLERS_WITHIN,
+        });
+        let ask = async |record: &NodeRecord| {
+            let answer = stragglers.wait_for(&crate::observe::Clock, usual, self.scrape_node(record, groups_max)).await;
+            answer.unwrap_or_else(|| NodeMetrics::down(record))
+        };
+        let asked: Vec<_> = members.into_iter().map(&ask).collect();
         let nodes = join_all(asked).await;
         tokio::task::spawn_blocking(move || merge(&nodes)).await.unwrap_or_default()
     }
@@ -55,12 +75,10 @@ impl Scraper {
             // Its release does not answer host calls.
             return NodeMetrics { name, up: self.handle.views.is_up(node), text: String::new() };
         }
-        let within = match Mesh::of(self.handle.metadata().nodes.len()) {
-            Mesh::Full => NODES_WITHIN,
-            Mesh::Sparse if self.handle.views.is_up(node) => MANY_NODES_WITHIN,
-            Mesh::Sparse => return NodeMetrics { name, up: false, text: String::new() },
-        };
-        let deadline = Clock.now().mono.plus(within);
+        if Mesh::of(self.handle.metadata().nodes.len()) == Mesh::Sparse && !self.handle.views.is_up(node) {
+            return NodeMetrics::down(record);
+        }
+        let deadline = Clock.now().mono.plus(NODES_WITHIN);
         let text = <dyn Hosts>::call(&self.services, node, deadline, GetMetrics { groups_max }).await;
         NodeMetrics { name, up: text.is_ok(), text: text.unwrap_or_default() }
     }

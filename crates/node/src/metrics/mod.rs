@@ -21,6 +21,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use base::Millis;
+use base::limits::NODE_UNREACHABLE_AFTER;
 use engine::{Reply, Request, Target};
 use itertools::Itertools;
 use metadata::Metadata;
@@ -30,12 +31,21 @@ use tokio::sync::Mutex;
 use transport::Transport;
 
 use crate::handle::{NodeHandle, REQUEST_QUEUE};
+use crate::limits::METRICS_GROUPS_MAX;
 use workers::{Attachments, Services};
 
 pub(crate) use turns::Turns;
 
 /// How long the core may take to answer a scrape. Without its answer the rest is told all the same.
 const CORE_WITHIN: Millis = Millis(1_000);
+
+/// How much a node says about each of its peers. In full, that makes the text of a whole cluster grow with the square of its nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Full,
+    /// Only problems are told for each peer. The rest is summed up or left out.
+    Summary,
+}
 
 /// Puts together what a scrape gets.
 #[derive(Clone)]
@@ -65,10 +75,14 @@ impl Scraper {
     }
 
     /// Everything, in Prometheus' text format 0.0.4.
-    pub async fn scrape(self, groups_max: u32) -> String {
+    pub async fn scrape(self) -> String {
+        self.scrape_in(Detail::Full, METRICS_GROUPS_MAX).await
+    }
+
+    async fn scrape_in(self, detail: Detail, groups_max: u32) -> String {
         let _turn = self.turn.lock().await;
         let request = Request::ConsensusStats { listed_max: groups_max };
-        let stats = match self.handle.request_within(CORE_WITHIN, Target::Here, request).await {
+        let mut stats = match self.handle.request_within(CORE_WITHIN, Target::Here, request).await {
             Ok(Reply::ConsensusStats(stats)) => Some(stats),
             _ => None,
         };
@@ -78,6 +92,11 @@ impl Scraper {
         let usage = if stats.is_some() { self.usage().await } else { None };
         let metadata = self.handle.metadata();
         let certificates = alerts::certificates(&metadata, served.ok().and_then(|report| report.certificate));
+        let mut task_list = self.supervisor.list();
+        if detail == Detail::Summary {
+            task_list.retain(|task| !task.name.starts_with(transport::PEER_TASKS) || task.run > 1 || !is_running(task));
+            stats.iter_mut().for_each(|stats| stats.peers.retain(|_, silence| *silence >= NODE_UNREACHABLE_AFTER.0));
+        }
         let mut out = Exposition::new();
         build_info(&mut out);
         process::write(&mut out, &self.data_dir, &process::threads());
@@ -93,9 +112,12 @@ impl Scraper {
             usage.write(&mut out, groups_max as usize);
         }
         beam::write(&mut out, &self.attachments.latest_samples());
-        tasks(&mut out, &self.supervisor.list());
+        tasks(&mut out, &task_list);
         self.transport.count_waiting();
-        self.registry.render_into(&mut out);
+        match detail {
+            Detail::Full => self.registry.render_into(&mut out),
+            Detail::Summary => self.registry.summarize_into(&mut out, "peer"),
+        }
         out.finish()
     }
 }
@@ -147,8 +169,10 @@ fn core(out: &mut Exposition, stats: Option<&engine::ConsensusStats>, waiting: u
     out.gauge("muster_core_requests_queued", "Requests that wait to be taken by the core.", waiting as f64);
     if let Some(stats) = stats {
         consensus::write(out, stats, metadata);
-        let is_silent =
-            |node: &base::NodeId| stats.peers.get(node).is_none_or(|ms| *ms >= base::limits::NODE_UNREACHABLE_AFTER.0);
+        let is_silent = |node: &base::NodeId| match stats.peers.get(node) {
+            Some(silence) => *silence >= NODE_UNREACHABLE_AFTER.0,
+            None => !metadata.nodes.contains_key(node),
+        };
         let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node);
         let unknown = hosts.filter(|node| *node != stats.node && is_silent(node)).count();
         let help = "Virtual machines whose nodes this node cannot reach. Their last phases may no longer hold.";
@@ -188,7 +212,10 @@ fn tasks(out: &mut Exposition, tasks: &[TaskSnapshot]) {
     let help = "Restarts of a task inside the node.";
     out.family("muster_task_restarts_total", Kind::Counter, help)
         .samples_by("task", tasks.iter().map(|task| (&task.name, task.run.saturating_sub(1) as f64)));
-    let running = |task: &TaskSnapshot| f64::from(u8::from(task.state == runtime::TaskState::Running));
     out.family("muster_task_running", Kind::Gauge, "1 while a task inside the node runs.")
-        .samples_by("task", tasks.iter().map(|task| (&task.name, running(task))));
+        .samples_by("task", tasks.iter().map(|task| (&task.name, f64::from(is_running(task)))));
+}
+
+fn is_running(task: &TaskSnapshot) -> bool {
+    task.state == runtime::TaskState::Running
 }

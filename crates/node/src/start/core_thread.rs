@@ -50,7 +50,7 @@ impl Wiring<'_> {
         let engines = self.journals.engines;
         let (mailboxes, mail): (Vec<_>, Vec<_>) = engines.all().map(|_| mpsc::channel(MAIL_MAX)).unzip();
         let mut first = Some(first);
-        let connect = |((engine, (Inboxes { control, bulk }, requests)), mail): ((EngineId, _), _)| {
+        let connect = |((engine, (Inboxes { control, bulk, gossip }, requests)), mail): ((EngineId, _), _)| {
             let (node, vms) = first.take().unzip();
             let (disk_done, disk) = mpsc::channel(QUEUE);
             let sinks = Sinks {
@@ -68,7 +68,7 @@ impl Wiring<'_> {
             let vms = vms.unwrap_or_else(|| mpsc::channel(1).1);
             let config =
                 CoreConfig { engines, engine, seed: config.seed.wrapping_add(engine.0 as u64), ..config.clone() };
-            Ok(Engine { config, sources: Sources { control, bulk, disk, requests, vms, mail }, sinks })
+            Ok(Engine { config, sources: Sources { control, bulk, gossip, disk, requests, vms, mail }, sinks })
         };
         engines.all().zip(queues).zip(mail).map(connect).collect()
     }

@@ -108,7 +108,11 @@ impl Node {
 
     /// The next thing by the control inbox.
     pub async fn control(&mut self) -> Incoming {
-        tokio::time::timeout(PATIENCE, self.inboxes.control.recv()).await.expect("in time").expect("transport lives")
+        let Inboxes { control, gossip, .. } = &mut self.inboxes;
+        let next = async {
+            tokio::select! { biased; next = control.recv() => next, next = gossip.recv() => next }
+        };
+        tokio::time::timeout(PATIENCE, next).await.expect("in time").expect("transport lives")
     }
 
     pub async fn bulk(&mut self) -> Incoming {
