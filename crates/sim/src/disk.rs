@@ -15,6 +15,7 @@ use base::SplitMix64;
 use bytes::Bytes;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId, OpId};
 
+use crate::durable::Durable;
 use crate::lost_files::Loss;
 use crate::time::{Nanos, ms, us};
 
@@ -104,15 +105,6 @@ struct File {
     unsynced: Vec<(usize, Vec<u8>)>,
 }
 
-/// The bytes of a file; what lies behind the last one that was written is zero and takes no space here.
-#[derive(Default, Clone, Debug)]
-struct Durable {
-    len: usize,
-    written: Vec<u8>,
-    /// A byte in which a bit has flipped, and which.
-    flipped: Option<(usize, u8)>,
-}
-
 impl VirtualDisk {
     /// An empty disk.
     #[must_use]
@@ -172,6 +164,11 @@ impl VirtualDisk {
             return Err(format!("{:?} was used twice", op.id));
         }
         Ok(delay.min(ms(60_000)))
+    }
+
+    /// Compresses the files that have not changed since the last call, so that the disks of hundreds of nodes fit into memory.
+    pub fn pack(&mut self) {
+        self.files.values_mut().for_each(|file| file.durable.pack_if_unchanged());
     }
 
     /// The operations under way.
@@ -439,32 +436,6 @@ impl VirtualDisk {
         self.links.clear();
         self.under_way.clear();
         self.late.clear();
-    }
-}
-
-impl Durable {
-    fn zeros(len: usize) -> Self {
-        Durable { len, ..Durable::default() }
-    }
-
-    /// The bytes from `start` to `end`, as far as there are so many.
-    fn read(&self, start: usize, end: usize) -> Vec<u8> {
-        let (start, end) = (start.min(self.len), end.min(self.len));
-        let written = &self.written[start.min(self.written.len())..end.min(self.written.len())];
-        let mut out = Vec::with_capacity(end.saturating_sub(start));
-        out.extend_from_slice(written);
-        out.resize(end.saturating_sub(start), 0);
-        out
-    }
-
-    fn put(&mut self, offset: usize, data: &[u8]) {
-        let end = offset + data.len();
-        self.len = self.len.max(end);
-        if self.written.len() < end {
-            self.written.resize(end, 0);
-        }
-        self.written[offset..end].copy_from_slice(data);
-        self.flipped = self.flipped.filter(|(flipped, _)| !(offset..end).contains(flipped));
     }
 }
 

@@ -47,6 +47,7 @@ mod coverage;
 mod departures;
 pub mod disk;
 mod drive;
+mod durable;
 mod engines;
 mod explore;
 mod failover;

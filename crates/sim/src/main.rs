@@ -252,7 +252,11 @@ fn main() -> anyhow::Result<ExitCode> {
 
 fn scale(seed: u64, nodes: usize) -> ExitCode {
     let started = Instant::now();
-    let stopwatch = || started.elapsed().as_nanos() as u64;
+    // The time of this thread does not grow when others need the core.
+    let stopwatch = || {
+        let spent = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+        spent.tv_sec as u64 * 1_000_000_000 + spent.tv_nsec as u64
+    };
     let mut report = |line| println!("[{:4} s] {line}", started.elapsed().as_secs());
     let Some(violation) = sim::scale::run(seed, nodes, &stopwatch, &mut report) else { return ExitCode::SUCCESS };
     eprintln!("VIOLATION with seed {seed} at commit {}\n  {violation}", commit());

@@ -21,12 +21,15 @@ use crate::time::{Nanos, ms, us};
 /// Small, because every machine keeps its disk in memory.
 const SEGMENT_BYTES: u64 = 1 << 20;
 const TICK: Nanos = ms(25);
+const PACK_DISK_EVERY: Nanos = ms(1_000);
 
 /// What happens to one process. It is forgotten if that process has ended.
 pub enum Happening {
     Tick,
     Wake,
+    PackDisk,
     Input(Box<Event>),
+    Gossip(Box<Event>),
     Disk(OpId),
     Vm(VmReport),
     Link(NodeIx, LinkEvent),
@@ -38,6 +41,8 @@ pub struct Machine {
     pub cpu: Cpu,
     /// The connections that it dials.
     pub links: BTreeMap<NodeIx, Link>,
+    /// In a sparse mesh, gossip waits for the next tick.
+    pub gossip: Vec<Event>,
     pub frames_sent: u64,
     pub leads_meta: bool,
 }
@@ -66,6 +71,7 @@ impl<'a> Cluster<'a> {
             node: SimNode::new(ix, seed),
             cpu: Cpu::for_cluster_of(nodes),
             links: BTreeMap::new(),
+            gossip: Vec::new(),
             frames_sent: 0,
             leads_meta: false,
         };
@@ -127,6 +133,7 @@ impl<'a> Cluster<'a> {
         self.set_members(ix, members);
         let first_tick = now + self.random.below(TICK);
         self.schedule(first_tick, ix, Happening::Tick);
+        self.schedule(first_tick, ix, Happening::PackDisk);
     }
 
     pub fn cut_power(&mut self, ix: NodeIx) {
@@ -135,6 +142,7 @@ impl<'a> Cluster<'a> {
         machine.node.disk.crash();
         machine.node.host.crash();
         machine.links.clear();
+        machine.gossip.clear();
         machine.cpu.reset();
         machine.leads_meta = false;
         self.lose_links_to(ix);
@@ -184,14 +192,20 @@ impl<'a> Cluster<'a> {
             Happening::Tick => {
                 let done = self.spend(ix, cpu::TICK);
                 self.schedule(done.max(self.queue.now + TICK), ix, Happening::Tick);
-                self.machines[ix].node.inbox.push_back(Event::Tick);
+                let Machine { node, gossip, .. } = &mut self.machines[ix];
+                node.inbox.extend(gossip.drain(..).chain([Event::Tick]));
                 self.turn(ix);
             }
             Happening::Wake => {
                 self.machines[ix].node.awake = false;
                 self.turn(ix);
             }
+            Happening::PackDisk => {
+                self.machines[ix].node.disk.pack();
+                self.schedule(self.queue.now + PACK_DISK_EVERY, ix, Happening::PackDisk);
+            }
             Happening::Input(event) => self.tell(ix, *event),
+            Happening::Gossip(event) => self.machines[ix].gossip.push(*event),
             Happening::Disk(op) => {
                 if let Some(result) = self.machines[ix].node.disk.complete(op) {
                     self.tell(ix, Event::Disk { op, result });

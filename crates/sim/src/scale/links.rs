@@ -201,7 +201,10 @@ impl Cluster<'_> {
                 if handled > given_up {
                     return self.step_at(given_up, (peer, ix), epoch, Step::Lost);
                 }
-                self.schedule(handled, ix, Happening::Input(Box::new(Event::Peer { from, messages })));
+                let is_gossip = messages.iter().all(|message| matches!(message, PeerMessage::Gossip(_)));
+                let arrival =
+                    if is_gossip && self.mesh(ix) == Mesh::Sparse { Happening::Gossip } else { Happening::Input };
+                self.schedule(handled, ix, arrival(Box::new(Event::Peer { from, messages })));
             }
             LinkEvent::Own { epoch, step } if self.link(ix, peer).epoch == epoch => self.take_step(ix, peer, step),
             LinkEvent::Own { .. } => {}

@@ -32,6 +32,8 @@ const OVERLOAD_FACTOR: u64 = 150;
 const WHOLE_AFTER_OVERLOAD: Nanos = ms(30_000);
 /// From the death of a leader until all nodes know the next one.
 const FAILOVER: Nanos = ms(5_000);
+/// Of real time, for one turn of the core that leads `__meta`.
+const TURN_MAX: Nanos = ms(50);
 const LOOK: Nanos = ms(500);
 /// Partitions and VMs for each node.
 const PER_NODE: usize = 10;
@@ -49,7 +51,8 @@ pub fn run(
     stopwatch: &dyn Fn() -> Nanos,
     report: &mut dyn FnMut(String),
 ) -> Option<Violation> {
-    let mut life = Life { cluster: Cluster::new(seed, nodes, stopwatch), report, written: BTreeMap::new() };
+    let mut life =
+        Life { cluster: Cluster::new(seed, nodes, stopwatch), report, written: BTreeMap::new(), longest_turn: 0 };
     let stages =
         [Life::form, Life::fill, Life::idle, Life::overload, Life::lose_voters, Life::lose_a_tenth, Life::lose_power];
     for stage in stages {
@@ -57,6 +60,9 @@ pub fn run(
         if life.cluster.violation.is_some() {
             break;
         }
+    }
+    if life.longest_turn > TURN_MAX {
+        life.cluster.fail("the leader's turns are short", format!("one took {} ms", life.longest_turn / ms(1)));
     }
     life.cluster.violation
 }
@@ -66,6 +72,7 @@ struct Life<'a> {
     report: &'a mut dyn FnMut(String),
     /// The offset after the last confirmed record of each partition.
     written: BTreeMap<GroupId, i64>,
+    longest_turn: Nanos,
 }
 
 impl Life<'_> {
@@ -88,6 +95,7 @@ impl Life<'_> {
         let seconds = (self.cluster.queue.now - began) as f64 / 1e9;
         let elections = std::mem::take(&mut self.cluster.meta_elections);
         let handshakes = std::mem::take(&mut self.cluster.handshakes);
+        self.longest_turn = self.longest_turn.max(self.cluster.longest_turn);
         let turn = std::mem::take(&mut self.cluster.longest_turn) / ms(1);
         (self.report)(format!(
             "{what}: {seconds:.1} s, {elections} elections of __meta, {handshakes} handshakes, longest turn of its leader {turn} ms"
