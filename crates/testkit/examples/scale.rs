@@ -3,6 +3,7 @@
 //! `scale [NODES...]` runs a cluster of each size; the default is 30 and 100. It fails if a figure misses its aim.
 //! docs/performance.md has the results.
 
+use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -15,6 +16,8 @@ const SETTLE: Duration = Duration::from_secs(95);
 const IDLE: Duration = Duration::from_secs(30);
 /// The term in which the first node leads `__meta` alone.
 const FOUNDERS_TERM: f64 = 2.0;
+const OVERLOAD: Duration = Duration::from_secs(60);
+const BUSY_THREADS_PER_CORE: usize = 50;
 const HANGING: usize = 3;
 const ANSWER_SECONDS_MAX: f64 = 2.0;
 const FOR_PEOPLE: [&str; 6] =
@@ -78,6 +81,7 @@ fn measure(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<f64> {
     report.seconds_since(&format!("{partitions} partitions are created and written"), began, seconds_max);
     let frames = idle_cost(cluster, report)?;
     answers(cluster, report)?;
+    overload(cluster, report)?;
 
     let began = Instant::now();
     cluster.cut_power()?;
@@ -118,6 +122,9 @@ fn answers(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<()> {
             let answer = cluster.nodes[last].api().text(path)?;
             ensure!(answer.status == 200, "{path}: {}", answer.body);
             report.seconds_since(&format!("{path} {when}, {} KiB", answer.body.len() >> 10), began, ANSWER_SECONDS_MAX);
+            if let Some(missing) = missing_nodes(path, &answer.body)? {
+                report.figure("nodes that are missing from it", missing as f64, HANGING as f64);
+            }
         }
         Ok(())
     };
@@ -133,6 +140,40 @@ fn answers(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<()> {
     })?;
     time(cluster, "while nodes hang", &FOR_PEOPLE)?;
     cluster.nodes[hanging].iter_mut().try_for_each(|node| node.signal(Signal::Continue))
+}
+
+/// An answer can be quick because it leaves out the nodes that are late.
+fn missing_nodes(path: &str, answer: &str) -> anyhow::Result<Option<usize>> {
+    Ok(match path {
+        "/v1/status" => {
+            let status: serde_json::Value = serde_json::from_str(answer)?;
+            status["nodes"].as_array().map(|nodes| nodes.iter().filter(|node| node["state"] != "ready").count())
+        }
+        "/metrics/cluster" => {
+            Some(Scrape::parse(answer)?.series("muster_node_up", &[]).filter(|(_, up)| *up == 0.0).count())
+        }
+        _ => None,
+    })
+}
+
+/// Takes the cores away from the nodes for a minute, with threads of the highest priority that this process may have.
+fn overload(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<()> {
+    cluster.wait_whole(PATIENCE)?;
+    let total = |cluster: &Cluster, metric| cluster.sums(metric).map(|sums| sums.iter().sum::<f64>());
+    let elections = total(cluster, "muster_raft_elections_total")?;
+    let end = Instant::now() + OVERLOAD;
+    let threads = BUSY_THREADS_PER_CORE * std::thread::available_parallelism()?.get();
+    let start = Barrier::new(threads);
+    let spin = || {
+        start.wait();
+        let _ = rustix::process::setpriority_process(None, -20);
+        while Instant::now() < end {}
+    };
+    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(spin))));
+    cluster.wait_whole(PATIENCE)?;
+    report.seconds_since("whole after a minute of overload", end, 30.0);
+    println!("it has caused {} elections", total(cluster, "muster_raft_elections_total")? - elections);
+    Ok(())
 }
 
 /// Anonymous memory. The pages of the program are shared by all nodes.

@@ -69,7 +69,12 @@ impl Cluster {
     /// # Errors
     /// If a node does not answer.
     pub fn sums(&self, metric: &str) -> anyhow::Result<Vec<f64>> {
-        self.running().map(|node| Ok(Scrape::parse(&node.api().text("/metrics")?.body)?.sum(metric, &[]))).collect()
+        // Parsing all families of a hundred nodes would take a minute.
+        let sum = |text: String| {
+            let family: String = text.split_inclusive('\n').filter(|line| line.contains(metric)).collect();
+            Ok(Scrape::parse(&family)?.sum(metric, &[]))
+        };
+        self.running().map(|node| sum(node.api().text("/metrics")?.body)).collect()
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use serde_json::json;
-use testkit::{Cluster, Folder, Load, LoadPlan, Signal, Start, wait_until};
+use testkit::{Cluster, Folder, Load, LoadPlan, Scrape, Signal, Start, wait_until};
 
 use crate::released::{NEWEST, RELEASE_0_3};
 use crate::support::PATIENCE;
@@ -23,6 +23,13 @@ fn twelve_nodes_join_at_once_and_take_records_without_a_full_mesh() {
             connections.iter().any(|count| *count < (NODES - 1) as f64),
             "all are connected to all: {connections:?}"
         );
+        wait_until(PATIENCE, "all nodes are in the summary of the metrics", || {
+            let scrape = Scrape::parse(&cluster.nodes[0].api().text("/metrics/cluster")?.body)?;
+            let frames = scrape.series("muster_peer_frames_sent_total", &[("channel", "control")]).count();
+            let silences = scrape.series("muster_peer_silence_seconds", &[]).count();
+            ensure!((frames, silences) == (NODES, 0), "{frames} series of frames, and {silences} of silences");
+            Ok(())
+        })?;
         cluster.ensure_holds("wide", &values, PATIENCE)
     });
 }
