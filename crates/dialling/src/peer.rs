@@ -17,7 +17,7 @@ const FULL_PAUSE_MAX: Millis = Millis(1_000);
 const SPARSE_PAUSE_MAX: Millis = Millis(4_000);
 /// In a sparse mesh, a connection that ends sooner counts as a failed attempt.
 const STABLE_AFTER: Millis = Millis(10_000);
-/// In a sparse mesh, so many failed attempts take two to three minutes. Overload is usually over by then.
+/// In a sparse mesh, so many failed attempts take about three minutes. Overload is usually over by then.
 const FAILURES_PER_FRESH_START: u32 = 24;
 
 /// How long one attempt, and the connection that comes of it, waits for the other side.
@@ -46,6 +46,8 @@ impl Patience {
 pub struct Dialler {
     /// Since the last connection that was stable.
     failures: u32,
+    /// Since that, or since the last fresh start.
+    failures_in_vain: u32,
     random: SplitMix64,
 }
 
@@ -53,7 +55,7 @@ impl Dialler {
     /// The seed is for jitter.
     #[must_use]
     pub fn new(seed: u64) -> Dialler {
-        Dialler { failures: 0, random: SplitMix64::new(seed) }
+        Dialler { failures: 0, failures_in_vain: 0, random: SplitMix64::new(seed) }
     }
 
     #[must_use]
@@ -93,6 +95,7 @@ impl Dialler {
     pub fn failed(&mut self, mesh: Mesh) -> Millis {
         let pause =
             doubled(PAUSE_MIN, self.failures, if mesh == Mesh::Full { FULL_PAUSE_MAX } else { SPARSE_PAUSE_MAX });
+        self.failures_in_vain = self.failures_in_vain.min(self.failures).saturating_add(1);
         self.failures = self.failures.saturating_add(1);
         Millis(self.random.between(pause.0 / 2, pause.0))
     }
@@ -113,8 +116,12 @@ impl Dialler {
     /// The member calls, but has not answered the last attempt. Should its own connection be closed too? That helps if it
     /// has moved, which takes a new process, and only makes more work if it is slow.
     #[must_use]
-    pub fn starts_afresh(&self, mesh: Mesh, is_new_process: bool) -> bool {
-        mesh == Mesh::Full || is_new_process || self.failures.saturating_add(1).is_multiple_of(FAILURES_PER_FRESH_START)
+    pub fn starts_afresh(&mut self, mesh: Mesh, is_new_process: bool) -> bool {
+        let is_due = self.failures_in_vain.min(self.failures) >= FAILURES_PER_FRESH_START;
+        if is_due {
+            self.failures_in_vain = 0;
+        }
+        mesh == Mesh::Full || is_new_process || is_due
     }
 }
 
@@ -148,8 +155,8 @@ mod tests {
         let (handshakes, pause) = fail(&mut dialler, Mesh::Sparse, 8);
         assert_eq!(handshakes[..3], [4_000, 8_000, 8_000]);
         assert!((2_000..=4_000).contains(&pause) && !dialler.starts_afresh(Mesh::Sparse, false));
-        fail(&mut dialler, Mesh::Sparse, 15);
-        assert!(dialler.starts_afresh(Mesh::Sparse, false));
+        fail(&mut dialler, Mesh::Sparse, 17);
+        assert!(dialler.starts_afresh(Mesh::Sparse, false) && !dialler.starts_afresh(Mesh::Sparse, false));
         assert!(dialler.lost(Mesh::Sparse, Millis(5_000)).0 >= 2_000);
         assert!(dialler.lost(Mesh::Sparse, STABLE_AFTER) <= PAUSE_MIN);
     }

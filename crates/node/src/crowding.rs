@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZero;
 
 use base::NodeId;
+use metadata::Metadata;
 use runtime::Entitlement;
 use wire::Member;
 
@@ -27,8 +28,11 @@ impl Crowding {
         self.is_crowded = sharing > 2 * NODES_PER_CORE_MAX && sharing > cores() * NODES_PER_CORE_MAX;
     }
 
-    pub fn follow_role(&mut self, is_voter: bool) {
-        let entitlement = match (self.is_crowded, is_voter) {
+    /// Released nodes keep their priorities, so nothing changes before the cluster works as a large one. A joiner does not
+    /// know that yet.
+    pub fn follow_role(&mut self, me: NodeId, tables: &Metadata, is_voter: bool) {
+        let applies = self.is_crowded && (tables.is_large() || !tables.nodes.contains_key(&me));
+        let entitlement = match (applies, is_voter) {
             (false, _) => Entitlement::UnlessStarving,
             (true, true) => Entitlement::Always,
             (true, false) => Entitlement::Never,

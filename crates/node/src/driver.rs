@@ -221,7 +221,7 @@ impl Driver {
         self.core.handle(Clock.system(), Event::Tick);
         if self.sinks.node.is_some() {
             Clock.follow(self.core.agreed_clock());
-            self.crowding.follow_role(self.core.relays_news());
+            self.crowding.follow_role(self.handle.me(), self.core.metadata(), self.core.relays_news());
         }
         taken
     }
@@ -232,7 +232,7 @@ impl Driver {
         let depths = &self.sinks.turns.depths;
         let sources = &self.sources;
         let arrivals = Arrivals {
-            control: sources.control.len() as u64,
+            control: (sources.control.len() + sources.gossip.len()) as u64,
             bulk: sources.bulk.len() as u64,
             disk: sources.disk.len() as u64,
             vms: sources.vms.len() as u64,

@@ -10,7 +10,7 @@ use base::{Millis, Mono};
 use futures::future::{Either, select};
 use rpc::Clock;
 
-/// So many nodes are few, and so is a tenth of those that were asked.
+/// So many nodes are few, and so is half of those that were asked.
 const FEW: usize = 3;
 const LOOK: Millis = Millis(250);
 
@@ -28,7 +28,7 @@ impl Stragglers {
     }
 
     pub(crate) fn are_few(&self) -> bool {
-        self.asked.saturating_sub(self.answered.load(Ordering::Relaxed)) <= FEW.max(self.asked / 10)
+        self.asked.saturating_sub(self.answered.load(Ordering::Relaxed)) <= FEW.max(self.asked / 2)
     }
 
     /// Waits for the answer of one node.
@@ -38,14 +38,19 @@ impl Stragglers {
         answer
     }
 
-    /// The same, but gives the node up if it is among the last few after `usual`. The answer needs a deadline of its own.
+    /// The same, but gives the node up after `usual`, once most have answered and no more answers come. The answer needs a
+    /// deadline of its own.
     pub async fn wait_for<T>(&self, clock: &dyn Clock, usual: Mono, answer: impl Future<Output = T>) -> Option<T> {
         let patience = async {
-            clock.sleep_until(usual).await;
-            // The last of a slow round get one more look.
-            let mut was_slow = false;
-            while std::mem::replace(&mut was_slow, !self.are_few()) || was_slow {
-                clock.sleep_until(clock.now().mono.plus(LOOK)).await;
+            let mut look = Mono(usual.0.saturating_sub(LOOK.0 * 1_000_000));
+            let mut before = None;
+            loop {
+                clock.sleep_until(look).await;
+                let answered = self.answered.load(Ordering::Relaxed);
+                if before.replace(answered) == Some(answered) && self.are_few() {
+                    return;
+                }
+                look = clock.now().mono.plus(LOOK);
             }
         };
         match select(pin!(self.count(answer)), pin!(patience)).await {
@@ -99,6 +104,7 @@ mod tests {
     #[test]
     fn a_few_that_hang_are_given_up_but_a_slow_round_is_awaited() {
         assert_eq!(ask(|node| if node < 3 { 9_000 } else { 100 }), (1_500, 3));
+        assert_eq!(ask(|node| if node < 10 { 9_000 } else { 100 }), (1_500, 10));
         assert_eq!(ask(|node| 2_000 + 20 * node), (2_380, 0));
         assert_eq!(ask(|node| if node < 2 { 9_000 } else { 2_100 }), (2_500, 2));
     }

@@ -164,6 +164,8 @@ struct Family {
     kind: Kind,
     /// By rendered labels (`peer="2",channel="bulk"`).
     series: BTreeMap<String, Series>,
+    /// What forgotten series had counted, by the key of their first label and their other labels. A summary must not shrink.
+    forgotten: BTreeMap<(String, String), Series>,
 }
 
 /// All metrics of one node.
@@ -226,6 +228,12 @@ impl Registry {
         let mut removed = 0;
         for family in inner.families.values_mut() {
             let before = family.series.len();
+            for (labels, series) in family.series.iter().filter(|_| family.kind != Kind::Gauge) {
+                if let Some(rest) = labels.strip_prefix(&wanted) {
+                    let place = (format!("{key}="), rest.trim_start_matches(',').to_owned());
+                    family.forgotten.entry(place).or_insert_with(|| series.empty()).add(series);
+                }
+            }
             family.series.retain(|labels, _| !split_labels(labels).any(|label| label == wanted));
             removed += before - family.series.len();
         }
@@ -276,6 +284,9 @@ impl Registry {
         for (name, family) in inner.families.iter().filter(|(_, family)| !family.series.is_empty()) {
             let mut text = out.family(name, family.kind, family.help);
             let mut shown: BTreeMap<&str, Series> = BTreeMap::new();
+            for ((_, rest), series) in family.forgotten.iter().filter(|((key, _), _)| summed_label == Some(key)) {
+                shown.entry(rest).or_insert_with(|| series.empty()).add(series);
+            }
             for (labels, series) in &family.series {
                 let first = split_labels(labels).next().unwrap_or_default();
                 if family.kind != Kind::Gauge && summed_label.is_some_and(|key| first.starts_with(key)) {
@@ -315,8 +326,12 @@ impl Registry {
         let key = render_labels(labels);
         let mut inner = self.inner.lock();
         let full = inner.series >= SERIES_MAX;
-        let family =
-            inner.families.entry(name).or_insert_with(|| Family { help, kind: fresh.kind(), series: BTreeMap::new() });
+        let family = inner.families.entry(name).or_insert_with(|| Family {
+            help,
+            kind: fresh.kind(),
+            series: BTreeMap::new(),
+            forgotten: BTreeMap::new(),
+        });
         if family.kind != fresh.kind() {
             tracing::error!(metric = name, "registered as {} and as {}", family.kind, fresh.kind());
             inner.refused += 1;
@@ -415,23 +430,24 @@ muster_metrics_refused_total 0
     #[test]
     fn a_summary_adds_up_what_only_grows_and_keeps_the_gauges() {
         let registry = Registry::new();
-        for peer in ["1", "2"] {
+        for peer in ["1", "2", "3"] {
             registry.counter("sent_total", "", &[("peer", peer), ("channel", "bulk")]).add(2);
             registry.gauge("connected", "", &[("peer", peer)]).set(1.0);
             registry.histogram("delay", "", &[("peer", peer)], &[1.0]).observe(0.25);
         }
         let _unused = registry.histogram("request", "", &[], &[1.0]);
         registry.set_hidden("peer", "2", true);
+        registry.forget("peer", "3");
         let mut out = Exposition::new();
         registry.summarize_into(&mut out, "peer");
         let text = out.finish();
         let expected = [
             r#"connected{peer="1"} 1"#,
-            r#"delay_bucket{le="1"} 2"#,
-            r#"delay_bucket{le="+Inf"} 2"#,
-            "delay_sum 0.5",
-            "delay_count 2",
-            r#"sent_total{channel="bulk"} 4"#,
+            r#"delay_bucket{le="1"} 3"#,
+            r#"delay_bucket{le="+Inf"} 3"#,
+            "delay_sum 0.75",
+            "delay_count 3",
+            r#"sent_total{channel="bulk"} 6"#,
             "muster_metrics_refused_total 0",
         ];
         assert_eq!(text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>(), expected);

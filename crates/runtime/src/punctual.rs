@@ -122,7 +122,7 @@ pub(crate) fn spawn_with_pulse<T: Send + 'static>(
 }
 
 /// Guards the thread until it ends.
-fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation: Starvation) -> io::Result<()> {
+fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, mut starvation: Starvation) -> io::Result<()> {
     let label = name.to_owned();
     // The kernel keeps 15 bytes of a name.
     let guard = std::thread::Builder::new().name(format!("{name}-guard"));
@@ -135,7 +135,6 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
             .is_ok();
         let mut priority = Priority::Preferred;
         let mut begun = false;
-        let mut is_starved = false;
         let mut boost = Boost::new();
         let mut looked = Instant::now();
         let mut runnable = None;
@@ -156,9 +155,9 @@ fn guard(name: &str, pulse: Pulse, guarded: Arc<Mutex<Option<Pid>>>, starvation:
                 continue;
             };
             begun = true;
-            is_starved = starvation.is_acute().unwrap_or(is_starved);
-            let is_late = has_real_time && !is_starved && pulse.is_late();
             let passed = std::mem::replace(&mut looked, Instant::now()).elapsed();
+            let is_starved = starvation.is_acute(passed);
+            let is_late = has_real_time && !is_starved && pulse.is_late();
             let before = std::mem::replace(&mut runnable, is_late.then(|| runnable_time(thread)).flatten());
             // The last look at a thread that has caught up is not worth reading a file for.
             let spent = runnable

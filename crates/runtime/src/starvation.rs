@@ -5,17 +5,18 @@
 //! shell. If those nodes know of each other, they settle beforehand who has priorities ([`Entitlement`]). For the other cases, an
 //! ordinary thread of each process measures how long it waits for a core.
 
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-
-use parking_lot::Mutex;
 
 /// The ordinary thread wakes this often.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Ordinary threads would cause such a wait only if about 150 of them were ready to run on each core.
 const STARVED_WAIT: Duration = Duration::from_millis(500);
-/// The thread cannot report a wait before it is over, so one of this length counts at once.
-const OVERDUE: Duration = Duration::from_secs(2);
+/// The thread cannot report a wait before it is over, so it counts as starved if it has not run for this long.
+const OVERDUE: Duration = Duration::from_secs(3);
+/// A longer time between two looks of a guard is a pause of the whole process, and does not count.
+const GUARD_PAUSE_MAX: Duration = Duration::from_millis(300);
 /// The host has room again when waits have been below `SHORT_WAIT` for `CALM`.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
 const CALM: Duration = Duration::from_secs(5);
@@ -82,31 +83,26 @@ pub enum Entitlement {
     Never,
 }
 
-/// Sets the entitlement of this process. It may wait for an ordinary thread, so call it only when that changes.
+/// Sets the entitlement of this process.
 pub fn set_entitlement(entitlement: Entitlement) {
-    Starvation::of_this_process().0.lock().entitlement = entitlement;
+    Starvation::of_this_process().shared.entitlement.store(entitlement as u8, Ordering::Relaxed);
 }
 
-/// Says whether the punctual threads of this process have to run like any other.
+/// Says whether the punctual threads of this process have to run like any other. Each guard has its own clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Starvation(Arc<Mutex<Verdict>>);
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Verdict {
-    entitlement: Entitlement,
-    is_yielding: bool,
-    /// When the ordinary thread should run next. `None` while its waits do not count.
-    next_look: Option<Instant>,
+pub(crate) struct Starvation {
+    shared: Arc<Shared>,
+    /// The count of the ordinary thread's looks as the guard has seen it last, and for how long it has been that.
+    seen: (u64, Duration),
 }
 
-impl Verdict {
-    fn is_acute(self, now: Instant) -> bool {
-        match self.entitlement {
-            Entitlement::UnlessStarving => self.is_yielding || self.next_look.is_some_and(|due| now >= due + OVERDUE),
-            Entitlement::Always => false,
-            Entitlement::Never => true,
-        }
-    }
+/// It has no lock, because the thread that would hold it may be the starved one.
+#[derive(Debug, Default)]
+struct Shared {
+    entitlement: AtomicU8,
+    is_yielding: AtomicBool,
+    /// The looks of the ordinary thread, or 0 while its waits do not count.
+    looks: AtomicU64,
 }
 
 impl Starvation {
@@ -124,39 +120,39 @@ impl Starvation {
         WATCHED.get_or_init(start).clone()
     }
 
-    /// A guard runs in real time, so it never waits for the lock: the thread that holds it may be the starved one.
-    pub fn is_acute(&self) -> Option<bool> {
-        self.0.try_lock().map(|verdict| verdict.is_acute(Instant::now()))
+    /// `passed` is the time since the last call.
+    pub fn is_acute(&mut self, passed: Duration) -> bool {
+        let looks = self.shared.looks.load(Ordering::Relaxed);
+        let is_unchanged = looks != 0 && looks == self.seen.0;
+        self.seen = (looks, if is_unchanged { self.seen.1 + passed.min(GUARD_PAUSE_MAX) } else { Duration::ZERO });
+        let is = |entitlement: Entitlement| self.shared.entitlement.load(Ordering::Relaxed) == entitlement as u8;
+        let is_starving = self.shared.is_yielding.load(Ordering::Relaxed) || self.seen.1 >= OVERDUE;
+        is(Entitlement::Never) || is(Entitlement::UnlessStarving) && is_starving
     }
 
     #[cfg(test)]
     pub fn set(&self, is_acute: bool) {
-        self.0.lock().is_yielding = is_acute;
+        self.shared.is_yielding.store(is_acute, Ordering::Relaxed);
     }
 
     fn watch(&self) {
         let mut state = State::START;
         let Some(mut total) = waited_for_a_core() else { return };
-        loop {
+        for look in 1.. {
+            let counts = matches!(state, State::Watching { .. });
+            self.shared.looks.store(if counts { look } else { 0 }, Ordering::Relaxed);
             let began = Instant::now();
             std::thread::sleep(INTERVAL);
             let before = total;
             total = waited_for_a_core().unwrap_or(before);
             let waited = total.saturating_sub(before);
             state = state.after_wait(waited, began.elapsed());
-            if self.publish(state) {
+            let was_yielding = self.shared.is_yielding.swap(state.is_yielding(), Ordering::Relaxed);
+            let matters = self.shared.entitlement.load(Ordering::Relaxed) == Entitlement::UnlessStarving as u8;
+            if state.is_yielding() && !was_yielding && matters {
                 tracing::warn!(?waited, "this host is overloaded: the node runs without raised priorities for a while");
             }
         }
-    }
-
-    /// Returns whether the process loses its priorities by that.
-    fn publish(&self, state: State) -> bool {
-        let next_look = matches!(state, State::Watching { .. }).then(|| Instant::now() + INTERVAL);
-        let mut verdict = self.0.lock();
-        verdict.next_look = next_look;
-        let was_yielding = std::mem::replace(&mut verdict.is_yielding, state.is_yielding());
-        state.is_yielding() && !was_yielding && verdict.entitlement == Entitlement::UnlessStarving
     }
 }
 
@@ -197,10 +193,14 @@ mod tests {
 
     #[test]
     fn a_wait_that_does_not_end_counts_unless_the_nodes_of_the_host_have_settled_it() {
-        let due = Instant::now();
-        let is_acute =
-            |entitlement, late| Verdict { entitlement, is_yielding: false, next_look: Some(due) }.is_acute(due + late);
-        assert!(!is_acute(Entitlement::UnlessStarving, INTERVAL) && is_acute(Entitlement::UnlessStarving, OVERDUE));
-        assert!(!is_acute(Entitlement::Always, OVERDUE) && is_acute(Entitlement::Never, Duration::ZERO));
+        let mut starvation = Starvation::default();
+        starvation.shared.looks.store(1, Ordering::Relaxed);
+        assert!(!starvation.is_acute(Duration::ZERO) && !starvation.is_acute(10 * OVERDUE), "that was a pause");
+        assert_eq!((0..30).position(|_| starvation.is_acute(Duration::from_millis(100))), Some(26));
+        starvation.shared.entitlement.store(Entitlement::Always as u8, Ordering::Relaxed);
+        assert!(!starvation.is_acute(Duration::ZERO));
+        starvation.shared.looks.store(2, Ordering::Relaxed);
+        starvation.shared.entitlement.store(Entitlement::Never as u8, Ordering::Relaxed);
+        assert!(starvation.is_acute(Duration::ZERO));
     }
 }

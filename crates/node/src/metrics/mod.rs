@@ -82,7 +82,7 @@ impl Scraper {
     async fn scrape_in(self, detail: Detail, groups_max: u32) -> String {
         let _turn = self.turn.lock().await;
         let request = Request::ConsensusStats { listed_max: groups_max };
-        let mut stats = match self.handle.request_within(CORE_WITHIN, Target::Here, request).await {
+        let stats = match self.handle.request_within(CORE_WITHIN, Target::Here, request).await {
             Ok(Reply::ConsensusStats(stats)) => Some(stats),
             _ => None,
         };
@@ -95,13 +95,12 @@ impl Scraper {
         let mut task_list = self.supervisor.list();
         if detail == Detail::Summary {
             task_list.retain(|task| !task.name.starts_with(transport::PEER_TASKS) || task.run > 1 || !is_running(task));
-            stats.iter_mut().for_each(|stats| stats.peers.retain(|_, silence| *silence >= NODE_UNREACHABLE_AFTER.0));
         }
         let mut out = Exposition::new();
         build_info(&mut out);
         process::write(&mut out, &self.data_dir, &process::threads());
         let waiting = self.handle.queues.iter().map(|queue| REQUEST_QUEUE.saturating_sub(queue.capacity())).sum();
-        core(&mut out, stats.as_deref(), waiting, &metadata);
+        core(&mut out, stats.as_deref(), waiting, &metadata, detail);
         tables(&mut out, &metadata);
         lag::write(&mut out, lags);
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
@@ -147,7 +146,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     let mut out = Exposition::new();
     build_info(&mut out);
     process::write(&mut out, Path::new("/"), &[("core".to_owned(), (0.0, 0.0))].into());
-    core(&mut out, Some(&stats), 0, metadata);
+    core(&mut out, Some(&stats), 0, metadata, Detail::Full);
     tables(&mut out, metadata);
     lag::write(&mut out, vec![lag::Lag { records: Some(0), ..Default::default() }]);
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
@@ -163,16 +162,21 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     out.finish() + &only_of_clusters
 }
 
-fn core(out: &mut Exposition, stats: Option<&engine::ConsensusStats>, waiting: usize, metadata: &Metadata) {
+fn core(
+    out: &mut Exposition,
+    stats: Option<&engine::ConsensusStats>,
+    waiting: usize,
+    metadata: &Metadata,
+    detail: Detail,
+) {
     let help = "1 if the node's core answered this scrape within a second. If not, the core's series are missing.";
     out.gauge("muster_core_answered", help, f64::from(stats.is_some()));
     out.gauge("muster_core_requests_queued", "Requests that wait to be taken by the core.", waiting as f64);
     if let Some(stats) = stats {
-        consensus::write(out, stats, metadata);
-        let is_silent = |node: &base::NodeId| match stats.peers.get(node) {
-            Some(silence) => *silence >= NODE_UNREACHABLE_AFTER.0,
-            None => !metadata.nodes.contains_key(node),
-        };
+        let mut told = stats.clone();
+        told.peers.retain(|_, silence| detail == Detail::Full || *silence >= NODE_UNREACHABLE_AFTER.0);
+        consensus::write(out, &told, metadata);
+        let is_silent = |node: &base::NodeId| stats.peers.get(node).is_none_or(|ms| *ms >= NODE_UNREACHABLE_AFTER.0);
         let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node);
         let unknown = hosts.filter(|node| *node != stats.node && is_silent(node)).count();
         let help = "Virtual machines whose nodes this node cannot reach. Their last phases may no longer hold.";
