@@ -2,6 +2,7 @@
 
 use base::{Mesh, Millis};
 
+use crate::peer::HANDSHAKE_MIN;
 use crate::{Dialler, Patience};
 
 /// For so long a joiner goes on asking members that are there but cannot decide.
@@ -23,10 +24,11 @@ impl JoinRetries {
         JoinRetries { dialler: Dialler::new(seed), was_answered: false }
     }
 
-    /// For the attempts of the next round. The joiner does not know how large the cluster is.
+    /// For the attempts of the next round. The joiner does not know how large the cluster is. Its first handshakes are
+    /// short, because it asks one member after another.
     #[must_use]
     pub fn patience(&self) -> Patience {
-        self.dialler.patience(Mesh::Sparse)
+        self.dialler.patience_from(HANDSHAKE_MIN)
     }
 
     /// A round has brought no decision, `elapsed` after the first one began. Returns the pause before the next one, or `None`

@@ -7,7 +7,7 @@ pub const UNUSED_MAX: Millis = Millis(75_000);
 /// In a sparse mesh, a lane opens its TCP connection only when it carries this much.
 pub const TCP_AFTER_BYTES_PER_SECOND: usize = 64 << 10;
 
-const HANDSHAKE_MIN: Millis = Millis(1_000);
+pub(crate) const HANDSHAKE_MIN: Millis = Millis(1_000);
 /// A question to all nodes begins hundreds of handshakes at once, which wait for each other.
 const SPARSE_HANDSHAKE_MIN: Millis = Millis(4_000);
 const HANDSHAKE_MAX: Millis = Millis(8_000);
@@ -76,18 +76,21 @@ impl Dialler {
                 keep_alive: Millis(250),
                 wants_prompt_acks: false,
             },
-            // Neighbours gossip more often than the keep-alive, so only other connections pay for it.
-            Mesh::Sparse => {
-                let handshake = doubled(SPARSE_HANDSHAKE_MIN, self.failures, HANDSHAKE_MAX);
-                Patience {
-                    handshake,
-                    answer: Millis(handshake.0 + HANDSHAKE_MIN.0),
-                    undisturbed: HANDSHAKE_MIN,
-                    idle: Patience::IDLE_MAX,
-                    keep_alive: Millis(1_250),
-                    wants_prompt_acks: true,
-                }
-            }
+            Mesh::Sparse => self.patience_from(SPARSE_HANDSHAKE_MIN),
+        }
+    }
+
+    /// The patience of a sparse mesh, in which the time for a handshake doubles from `first`.
+    pub(crate) fn patience_from(&self, first: Millis) -> Patience {
+        let handshake = doubled(first, self.failures, HANDSHAKE_MAX);
+        Patience {
+            handshake,
+            answer: Millis(handshake.0 + HANDSHAKE_MIN.0),
+            undisturbed: HANDSHAKE_MIN,
+            idle: Patience::IDLE_MAX,
+            // Neighbours gossip more often than this, so only other connections pay for it.
+            keep_alive: Millis(1_250),
+            wants_prompt_acks: true,
         }
     }
 
