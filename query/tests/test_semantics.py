@@ -91,6 +91,8 @@ WARNINGS = {
     "select round(x) from (select a + 1.5 as x from t) y": "even neighbour",
     "select extract(second from timestamp '2026-01-01 00:00:01.5')": "cut off a fraction",
     "select a / 7::numeric from t": "cut off digits",
+    "select avg(a::numeric(10, 0)) from t": "an average of decimals",
+    "select avg(a::numeric(10, 2)) over () from t": "an average of decimals",
     "select floor(-extract(month from date '2026-05-01') / 2)": "cut off a fraction",
     "select round(2.5::float8)": "even neighbour",
     "select distinct x from (values (interval '1 day'), (interval '24 hours')) v(x)": "count as different",
@@ -121,6 +123,7 @@ def test_the_warning(cluster, query):
 
 def test_a_usual_calculation_gets_no_warning(cluster):
     assert cluster.sql("select round(a / 100.0), a / 3.0, extract(second from date '2026-01-01') from t").warnings == []
+    assert cluster.sql("select avg(a), avg(n::numeric) from t").warnings == []
 
 
 MAY = "extract(month from date '2026-05-01')"

@@ -32,6 +32,10 @@ const OF_INTEGERS: &str = "extract and sum give integers here, so a division has
                            cast to float to keep it, or to bigint to drop it";
 const OF_DECIMALS: &str =
     "a division of decimals has cut off digits that PostgreSQL keeps; cast the dividend to numeric or float";
+const OF_AVERAGE: &str = "an average of decimals has only four more digits than they have, and PostgreSQL keeps more; cast them \
+                          to numeric or float";
+/// The scale of a plain `numeric`. An average of these has enough digits.
+const NUMERIC_SCALE: i8 = 10;
 /// A quotient of decimals that is this close to the true one has lost nothing that matters.
 const RELATIVE_ERROR_MAX: f64 = 1e-9;
 /// These give an integer in PostgreSQL whatever their arguments are.
@@ -167,6 +171,9 @@ impl Decimals {
     }
 
     fn watched(&self, mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+        if is_short_average(&expr, schema) {
+            report::warn(OF_AVERAGE.to_owned());
+        }
         let can_lose_digits = matches!(&expr, Expr::BinaryExpr(it) if it.op == Operator::Divide)
             && expr.get_type(schema).is_ok_and(|it| it.is_decimal() || it.is_integer() && self.is_decimal(&expr));
         match &mut expr {
@@ -184,6 +191,17 @@ impl Decimals {
             _ => Transformed::no(expr),
         }
     }
+}
+
+/// The division of an average happens inside the aggregate and cannot be watched, so its type decides.
+fn is_short_average(expr: &Expr, schema: &DFSchema) -> bool {
+    let (name, arguments) = match expr {
+        Expr::AggregateFunction(call) => (call.func.name(), &call.params.args),
+        Expr::WindowFunction(call) => (call.fun.name(), &call.params.args),
+        _ => return false,
+    };
+    let is_short = |value: &Expr| matches!(value.get_type(schema), Ok(DataType::Decimal128(_, ..NUMERIC_SCALE)));
+    name == "avg" && arguments.iter().any(is_short)
 }
 
 /// Whether PostgreSQL has this as an `int`, whose sum is an integer there too.
