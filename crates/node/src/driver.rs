@@ -48,7 +48,7 @@ pub(crate) enum End {
 pub(crate) struct Sources {
     pub control: Inbox,
     pub bulk: Inbox,
-    /// Read only before a tick, which saves an idle node of a large cluster a third of its wake-ups.
+    /// Read only before a tick, so that it does not wake an idle core.
     pub gossip: Inbox,
     pub disk: mpsc::Receiver<Event>,
     pub requests: mpsc::Receiver<CoreRequest>,

@@ -164,7 +164,8 @@ struct Family {
     kind: Kind,
     /// By rendered labels (`peer="2",channel="bulk"`).
     series: BTreeMap<String, Series>,
-    /// What forgotten series had counted, by the key of their first label and their other labels. A summary must not shrink.
+    /// The totals of removed series are kept, so that a sum over peers never shrinks. Each is stored under the name of its
+    /// first label and the text of its other labels.
     forgotten: BTreeMap<(String, String), Series>,
 }
 

@@ -42,7 +42,7 @@ pub fn may_run_in_real_time() -> bool {
     attempt.is_ok_and(|thread| thread.join().unwrap_or(false))
 }
 
-/// What the scheduler has counted for a thread.
+/// The kernel counts how long each thread has run, and how long it has waited for a core.
 pub struct SchedulerTimes {
     pub ran: Duration,
     /// It was ready to run, but had no core.

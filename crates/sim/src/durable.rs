@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// What lies behind the last byte that was written is zero, and takes no space here.
+/// A file is stored only up to its last written byte. The rest reads as zeros.
 #[derive(Default, Clone, Debug)]
 pub struct Durable {
     pub len: usize,
