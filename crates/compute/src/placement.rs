@@ -11,6 +11,8 @@ use crate::{PublishedPort, VmSpec};
 /// The start of a pending VM's reason while no node has a hypervisor.
 pub const NO_HYPERVISOR: &str = "no node can run VMs";
 
+/// How many refusals a placement names. The text is stored with the VM, on every node.
+const REFUSALS_MAX: usize = 9;
 /// A tenth of a node's memory is kept for muster and the system, within these bounds.
 const RESERVE_MIB_MIN: u64 = 256;
 const RESERVE_MIB_MAX: u64 = 4_096;
@@ -103,10 +105,11 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
     let mut candidates = Vec::new();
     for host in hosts {
         match host.refusal(demand) {
-            Some(reason) => refusals.push(format!("{}: {reason}", host.name)),
+            Some(reason) => refusals.push((host.name.as_str(), reason)),
             None => candidates.push(host),
         }
     }
+    let refusals = summarize(&refusals);
     let spec = demand.spec;
     let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
     for host in hosts {
@@ -130,6 +133,25 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
     let others = if refusals.is_empty() { String::new() } else { format!("; not on {}", refusals.join(", ")) };
     let image = if demand.image_on.contains(&host.node) { "its image, " } else { "" };
     Placement::On { node: host.node, why: format!("{} has {image}{}{others}", host.name, host.offer(spec)) }
+}
+
+/// Many refusals are grouped by their reason. Rare reasons come first: they are those of the nodes that the VM is bound to.
+fn summarize(refusals: &[(&str, String)]) -> Vec<String> {
+    if refusals.len() <= REFUSALS_MAX {
+        return refusals.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
+    }
+    let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (node, reason) in refusals {
+        by_reason.entry(reason).or_default().push(node);
+    }
+    let mut groups = Vec::from_iter(by_reason);
+    groups.sort_by_key(|(_, nodes)| nodes.len());
+    let unnamed: usize = groups.iter().skip(REFUSALS_MAX).map(|(_, nodes)| nodes.len()).sum();
+    let named = groups.iter().take(REFUSALS_MAX).map(|(reason, nodes)| match nodes.len() - 1 {
+        0 => format!("{}: {reason}", nodes[0]),
+        more => format!("{} and {more} more: {reason}", nodes[0]),
+    });
+    named.chain((unnamed > 0).then(|| format!("and {unnamed} more (see `muster vm explain`)"))).collect()
 }
 
 fn spread_group(spec: &VmSpec) -> Option<&String> {
@@ -274,6 +296,17 @@ mod tests {
         let drained = Host { closed: Some("draining".into()), ..host(3, 1000, 0) };
         let reason = chosen(&spec(600), &[host(1, 1000, 500), dead, drained]).expect_err("nowhere to go");
         assert_eq!(reason, "no node can take it: n1: 500 MiB free, 600 MiB needed; n2: unreachable; n3: draining");
+    }
+
+    #[test]
+    fn the_reason_does_not_grow_with_the_cluster() {
+        let mut hosts: Vec<_> = (1..=512).map(|node| host(node, 1000, 500)).collect();
+        hosts[300].reachable = false;
+        let expected = "no node can take it: n301: unreachable; n1 and 510 more: 500 MiB free, 600 MiB needed";
+        assert_eq!(chosen(&spec(600), &hosts), Err(expected.into()));
+        let unequal: Vec<_> = (1..=512).map(|node| host(node, 1000, 400 + node)).collect();
+        let reason = chosen(&spec(600), &unequal).expect_err("nowhere to go");
+        assert!(reason.len() < 500 && reason.contains("; and 503 more"), "{reason}");
     }
 
     #[test]
