@@ -3,6 +3,7 @@
 //! Counting that anew would make every new partition cost as much as all existing ones. The index remembers the tables that
 //! it has counted, and visits only the rows that differ. It is derived from the tables, and is neither stored nor compared.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use base::{GroupId, NodeId};
@@ -22,6 +23,13 @@ pub(crate) struct Load {
     pub partners: OrdMap<NodeId, usize>,
     /// `None` unless the node is an active member.
     active_in: Option<Zone>,
+}
+
+/// As much of a replica as the index counts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    node: NodeId,
+    retired: bool,
 }
 
 /// `None` stands for all nodes without a zone.
@@ -49,23 +57,31 @@ impl ReplicaIndex {
             self.change(*node, |load| load.active_in = active.map(|record| record.zone().map(str::to_owned)));
         }
         let partitions_before = std::mem::replace(&mut self.counted_partitions, partitions.clone());
+        // Thousands of partitions have the same few layouts, so a new index counts each layout once.
+        let mut steps: BTreeMap<Vec<Place>, isize> = BTreeMap::new();
+        let mut note = |partition: &PartitionRecord, step| {
+            let layout = partition.replicas.iter().map(|it| Place { node: it.node, retired: it.retired });
+            *steps.entry(layout.collect()).or_default() += step;
+        };
         for change in partitions_before.diff(partitions) {
             match change {
-                DiffItem::Add(_, new) => self.count(new, 1),
-                DiffItem::Remove(_, old) => self.count(old, -1),
+                DiffItem::Add(_, new) => note(new, 1),
+                DiffItem::Remove(_, old) => note(old, -1),
                 DiffItem::Update { old: (_, old), new: (_, new) } => {
-                    self.count(old, -1);
-                    self.count(new, 1);
+                    note(old, -1);
+                    note(new, 1);
                 }
             }
         }
+        for (layout, step) in steps.into_iter().filter(|(_, step)| *step != 0) {
+            self.count(&layout, step);
+        }
     }
 
-    fn count(&mut self, partition: &PartitionRecord, step: isize) {
+    fn count(&mut self, layout: &[Place], step: isize) {
         let add = |count: &mut usize| *count = count.checked_add_signed(step).expect("it was counted before");
-        for (place, replica) in partition.replicas.iter().enumerate() {
-            let others =
-                partition.replicas.iter().filter(|it| !it.retired && !replica.retired && it.node != replica.node);
+        for (place, replica) in layout.iter().enumerate() {
+            let others = layout.iter().filter(|it| !it.retired && !replica.retired && it.node != replica.node);
             self.change(replica.node, |load| {
                 add(&mut load.replicas);
                 if place == 0 {

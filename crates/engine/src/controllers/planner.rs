@@ -181,6 +181,33 @@ mod tests {
     }
 
     #[test]
+    fn a_planner_that_follows_the_changes_plans_like_a_new_one() {
+        let mut core = of_three_nodes(8);
+        let mut random = base::SplitMix64::new(1);
+        let mut planner = ReplicaPlanner::default();
+        let up = std::collections::BTreeSet::from([1, 2, 3].map(NodeId));
+        let mut decisions = 0;
+        for _ in 0..400 {
+            let tables = core.replicas.metadata.clone();
+            let planned = planner.plan(&tables, up.clone(), DECISIONS_MAX);
+            assert_eq!(planned, ReplicaPlanner::default().plan(&tables, up.clone(), DECISIONS_MAX));
+            decisions += planned.len();
+            planned.into_iter().for_each(|command| apply(&mut core, command));
+            let group = tables.topics["many"].partitions[random.below(8) as usize];
+            let node = NodeId(random.between(1, 3));
+            let learner = tables.partitions[&group].replicas.iter().find(|it| !it.voter && !it.retired);
+            let change = match (learner, random.below(8)) {
+                (Some(learner), _) => Command::ReplicaVoter { group, replica: learner.replica, demoted: false },
+                (None, 0) => Command::Reassign { group, wanted: Reassignment::To(vec![node]) },
+                (None, 1..4) => Command::Reassign { group, wanted: Reassignment::Automatic },
+                (None, draw) => Command::NodeLost { node, lost: draw == 4 },
+            };
+            apply(&mut core, change);
+        }
+        assert!(decisions > 16, "only {decisions} decisions were compared");
+    }
+
+    #[test]
     fn reassignments_go_to_their_nodes_and_leave_room() {
         let mut core = of_three_nodes(100);
         for group in core.replicas.metadata.partitions.keys().copied().collect::<Vec<_>>() {

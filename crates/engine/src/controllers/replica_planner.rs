@@ -6,6 +6,7 @@ use base::limits::REPLICAS_BUILDING_MAX;
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, NodeId};
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use metadata::{
     Command, Domain, Metadata, NodeRecord, PartitionRecord, ReplicaIndex, ReplicaPlan, ReplicaRecord, TopicRecord,
 };
@@ -15,30 +16,60 @@ use crate::limits::REPLICAS_MOVING_MAX;
 #[derive(Debug, Default)]
 pub(super) struct ReplicaPlanner {
     index: ReplicaIndex,
-    /// The inputs of the last empty plan. Planning is skipped while they stay the same.
-    content_with: Option<Inputs>,
+    unsettled: Unsettled,
+    /// The nodes that were up for the last plan, if that was empty. Planning is skipped until they or the tables change.
+    content_with: Option<BTreeSet<NodeId>>,
 }
 
-#[derive(Debug)]
-struct Inputs {
+/// The partitions that may need a decision, and the tables in which they were found.
+#[derive(Debug, Default)]
+struct Unsettled {
+    groups: BTreeSet<GroupId>,
     nodes: OrdMap<NodeId, NodeRecord>,
     topics: OrdMap<String, TopicRecord>,
     partitions: OrdMap<GroupId, PartitionRecord>,
-    up: BTreeSet<NodeId>,
+}
+
+impl Unsettled {
+    /// Looks at the partitions that a change of the tables can concern. Returns whether there was a change.
+    fn follow(&mut self, tables: &Metadata) -> bool {
+        let Metadata { nodes, topics, partitions, .. } = tables;
+        if self.nodes.ptr_eq(nodes) && self.topics.ptr_eq(topics) && self.partitions.ptr_eq(partitions) {
+            return false;
+        }
+        let mut suspects: Vec<GroupId> = changed(&self.partitions, partitions).copied().collect();
+        suspects
+            .extend(changed(&self.topics, topics).filter_map(|name| topics.get(name)).flat_map(|it| &it.partitions));
+        if changed(&self.nodes, nodes).next().is_some() {
+            suspects.retain(|group| !partitions.contains_key(group));
+            suspects.extend(partitions.keys());
+        }
+        for group in suspects {
+            if partitions.get(&group).is_none_or(|partition| is_plainly_complete(tables, partition)) {
+                self.groups.remove(&group);
+            } else {
+                self.groups.insert(group);
+            }
+        }
+        self.nodes.clone_from(nodes);
+        self.topics.clone_from(topics);
+        self.partitions.clone_from(partitions);
+        true
+    }
+}
+
+fn changed<'a, K: Ord, V: PartialEq>(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V>) -> impl Iterator<Item = &'a K> {
+    old.diff(new).map(|(DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. })| key)
 }
 
 impl ReplicaPlanner {
     /// `up` are the members that this node hears, and itself.
     pub fn plan(&mut self, tables: &Metadata, up: BTreeSet<NodeId>, retirements_max: usize) -> Vec<Command> {
-        let is_same = |old: &Inputs| {
-            let has_same_tables = old.nodes.ptr_eq(&tables.nodes) && old.topics.ptr_eq(&tables.topics);
-            has_same_tables && old.partitions.ptr_eq(&tables.partitions) && old.up == up
-        };
-        if self.content_with.as_ref().is_some_and(is_same) {
+        if !self.unsettled.follow(tables) && self.content_with.as_ref() == Some(&up) {
             return Vec::new();
         }
         self.index.follow(&tables.nodes, &tables.partitions);
-        let unsettled = tables.partitions.values().filter(|partition| !is_plainly_complete(tables, partition));
+        let unsettled = self.unsettled.groups.iter().map(|group| &tables.partitions[group]);
         let plans: Vec<_> = unsettled.map(|partition| (partition, tables.replica_plan(partition))).collect();
         // Replicas that their partitions can do without: on nodes that go or are lost, or too many.
         let spare = plans.iter().flat_map(|(partition, plan)| {
@@ -46,13 +77,7 @@ impl ReplicaPlanner {
         });
         let mut commands: Vec<_> = spare.take(retirements_max).collect();
         commands.extend(Additions::new(tables, &self.index, &up).plan(&plans));
-        let Metadata { nodes, topics, partitions, .. } = tables;
-        self.content_with = commands.is_empty().then(|| Inputs {
-            nodes: nodes.clone(),
-            topics: topics.clone(),
-            partitions: partitions.clone(),
-            up,
-        });
+        self.content_with = commands.is_empty().then_some(up);
         commands
     }
 }
