@@ -111,6 +111,10 @@ impl Images {
         let _only_fetch = self.fetches.lock(&image.digest).await;
         let mut holders: Vec<NodeId> = self.context.metadata().image_holders(&image.digest).collect();
         holders.retain(|node| *node != self.context.me());
+        if self.context.metadata().is_large() {
+            // All nodes may need a new image at once, so each tries the holders in an order of its own.
+            holders.sort_by_key(|node| base::hash64(&[self.context.me().0, node.0]));
+        }
         holders.sort_by_key(|node| self.context.is_up(*node));
         let mut reasons = Vec::new();
         loop {
