@@ -2,7 +2,8 @@
 //!
 //! It ticks every [`PULSE`], on a grid that a late tick does not move. Waking is most of what an idle node costs, so a thread
 //! with nothing to do leaves out every second tick, unless it has been late recently: then the machine is busy, and the
-//! thread's guard is to notice soon when it is late again.
+//! thread's guard is to notice soon when it is late again. A relaxed thread does without that: with many nodes on a host, the added
+//! ticks would make more threads late.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -65,7 +66,7 @@ impl Ticker {
 
     fn leave_out(&mut self, ticks: u32) {
         let now = Instant::now();
-        if self.pulse.is_late() {
+        if self.pulse.is_late() && !self.pulse.is_relaxed() {
             self.wary_until = now + WARY_FOR;
         }
         let left_out = if now >= self.wary_until { ticks * PULSE } else { Duration::ZERO };
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_relaxed_thread_without_work_ticks_rarely_until_it_is_late() {
+    async fn a_relaxed_thread_without_work_ticks_rarely_even_if_it_is_late() {
         let (mut ticker, began) = (Ticker::new(Pulse::default()), Instant::now());
         ticker.pulse.set_relaxed(true);
         let mut times = Vec::new();
@@ -146,6 +147,6 @@ mod tests {
             ticker.done_without_work();
             times.push(began.elapsed().as_millis());
         }
-        assert_eq!(times, [0, 200, 400, 425]);
+        assert_eq!(times, [0, 200, 400, 600]);
     }
 }

@@ -50,9 +50,10 @@ struct Route {
 
 impl Route {
     async fn write_all(&self, mut quic: SendStream) -> Result<Infallible, WriteError> {
-        let mut number = self.write_while_light(&mut quic).await?;
+        let mut number = 0;
         let mut pause = Duration::ZERO;
         loop {
+            number = self.write_while_light(&mut quic, number).await?;
             // A task of its own, so that a handshake goes on while QUIC makes this one wait.
             let mut connecting = JoinSet::new();
             connecting.spawn(self.clone().connect(pause));
@@ -82,15 +83,16 @@ impl Route {
         }
     }
 
-    /// In a large cluster, most lanes carry too little to be worth a handshake. Returns the number of frames written.
-    async fn write_while_light(&self, quic: &mut SendStream) -> Result<u64, WriteError> {
-        let mut number = 0;
+    /// In a large cluster, most lanes carry too little to be worth a handshake. Returns the number of the next frame.
+    async fn write_while_light(&self, quic: &mut SendStream, mut number: u64) -> Result<u64, WriteError> {
         let mut bytes = 0;
         let mut second = Instant::now();
         if self.peer.mesh() == Mesh::Full {
             return Ok(number);
         }
-        self.peer.set_tcp(self.lane, Err(NoTcp::Unneeded));
+        if number == 0 {
+            self.peer.set_tcp(self.lane, Err(NoTcp::Unneeded));
+        }
         while bytes < TCP_AFTER_BYTES_PER_SECOND {
             let frame = self.next_frame().await;
             if second.elapsed() >= Duration::from_secs(1) {
