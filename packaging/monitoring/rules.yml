@@ -1,5 +1,5 @@
 # Alerting rules for Prometheus. They expect one job for each cluster, whose name begins with "muster". It can scrape
-# /metrics of every node, or /metrics/cluster of one with "honor_labels: true".
+# /metrics of every node, or /metrics/cluster or /metrics/summary of one with "honor_labels: true".
 groups:
   - name: muster
     rules:

@@ -491,7 +491,7 @@ pub struct RequestError {
 }
 
 /// How a request ended.
-pub(crate) type Outcome = Result<Reply, RequestError>;
+pub type Outcome = Result<Reply, RequestError>;
 
 /// One node's view of itself and of its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Encode, Decode)]
@@ -611,6 +611,8 @@ pub enum Effect {
     Leaders(Vec<LeaderInfo>),
     /// Other members of which this node does not hear, whenever these are others than before.
     Unreachable(BTreeSet<NodeId>),
+    /// The way of questions to distant nodes has changed.
+    Relays(crate::Relays),
     /// The voters that are out of sync, whenever these are others than before.
     Lagging(BTreeSet<(GroupId, NodeId)>),
     /// The cluster's state changed: [`crate::NodeCore::metadata`], whose clone is cheap.

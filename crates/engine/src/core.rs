@@ -13,6 +13,7 @@ use crate::controllers::{Controllers, handover};
 use crate::engines::{EngineId, Letter, Siblings};
 use crate::errors::error;
 use crate::node::LocalControllers;
+use crate::node::beats::HeldBeats;
 use crate::node::directory::{Peers, node_of};
 use crate::node::disk_watch::{DiskWatch, FullDisks};
 use crate::node::followers::Followers;
@@ -78,6 +79,7 @@ pub struct NodeCore {
     pub(crate) peers: Peers,
     pub(crate) followers: Followers,
     pub(crate) gossip: GossipSchedule,
+    pub(crate) beats: HeldBeats,
     pub(crate) news: NewsSchedule,
     pub(crate) requests: Requests,
     pub(crate) controllers: Controllers,
@@ -111,6 +113,7 @@ impl NodeCore {
             peers,
             followers: Followers::default(),
             gossip: GossipSchedule::default(),
+            beats: HeldBeats::default(),
             news: NewsSchedule::default(),
             requests: Requests::new(config.incarnation),
             controllers: Controllers::default(),
@@ -477,6 +480,9 @@ impl NodeCore {
         mark_if(Mark::MessageToUnknownNode, || to.is_none());
         if let Some(node) = to {
             self.replicas.count_sent(group, &message, beat, self.now.mono);
+            if beat && self.can_hold_beat(group, &message) {
+                return self.beats.hold(group, node, message);
+            }
             let message = PeerMessage::Raft { group, message };
             // Heartbeats and votes never wait behind data.
             let channel = if message.is_urgent() { Channel::Control } else { Channel::Bulk };
@@ -484,7 +490,7 @@ impl NodeCore {
         }
     }
 
-    fn send_or_throttle(&mut self, to: NodeId, channel: Channel, message: PeerMessage) {
+    pub(crate) fn send_or_throttle(&mut self, to: NodeId, channel: Channel, message: PeerMessage) {
         let (view, controllers, _) = self.split();
         if let Some(message) = controllers.throttle.pass(&view, to, message) {
             self.send(to, channel, message);

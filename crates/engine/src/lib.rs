@@ -42,6 +42,7 @@ pub use api::*;
 pub use consensus_stats::*;
 pub use core::NodeCore;
 pub use engines::{EngineId, Engines, Mail};
+pub use node::neighbours::Relays;
 pub use producer_ids::{ProducerIdFrom, producer_id};
 pub use quorum::{Quorum, QuorumMember};
 pub use replicas::Density;

@@ -209,7 +209,8 @@ fn probes() -> Value {
         "/healthz": get("healthz", "Check that the process answers", json!({ "200": text("`ok`") })),
         "/readyz": get("readyz", "Check that the node is a working member of the cluster", readiness),
         "/metrics": get("metrics", "Get the node's metrics for Prometheus", metrics.clone()),
-        "/metrics/cluster": get("cluster_metrics", "Get the metrics of all nodes for Prometheus", metrics),
+        "/metrics/cluster": get("cluster_metrics", "Get the metrics of all nodes for Prometheus", metrics.clone()),
+        "/metrics/summary": get("summary_metrics", "Get the main metrics of all nodes for Prometheus", metrics),
         "/openapi.json": get("openapi", "Get this document", json!({ "200": object("OpenAPI 3.1.") })),
     })
 }

@@ -131,6 +131,9 @@ impl Probes for NotReady {
     fn metrics(&self) -> BoxFuture<'static, String> {
         std::future::ready("muster_up 1\n".into()).boxed()
     }
+    fn summary_metrics(&self) -> BoxFuture<'static, String> {
+        self.metrics()
+    }
     fn cluster_metrics(&self) -> BoxFuture<'static, String> {
         self.metrics()
     }

@@ -17,7 +17,8 @@ use crate::convert;
 use crate::group::Group;
 use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX, RAFT_META_LEARNER_INFLIGHT_MAX};
 
-/// With the usual times these take nearly as long as an election timeout: few disks are slower than that.
+/// With the usual times these take nearly as long as an election timeout, and twice that in a large cluster. Few
+/// disks are slower than that.
 const PATIENCE: u32 = 6;
 
 impl Group {

@@ -356,6 +356,7 @@ impl Driver {
             }
             Effect::Leaders(changed) => self.sinks.views.set_leaders(changed),
             Effect::Unreachable(nodes) => self.sinks.views.set_unreachable(nodes),
+            Effect::Relays(relays) => *self.sinks.views.relays.write() = relays,
             Effect::Lagging(replicas) => self.sinks.views.set_lagging(replicas),
             Effect::Metadata { at_once: true } => self.publish_metadata(),
             Effect::Metadata { at_once: false } => self.metadata_stale = true,

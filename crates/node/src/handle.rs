@@ -36,6 +36,7 @@ pub(crate) struct Views {
     pub changes: watch::Sender<u64>,
     /// Counts the records that were committed while this node led their partition.
     pub records_led: std::sync::atomic::AtomicU64,
+    pub relays: RwLock<engine::Relays>,
     /// How many wait for the next state of the cluster.
     looking: AtomicUsize,
     /// Wakes the core when the first one does.

@@ -146,8 +146,8 @@ impl Listeners {
             hosts: Arc::new(services.clone()),
             images,
             issuers: shared.clone(),
-            random: shared.clone(),
-            tasks: shared,
+            random: shared,
+            tasks: Arc::new(crate::ports::TaskLists(services.clone())),
             vault: Arc::new(vault),
             entrance_ports: self.entrance_ports,
         });
@@ -291,6 +291,10 @@ impl Probes for Scraper {
     }
 
     fn cluster_metrics(&self) -> BoxFuture<'static, String> {
-        Box::pin(self.clone().scrape_cluster())
+        Box::pin(self.clone().scrape_cluster(crate::metrics::Detail::Full))
+    }
+
+    fn summary_metrics(&self) -> BoxFuture<'static, String> {
+        Box::pin(self.clone().scrape_cluster(crate::metrics::Detail::Summary))
     }
 }

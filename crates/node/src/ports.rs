@@ -103,9 +103,12 @@ impl Random for NodeHandle {
     }
 }
 
-impl Tasks for NodeHandle {
+/// Asks the cores of the nodes for their tasks.
+pub(crate) struct TaskLists(pub workers::Services);
+
+impl Tasks for TaskLists {
     fn list(&self, node: NodeId, deadline: Mono) -> BoxFuture<'static, Result<Vec<TaskView>, RequestError>> {
-        let asked = NodeHandle::request(self, Target::Node(node), deadline, Request::Tasks);
+        let asked = self.0.ask_core(node, deadline, Request::Tasks);
         Box::pin(async move {
             let lines = match asked.await? {
                 Reply::Tasks(lines) => lines,

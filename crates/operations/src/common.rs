@@ -62,6 +62,8 @@ pub(crate) fn random<const N: usize>(call: &Call<Ports>) -> Result<[u8; N], OpEr
 const STATUS_WAIT: Millis = Millis(2_000);
 /// The same in a large cluster, where some node is nearly always slow. Most answers take a second round.
 const LARGE_STATUS_WAIT: Millis = Millis(1_500);
+/// The same for its last few nodes, once no more answers come. It leaves time for the second round.
+const STRAGGLER_WAIT: Millis = Millis(900);
 /// The same while most nodes of a large cluster have not answered.
 const SLOW_ROUND_WAIT: Millis = Millis(6_000);
 /// How many nodes a message names.
@@ -179,7 +181,8 @@ pub(crate) async fn status_of(call: &Call<Ports>, node: NodeId, deadline: Mono) 
 
 async fn ask_node(call: &Call<Ports>, node: NodeId, deadline: Mono, request: Request) -> Result<Reply, RequestError> {
     let target = if node == call.context.core.me() { Target::Here } else { Target::Node(node) };
-    within(call, deadline, call.context.core.request(target, deadline, request)).await
+    let relayed = call.context.hosts.relay_to_core(node, deadline, &request);
+    within(call, deadline, relayed.unwrap_or_else(|| call.context.core.request(target, deadline, request))).await
 }
 
 /// Asks all members for their status at once, under one deadline.
@@ -232,8 +235,9 @@ impl Deadlines {
     pub async fn ask(&self, call: &Call<Ports>, node: NodeId, request: Request) -> Result<Reply, RequestError> {
         let Some(stragglers) = &self.stragglers else { return self.ask_until(call, node, self.usual, request).await };
         let latest = call.clock.now().mono.plus(SLOW_ROUND_WAIT).min(before_deadline(call, ANSWER_RESERVE));
-        let answer = stragglers.wait_for(&call.clock, self.usual, self.ask_until(call, node, latest, request)).await;
-        answer.unwrap_or_else(|| Err(no_answer(call)))
+        let usual = self.usual.min(call.clock.now().mono.plus(STRAGGLER_WAIT));
+        let answer = stragglers.wait_for(&call.clock, usual, self.ask_until(call, node, latest, request)).await;
+        answer.unwrap_or_else(|| Err(no_answer(STRAGGLER_WAIT)))
     }
 
     async fn ask_until(
@@ -296,12 +300,8 @@ pub(crate) fn fan_out_deadline(call: &Call<Ports>) -> Mono {
     call.clock.now().mono.plus(status_wait(call)).min(before_deadline(call, ANSWER_RESERVE))
 }
 
-fn no_answer(call: &Call<Ports>) -> RequestError {
-    RequestError {
-        code: ErrorCode::Unreachable,
-        message: format!("no answer within {}", status_wait(call)),
-        leader: None,
-    }
+fn no_answer(wait: Millis) -> RequestError {
+    RequestError { code: ErrorCode::Unreachable, message: format!("no answer within {wait}"), leader: None }
 }
 
 /// The first few names, and how many more there are.
@@ -326,7 +326,7 @@ pub(crate) async fn within<T>(
 ) -> Result<T, RequestError> {
     match select(answer.boxed(), call.clock.sleep_until(deadline)).await {
         Either::Left((answer, _)) => answer,
-        Either::Right(_) => Err(no_answer(call)),
+        Either::Right(_) => Err(no_answer(status_wait(call))),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Calls to the host that has a VM, an image, a volume or the connections to an Erlang cluster. They do not pass the
-//! core, and nothing repeats them.
+//! core, and nothing repeats them unless they are mere questions.
 
 use base::{ErrorCode, Mono, NodeId};
-use engine::RequestError;
+use engine::{Outcome, Request, RequestError};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use minicbor::{Decode, Encode};
@@ -11,6 +11,8 @@ use minicbor::{Decode, Encode};
 pub trait HostCall: Encode<()> + for<'b> Decode<'b, ()> + Send + 'static {
     /// Its name between nodes.
     const SERVICE: &'static str;
+    /// It is sent to many nodes at once, and may arrive twice. In a large cluster it goes through a voter.
+    const IS_QUESTION: bool = false;
     type Answer: Encode<()> + for<'b> Decode<'b, ()> + Send + 'static;
 }
 
@@ -20,10 +22,14 @@ pub struct GetMetrics {
     /// How many Raft groups get series of their own.
     #[n(0)]
     pub groups_max: u32,
+    /// Send only the main families. Released nodes ignore this.
+    #[n(1)]
+    pub is_summary: Option<bool>,
 }
 
 impl HostCall for GetMetrics {
     const SERVICE: &'static str = "metrics";
+    const IS_QUESTION: bool = true;
     type Answer = String;
 }
 
@@ -38,7 +44,23 @@ pub trait Hosts: Send + Sync {
         deadline: Mono,
     ) -> BoxFuture<'_, Result<Vec<u8>, RequestError>>;
 
-    /// The same for a request with many answers. Read on only until the last one, or an error.
+    /// The same for a [question](HostCall::IS_QUESTION).
+    fn inquire(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+        deadline: Mono,
+    ) -> BoxFuture<'_, Result<Vec<u8>, RequestError>> {
+        self.exchange(node, service, request, deadline)
+    }
+
+    /// Asks the core of a distant node through a voter. `None` if this node's core is to send the request.
+    fn relay_to_core(&self, _node: NodeId, _deadline: Mono, _request: &Request) -> Option<BoxFuture<'static, Outcome>> {
+        None
+    }
+
+    /// Sends a request with many answers. Read on only until the last one, or an error.
     fn subscribe(
         &self,
         node: NodeId,
@@ -59,7 +81,8 @@ impl dyn Hosts {
     /// The host's refusal; or `unreachable` or `deadline_exceeded`, after which the call may have taken effect.
     pub async fn call<C: HostCall>(&self, node: NodeId, deadline: Mono, call: C) -> Result<C::Answer, RequestError> {
         let request = wire::encode(&call).into();
-        decode_message(&self.exchange(node, C::SERVICE, request, deadline).await?)?
+        let send = if C::IS_QUESTION { Hosts::inquire } else { Hosts::exchange };
+        decode_message(&send(self, node, C::SERVICE, request, deadline).await?)?
     }
 }
 

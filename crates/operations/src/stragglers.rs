@@ -1,7 +1,7 @@
 //! Tells a few nodes that hang from a question that is slow as a whole.
 //!
 //! A large cluster nearly always has a node that hangs, which must not hold up every answer. But if most nodes are late, the
-//! cause is more likely the node that asks: it may have to connect to hundreds first. It must not call them unreachable.
+//! cause is more likely the node that asks, or the voter that relays. The others must not be called unreachable for that.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -4,7 +4,8 @@ use std::pin::pin;
 
 use base::{ClusterVersion, Millis, Mono, NodeId};
 use engine::NodeStatus;
-use futures::future::{join_all, select};
+use futures::FutureExt;
+use futures::future::{join_all, select, try_join};
 use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
 use rpc::{Call, OpError, human};
@@ -58,23 +59,30 @@ where
     let probed = (only.is_none() && is_large(call)).then_some(stragglers);
     let one = |record: NodeRecord| async move {
         let node = record.member.node;
-        let status = match deadlines.status_of(call, node).await {
-            Ok(status) => status,
-            Err(error) => {
-                let answer = Err(Silence::Failed(error.message + &last_heard(call, metadata, node).await));
-                return Surveyed { record, status: None, answer };
-            }
-        };
-        let answer = if status.versions.max >= ClusterVersion::V3 || node == call.context.core.me() {
+        let answer = async {
             let deadline = call.clock.now().mono.plus(wait).min(before_deadline(call, ANSWER_RESERVE));
             let answer = pin!(ask(node, deadline));
             let hang = pin!(until_it_hangs(call, node, probed));
             let (answer, _) = select(answer, hang).await.factor_first();
             answer.map_err(|error| Silence::Failed(error.message))
-        } else {
-            Err(Silence::Unsupported)
         };
-        Surveyed { record, status: Some(status), answer }
+        let both = async {
+            let status = deadlines.status_of(call, node);
+            if metadata.is_large() {
+                // Every node of such a cluster supports host calls, so its version need not be known first.
+                return try_join(status, answer.map(Ok)).await;
+            }
+            let status = status.await?;
+            let is_supported = status.versions.max >= ClusterVersion::V3 || node == call.context.core.me();
+            Ok((status, if is_supported { answer.await } else { Err(Silence::Unsupported) }))
+        };
+        match both.await {
+            Ok((status, answer)) => Surveyed { record, status: Some(status), answer },
+            Err(error) => {
+                let answer = Err(Silence::Failed(error.message + &last_heard(call, metadata, node).await));
+                Surveyed { record, status: None, answer }
+            }
+        }
     };
     let wanted = metadata.nodes.values().filter(|record| only.is_none_or(|node| node == record.member.node));
     let wanted = wanted.cloned().sorted_by(|a, b| a.member.name.cmp(&b.member.name));
@@ -105,6 +113,8 @@ async fn last_heard(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> St
     let own = if node == me { None } else { status_of(call, me, fan_out_deadline(call)).await.ok() };
     let name = node_name(metadata, me);
     own.map_or_else(String::new, |status| match status.peers.get(&node) {
+        // In a large cluster, a silence counts as 0 at first.
+        Some(0) => String::new(),
         Some(ms) => format!("; {name} last heard from it {} ago", human::duration(*ms)),
         None => format!("; {name} has not heard from it since its own start"),
     })

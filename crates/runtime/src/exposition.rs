@@ -22,6 +22,10 @@ pub type Labels<'a> = &'a [(&'a str, &'a str)];
 pub struct Exposition {
     text: String,
     begun: BTreeSet<&'static str>,
+    /// The beginnings of the names of the families that are wanted; `None` for all.
+    wanted: Option<&'static [&'static str]>,
+    /// Takes the lines of the other families.
+    discarded: String,
 }
 
 /// One family in the making.
@@ -39,6 +43,22 @@ impl Exposition {
         Self::default()
     }
 
+    /// An empty text that takes only the families whose names begin with one of `prefixes`. A registry leaves its empty
+    /// histograms out of it.
+    #[must_use]
+    pub fn only(prefixes: &'static [&'static str]) -> Self {
+        Exposition { wanted: Some(prefixes), ..Self::default() }
+    }
+
+    #[must_use]
+    pub fn wants(&self, family: &str) -> bool {
+        self.wanted.is_none_or(|prefixes| prefixes.iter().any(|prefix| family.starts_with(prefix)))
+    }
+
+    pub(crate) fn is_selective(&self) -> bool {
+        self.wanted.is_some()
+    }
+
     /// Begins a family. Its name begins with `muster_` (or `process_`), ends in the unit (seconds, bytes), and of a counter
     /// in `_total`. Each name can be begun once.
     pub fn family(&mut self, name: &'static str, kind: Kind, help: &str) -> Family<'_> {
@@ -46,6 +66,10 @@ impl Exposition {
         debug_assert!(kind != Kind::Counter || name.ends_with("_total"), "the counter {name} does not end in _total");
         let new = self.begun.insert(name);
         debug_assert!(new, "the family {name} is there already");
+        if !self.wants(name) {
+            self.discarded.clear();
+            return Family { text: &mut self.discarded, name, kind };
+        }
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         line(&mut self.text, format_args!("# HELP {name} {help}"));
         line(&mut self.text, format_args!("# TYPE {name} {kind}"));

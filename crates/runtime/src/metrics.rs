@@ -126,26 +126,11 @@ enum Series {
 }
 
 impl Series {
-    /// A new series of the same kind and buckets.
-    fn empty(&self) -> Series {
+    fn amount(&self) -> u64 {
         match self {
-            Series::Counter(_) => Series::Counter(Counter::default()),
-            Series::Gauge(_) => Series::Gauge(Gauge::default()),
-            Series::Histogram(histogram) => Series::Histogram(Histogram::new(histogram.0.bounds)),
-        }
-    }
-
-    /// Adds what another counter or histogram of its family has counted.
-    fn add(&self, other: &Series) {
-        match (self, other) {
-            (Series::Counter(sum), Series::Counter(other)) => sum.add(other.get()),
-            (Series::Histogram(sum), Series::Histogram(other)) => {
-                for (sum, count) in sum.0.counts.iter().zip(&other.0.counts) {
-                    sum.fetch_add(count.load(Ordering::Relaxed), Ordering::Relaxed);
-                }
-                add_f64(&sum.0.sum, other.sum());
-            }
-            _ => {}
+            Series::Counter(counter) => counter.get(),
+            Series::Gauge(gauge) => gauge.get() as u64,
+            Series::Histogram(histogram) => histogram.count(),
         }
     }
 
@@ -164,9 +149,6 @@ struct Family {
     kind: Kind,
     /// By rendered labels (`peer="2",channel="bulk"`).
     series: BTreeMap<String, Series>,
-    /// The totals of removed series are kept, so that a sum over peers never shrinks. Each is stored under the name of its
-    /// first label and the text of its other labels.
-    forgotten: BTreeMap<(String, String), Series>,
 }
 
 /// All metrics of one node.
@@ -229,12 +211,6 @@ impl Registry {
         let mut removed = 0;
         for family in inner.families.values_mut() {
             let before = family.series.len();
-            for (labels, series) in family.series.iter().filter(|_| family.kind != Kind::Gauge) {
-                if let Some(rest) = labels.strip_prefix(&wanted) {
-                    let place = (format!("{key}="), rest.trim_start_matches(',').to_owned());
-                    family.forgotten.entry(place).or_insert_with(|| series.empty()).add(series);
-                }
-            }
             family.series.retain(|labels, _| !split_labels(labels).any(|label| label == wanted));
             removed += before - family.series.len();
         }
@@ -260,48 +236,33 @@ impl Registry {
         let (prefix, mut totals) = (format!("{key}=\""), BTreeMap::new());
         for (labels, series) in inner.families.get(name).into_iter().flat_map(|family| &family.series) {
             let label = split_labels(labels).find_map(|label| label.strip_prefix(&prefix)?.strip_suffix('"'));
-            *totals.entry(label.unwrap_or_default().to_owned()).or_default() += match series {
-                Series::Counter(counter) => counter.get(),
-                Series::Gauge(gauge) => gauge.get() as u64,
-                Series::Histogram(histogram) => histogram.count(),
-            };
+            *totals.entry(label.unwrap_or_default().to_owned()).or_default() += series.amount();
         }
         totals
     }
 
+    /// The sum of all series of a family.
+    #[must_use]
+    pub fn total(&self, name: &str) -> u64 {
+        self.inner.lock().families.get(name).map_or(0, |family| family.series.values().map(Series::amount).sum())
+    }
+
     /// Adds everything to a text, sorted, so that equal states give equal texts.
     pub fn render_into(&self, out: &mut Exposition) {
-        self.render_with(out, None);
-    }
-
-    /// The same, but shorter: counters and histograms whose first label is `key` are summed over its values, hidden ones too,
-    /// and histograms that have counted nothing are left out.
-    pub fn summarize_into(&self, out: &mut Exposition, key: &str) {
-        self.render_with(out, Some(&format!("{key}=")));
-    }
-
-    fn render_with(&self, out: &mut Exposition, summed_label: Option<&str>) {
         let inner = self.inner.lock();
         for (name, family) in inner.families.iter().filter(|(_, family)| !family.series.is_empty()) {
+            if !out.wants(name) {
+                continue;
+            }
+            let is_selective = out.is_selective();
             let mut text = out.family(name, family.kind, family.help);
-            let mut shown: BTreeMap<&str, Series> = BTreeMap::new();
-            for ((_, rest), series) in family.forgotten.iter().filter(|((key, _), _)| summed_label == Some(key)) {
-                shown.entry(rest).or_insert_with(|| series.empty()).add(series);
-            }
-            for (labels, series) in &family.series {
-                let first = split_labels(labels).next().unwrap_or_default();
-                if family.kind != Kind::Gauge && summed_label.is_some_and(|key| first.starts_with(key)) {
-                    let rest = labels[first.len()..].trim_start_matches(',');
-                    shown.entry(rest).or_insert_with(|| series.empty()).add(series);
-                } else if !inner.hidden.contains(first) {
-                    shown.insert(labels, series.clone());
-                }
-            }
-            for (labels, series) in shown {
+            let is_hidden =
+                |labels: &str| split_labels(labels).next().is_some_and(|first| inner.hidden.contains(first));
+            for (labels, series) in family.series.iter().filter(|(labels, _)| !is_hidden(labels)) {
                 match series {
                     Series::Counter(counter) => text.rendered(labels, counter.get()),
                     Series::Gauge(gauge) => text.rendered(labels, Number(gauge.get())),
-                    Series::Histogram(histogram) if summed_label.is_some() && histogram.count() == 0 => {}
+                    Series::Histogram(histogram) if is_selective && histogram.count() == 0 => {}
                     Series::Histogram(histogram) => {
                         let (buckets, count) = histogram.cumulative();
                         text.rendered_histogram(labels, buckets.into_iter(), histogram.sum(), count);
@@ -327,12 +288,8 @@ impl Registry {
         let key = render_labels(labels);
         let mut inner = self.inner.lock();
         let full = inner.series >= SERIES_MAX;
-        let family = inner.families.entry(name).or_insert_with(|| Family {
-            help,
-            kind: fresh.kind(),
-            series: BTreeMap::new(),
-            forgotten: BTreeMap::new(),
-        });
+        let family =
+            inner.families.entry(name).or_insert_with(|| Family { help, kind: fresh.kind(), series: BTreeMap::new() });
         if family.kind != fresh.kind() {
             tracing::error!(metric = name, "registered as {} and as {}", family.kind, fresh.kind());
             inner.refused += 1;
@@ -429,28 +386,12 @@ muster_metrics_refused_total 0
     }
 
     #[test]
-    fn a_summary_adds_up_what_only_grows_and_keeps_the_gauges() {
+    fn a_text_can_take_only_some_families() {
         let registry = Registry::new();
-        for peer in ["1", "2", "3"] {
-            registry.counter("sent_total", "", &[("peer", peer), ("channel", "bulk")]).add(2);
-            registry.gauge("connected", "", &[("peer", peer)]).set(1.0);
-            registry.histogram("delay", "", &[("peer", peer)], &[1.0]).observe(0.25);
-        }
-        let _unused = registry.histogram("request", "", &[], &[1.0]);
-        registry.set_hidden("peer", "2", true);
-        registry.forget("peer", "3");
-        let mut out = Exposition::new();
-        registry.summarize_into(&mut out, "peer");
-        let text = out.finish();
-        let expected = [
-            r#"connected{peer="1"} 1"#,
-            r#"delay_bucket{le="1"} 3"#,
-            r#"delay_bucket{le="+Inf"} 3"#,
-            "delay_sum 0.75",
-            "delay_count 3",
-            r#"sent_total{channel="bulk"} 6"#,
-            "muster_metrics_refused_total 0",
-        ];
-        assert_eq!(text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>(), expected);
+        registry.counter("sent_total", "", &[("peer", "1")]).add(2);
+        registry.gauge("connected", "", &[("peer", "1")]).set(1.0);
+        let mut out = Exposition::only(&["conn"]);
+        registry.render_into(&mut out);
+        assert_eq!(out.finish(), "# HELP connected \n# TYPE connected gauge\nconnected{peer=\"1\"} 1\n");
     }
 }

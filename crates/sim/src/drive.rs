@@ -168,6 +168,7 @@ impl World {
             Effect::Metadata { at_once } => self.nodes[node].changed(at_once),
             Effect::Warning(what) => self.warned(node, &what),
             Effect::Unreachable(nodes) => self.nodes[node].unreachable = nodes,
+            Effect::Relays(relays) => self.nodes[node].relays = relays,
             Effect::Outdone { .. } | Effect::Lagging(_) => {}
             Effect::Members { members, departed } => self.members_told(node, members, departed),
             Effect::Vm(action) => self.vm_action(node, &action),

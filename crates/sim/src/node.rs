@@ -67,6 +67,7 @@ pub struct SimNode {
     pub leaders: BTreeMap<GroupId, LeaderInfo>,
     /// The nodes that its core does not hear from.
     pub unreachable: BTreeSet<NodeId>,
+    pub relays: engine::Relays,
     /// The cluster's state as this process showed it last.
     pub shown: Metadata,
     /// It is to be shown with the next tick.
@@ -178,6 +179,7 @@ impl SimNode {
             members: Vec::new(),
             leaders: BTreeMap::new(),
             unreachable: BTreeSet::new(),
+            relays: engine::Relays::default(),
             shown: Metadata::default(),
             unshown: false,
             disk: VirtualDisk::new(salt(1)),
@@ -335,6 +337,7 @@ impl SimNode {
         self.recovered = false;
         self.leaders.clear();
         self.unreachable.clear();
+        self.relays = engine::Relays::default();
         (self.shown, self.unshown) = (Metadata::default(), false);
         self.known_departed.clear();
     }

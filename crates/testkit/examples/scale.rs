@@ -21,7 +21,7 @@ const BUSY_THREADS_PER_CORE: usize = 50;
 const HANGING: usize = 3;
 const ANSWER_SECONDS_MAX: f64 = 2.0;
 const FOR_PEOPLE: [&str; 6] =
-    ["/v1/status", "/v1/top", "/v1/doctor", "/v1/peers", "/v1/history?total=true", "/metrics/cluster"];
+    ["/v1/status", "/v1/top", "/v1/doctor", "/v1/peers", "/v1/history?total=true", "/metrics/summary"];
 
 /// Prints figures beside their aims, and keeps those that miss them.
 #[derive(Default)]
@@ -68,6 +68,8 @@ fn main() -> anyhow::Result<()> {
 fn measure(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<f64> {
     let size = cluster.nodes.len();
     let seconds_max = if size <= 30 { 20.0 } else { 120.0 };
+    // Tests turn the history off, but users have it.
+    cluster.nodes.iter_mut().for_each(|node| node.arguments.push("--history-interval=1m".into()));
     let began = Instant::now();
     cluster.form()?;
     let status = cluster.wait_whole(PATIENCE)?;
@@ -113,7 +115,7 @@ fn idle_cost(cluster: &Cluster, report: &mut Report) -> anyhow::Result<f64> {
     Ok(median(&frames))
 }
 
-/// How long a learner takes to answer for the whole cluster: without connections, with them, and while some nodes hang.
+/// How long a learner takes to answer for the whole cluster: for the first time, and while some nodes hang.
 fn answers(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<()> {
     let last = cluster.nodes.len() - 1;
     let mut time = |cluster: &Cluster, when: &str, paths: &[&str]| {
@@ -128,7 +130,7 @@ fn answers(cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<()> {
         }
         Ok(())
     };
-    time(cluster, "without connections", &["/v1/status"])?;
+    time(cluster, "for the first time", &["/v1/status"])?;
     let hanging = last - HANGING..last;
     cluster.nodes[hanging.clone()].iter_mut().try_for_each(|node| node.signal(Signal::Stop))?;
     time(cluster, "as nodes begin to hang", &["/v1/status"])?;
@@ -149,7 +151,7 @@ fn missing_nodes(path: &str, answer: &str) -> anyhow::Result<Option<usize>> {
             let status: serde_json::Value = serde_json::from_str(answer)?;
             status["nodes"].as_array().map(|nodes| nodes.iter().filter(|node| node["state"] != "ready").count())
         }
-        "/metrics/cluster" => {
+        "/metrics/summary" => {
             Some(Scrape::parse(answer)?.series("muster_node_up", &[]).filter(|(_, up)| *up == 0.0).count())
         }
         _ => None,

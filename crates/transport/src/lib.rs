@@ -56,7 +56,7 @@ pub use peer::PeerStatus;
 pub use roster::{Departed, Local, Members};
 pub use streams::PeerStream;
 pub use tcp::NoTcp;
-pub use transport::{Inboxes, PEER_TASKS, Transport, TransportConfig, check_relay};
+pub use transport::{Inboxes, Transport, TransportConfig, check_relay};
 
 /// The application protocol in TLS's ALPN. Versions are told apart in the hello, where a refusal can carry a reason.
 pub const ALPN: &[u8] = b"muster/peer";

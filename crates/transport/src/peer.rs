@@ -40,6 +40,10 @@ pub struct PeerStatus {
     pub dropped: u64,
     /// Bytes waiting to be sent to it, over both channels.
     pub queued_bytes: usize,
+    pub queued_messages: usize,
+    /// Of all frames since this process started.
+    pub bytes_in: u64,
+    pub bytes_out: u64,
     /// Why it cannot be reached, or why it last could not.
     pub last_error: Option<String>,
     /// Why bulk data goes to it over QUIC, in whole or in part; None if all of it goes over TCP.
@@ -420,6 +424,7 @@ impl Peer {
 
     pub fn status(&self) -> PeerStatus {
         let link = self.link.lock();
+        let channels = [Channel::Control, Channel::Bulk].map(|channel| self.metrics.channel(channel));
         PeerStatus {
             node: self.node,
             addresses: link.address.direct.clone(),
@@ -429,6 +434,9 @@ impl Peer {
             dropped: self.metrics.channel(Channel::Control).dropped.get()
                 + self.metrics.channel(Channel::Bulk).dropped.get(),
             queued_bytes: self.control.bytes() + self.bulk.bytes(),
+            queued_messages: self.control.messages() + self.bulk.messages(),
+            bytes_in: channels.iter().map(|it| it.bytes_in.get()).sum(),
+            bytes_out: channels.iter().map(|it| it.bytes_out.get()).sum(),
             last_error: link.last_error.clone(),
             without_tcp: link.without_tcp(),
         }

@@ -49,9 +49,6 @@ const STRANGER_RECEIVE_WINDOW: VarInt = VarInt::from_u32(128 << 10);
 /// How long closing may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The name of each task that keeps a peer connected begins with this.
-pub const PEER_TASKS: &str = "transport/peer/";
-
 /// How to start.
 #[derive(Clone, Debug)]
 pub struct TransportConfig {
@@ -384,7 +381,7 @@ impl Shared {
 }
 
 fn task_name(node: NodeId) -> String {
-    format!("{PEER_TASKS}{node}")
+    format!("transport/peer/{node}")
 }
 
 /// iroh reports a port in use only in words, so the port is tried beforehand.

@@ -43,6 +43,8 @@ pub trait Node: Send + Sync {
     fn is_up(&self, node: NodeId) -> bool;
     /// Yields an item after the cluster's state or any of the above has changed. Several changes may share one item.
     fn changes(&self) -> BoxStream<'static, ()>;
+    /// The voters that pass questions on to `node`. There are none if this node keeps in touch with it anyway.
+    fn relays_for(&self, node: NodeId) -> Vec<NodeId>;
     /// Opens a stream to another node, which passes it to [`Services::accept`](crate::Services::accept).
     fn connect(&self, node: NodeId) -> BoxFuture<'_, io::Result<Stream>>;
     fn spawn(&self, task: BoxFuture<'static, ()>);

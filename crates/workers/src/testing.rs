@@ -76,6 +76,10 @@ impl crate::ports::Node for TestNode {
         changes.boxed()
     }
 
+    fn relays_for(&self, _: NodeId) -> Vec<NodeId> {
+        Vec::new()
+    }
+
     fn connect(&self, _: NodeId) -> BoxFuture<'_, io::Result<Stream>> {
         pending().boxed()
     }

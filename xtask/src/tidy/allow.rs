@@ -35,6 +35,12 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
+        path: "crates/workers/src/services/relay_tests.rs",
+        item: "sleep_until(",
+        reason: "the test steps this clock itself, so no real time passes",
+    },
+    Exception {
+        rule: "sleep-in-test",
         path: "crates/testkit/src/wait.rs",
         item: "sleep(",
         reason: "this is the one place that polls, so that no test has to",

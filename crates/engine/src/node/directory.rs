@@ -276,8 +276,10 @@ impl Peers {
     /// Whether what a node says counts as an answer to leaders at rest, which look for one each election timeout: often
     /// enough for that, and no oftener.
     pub fn answers(&mut self, node: NodeId, now: Mono, election_timeout: Millis) -> bool {
+        // Where gossip is rare, leaving out every second round would leave too few.
+        let pause = election_timeout.0 / if self.neighbours.is_some() { 5 } else { 3 };
         let answered = &mut self.known.entry(node).or_default().answered;
-        let due = answered.is_none_or(|at| now.since(at).0 >= election_timeout.0 / 3);
+        let due = answered.is_none_or(|at| now.since(at).0 >= pause);
         if due {
             *answered = Some(now);
         }

@@ -18,6 +18,8 @@ const EARLY: Millis = Millis(TICK.0 / 4);
 pub(crate) struct GossipSchedule {
     /// With this flush: a leadership is to be told, or a heartbeat of `__meta` goes the same way.
     pub at_once: bool,
+    /// The last round has named every group that this engine leads.
+    pub names_all: bool,
     last: Option<Mono>,
     /// When a heartbeat of `__meta` last left or came.
     heartbeat: Option<Mono>,
@@ -61,7 +63,8 @@ impl NodeCore {
 
     pub(crate) fn gossip_now(&mut self) {
         self.gossip.last = Some(self.now.mono);
-        self.peers.set_neighbours(self.find_neighbours(), self.now.mono);
+        self.update_neighbours();
+        self.release_beats();
         let claim = |(group, replica): (&GroupId, &crate::replicas::Group)| LeaderClaim {
             group: *group,
             term: replica.term,
@@ -76,7 +79,8 @@ impl NodeCore {
         self.replicas.raft.let_rest(understood && leaders.len() <= turns * GOSSIP_LEADERS_MAX);
         // So many that each has had its turn in time.
         let named = leaders.len().div_ceil(turns.max(1)).clamp(GOSSIP_LEADERS, GOSSIP_LEADERS_MAX);
-        if leaders.len() > named {
+        self.gossip.names_all = leaders.len() <= named;
+        if !self.gossip.names_all {
             // In turn: each message continues where the last one ended.
             let start = leaders.partition_point(|claim| claim.group <= self.gossip.through);
             leaders.rotate_left(start);

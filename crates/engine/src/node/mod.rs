@@ -1,5 +1,6 @@
 //! This node among the others: who they are, what they are told, and what becomes of this one.
 
+pub(crate) mod beats;
 pub(crate) mod clocks;
 mod cut_off;
 pub(crate) mod damage;
@@ -10,7 +11,7 @@ pub(crate) mod followers;
 mod formation;
 pub(crate) mod gossip;
 pub(crate) mod leaders;
-mod neighbours;
+pub(crate) mod neighbours;
 pub(crate) mod news;
 mod peers;
 pub(crate) mod session;

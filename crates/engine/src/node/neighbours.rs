@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use base::limits::LEARNER_CONTACT_INTERVAL;
 use base::{ClusterVersion, GroupId, Mesh, Millis, NodeId};
 
+use crate::Effect;
 use crate::core::NodeCore;
 use crate::limits::GOSSIP_INTERVAL;
 
@@ -40,7 +41,30 @@ impl Neighbours {
     }
 }
 
+/// The voters through which a learner of a large cluster asks the nodes that are not its neighbours. Other nodes have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Relays(Option<Neighbours>);
+
+impl Relays {
+    /// Empty if `node` is to be asked directly.
+    #[must_use]
+    pub fn to(&self, node: NodeId) -> Vec<NodeId> {
+        self.0.iter().filter(|neighbours| !neighbours.contains(node)).flat_map(|it| it.voters.iter().copied()).collect()
+    }
+}
+
 impl NodeCore {
+    pub(crate) fn update_neighbours(&mut self) {
+        let neighbours = self.find_neighbours();
+        let relays =
+            neighbours.as_ref().filter(|it| !it.is_voter && self.is_first() && self.replicas.metadata.is_large());
+        if relays != self.news.relays.0.as_ref() {
+            self.news.relays = Relays(relays.cloned());
+            self.effects.push(Effect::Relays(self.news.relays.clone()));
+        }
+        self.peers.set_neighbours(neighbours, self.now.mono);
+    }
+
     /// Whether this is a voter of a large cluster, which all other nodes ask for news.
     #[must_use]
     pub fn relays_news(&self) -> bool {

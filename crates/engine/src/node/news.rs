@@ -26,6 +26,8 @@ const SEARCH_PAUSE_MAX: Millis = Millis(24_000);
 pub(crate) struct NewsSchedule {
     /// This node has begun to lead a group, which the voters should learn soon.
     pub is_urgent: bool,
+    /// As the driver was told last.
+    pub relays: crate::Relays,
     asked: Option<Mono>,
     search: Option<Search>,
 }

@@ -55,6 +55,21 @@ impl Request {
     }
 }
 
+/// For replies that travel outside of the core. Other crates thus do not compile the codec again.
+impl Reply {
+    #[must_use]
+    pub fn to_bytes(&self) -> bytes::Bytes {
+        wire::encode(self)
+    }
+
+    /// # Errors
+    /// If it is from a release that this one does not understand.
+    pub fn from_bytes(bytes: &[u8]) -> Outcome {
+        let unreadable = |reason| error(ErrorCode::UnsupportedVersion, format!("its answer cannot be read: {reason}"));
+        wire::decode(bytes).map_err(unreadable)
+    }
+}
+
 impl NodeCore {
     /// Sends a pending request to another node, under a new id.
     pub(super) fn forward(&mut self, key: u64, to: NodeId, request: Request, command: Option<CommandOrigin>) {

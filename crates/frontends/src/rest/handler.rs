@@ -32,7 +32,7 @@ pub const DEADLINE_HEADER: &str = "muster-deadline-ms";
 pub const IDEMPOTENCY_HEADER: &str = "idempotency-key";
 
 /// What a probe asks for.
-const PROBES: [&str; 4] = ["/healthz", "/readyz", "/metrics", "/metrics/cluster"];
+const PROBES: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/metrics/cluster", "/metrics/summary"];
 
 /// Gets the metrics of this node, or of all.
 type Scrape = fn(&dyn super::Probes) -> futures::future::BoxFuture<'static, String>;
@@ -68,6 +68,7 @@ pub(super) fn router<C: Send + Sync + 'static>(frontend: Arc<RestFrontend<C>>, w
         .route("/readyz", get(move || async move { readiness(ready.probes.ready().await) }))
         .route("/metrics", metrics(|probes| probes.metrics()))
         .route("/metrics/cluster", metrics(|probes| probes.cluster_metrics()))
+        .route("/metrics/summary", metrics(|probes| probes.summary_metrics()))
         .merge(super::browser::routes(Arc::clone(&frontend.pipeline)))
         .merge(frontend.console.routes())
         .fallback(no_such_route)

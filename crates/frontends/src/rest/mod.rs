@@ -51,6 +51,8 @@ pub trait Probes: Send + Sync {
     fn metrics(&self) -> BoxFuture<'static, String>;
     /// The same of all nodes.
     fn cluster_metrics(&self) -> BoxFuture<'static, String>;
+    /// A shorter form of those, for large clusters.
+    fn summary_metrics(&self) -> BoxFuture<'static, String>;
 }
 
 /// Everything that the REST frontend serves from.

@@ -77,8 +77,7 @@ impl Sample {
 
 /// The bytes received from and sent to Kafka clients and other nodes.
 pub(crate) fn traffic(registry: &runtime::Registry) -> [u64; 2] {
-    let sum = |name| registry.totals(name, "peer").values().sum::<u64>();
-    [0, 1].map(|way| sum(PEER_BYTES[way]) + sum(KAFKA_BYTES[way]))
+    [0, 1].map(|way| registry.total(PEER_BYTES[way]) + registry.total(KAFKA_BYTES[way]))
 }
 
 fn process(kind: ProcessKind, name: &str, state: &str) -> Process {
@@ -158,9 +157,6 @@ fn vms(sources: &Sources, metadata: &Metadata, now: Now) -> Vec<Row> {
 }
 
 fn peers(sources: &Sources, metadata: &Metadata, now: Now) -> Vec<Row> {
-    sources.transport.count_waiting();
-    let [received, sent] = PEER_BYTES.map(|name| sources.registry.totals(name, "peer"));
-    let queued = sources.registry.totals("muster_peer_messages_queued", "peer");
     let row = |peer: transport::PeerStatus| {
         let id = peer.node.to_string();
         let state = if peer.connected_since.is_some() { "connected" } else { "connecting" };
@@ -168,14 +164,14 @@ fn peers(sources: &Sources, metadata: &Metadata, now: Now) -> Vec<Row> {
         let dropped = (peer.dropped > 0).then(|| format!("{} messages dropped", peer.dropped));
         let facts: Vec<String> = peer.addresses.into_iter().chain(round_trip).chain(dropped).collect();
         let process = Process {
-            queue: queued.get(&id).copied(),
+            queue: Some(peer.queued_messages as u64),
             restarts: Some(peer.connects.saturating_sub(1)),
             cause: peer.last_error.filter(|_| peer.connects > 1 || peer.connected_since.is_none()),
             age_ms: peer.connected_since.map(|since| age_ms(since, now)),
             detail: Some(facts.join(", ")),
             ..process(ProcessKind::Peer, metadata.name_of(peer.node, &id), state)
         };
-        (process, Totals { cpu_ns: None, bytes_in: received.get(&id).copied(), bytes_out: sent.get(&id).copied() })
+        (process, Totals { cpu_ns: None, bytes_in: Some(peer.bytes_in), bytes_out: Some(peer.bytes_out) })
     };
     sources.transport.peers().into_iter().map(row).collect()
 }

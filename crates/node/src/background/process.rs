@@ -57,6 +57,10 @@ impl workers::ports::Node for Process {
         unfold(changes, |mut changes| async { changes.changed().await.ok().map(|()| ((), changes)) }).boxed()
     }
 
+    fn relays_for(&self, node: NodeId) -> Vec<NodeId> {
+        self.handle.views.relays.read().to(node)
+    }
+
     fn connect(&self, node: NodeId) -> BoxFuture<'_, io::Result<Stream>> {
         Box::pin(async move { Ok(Box::new(self.transport.open_stream(node).await?) as Stream) })
     }

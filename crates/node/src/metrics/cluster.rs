@@ -1,4 +1,4 @@
-//! `GET /metrics/cluster`: the metrics of all nodes in one text.
+//! `GET /metrics/cluster` and `/metrics/summary`: the metrics of all nodes in one text.
 //!
 //! Each series gets the label `instance` with its node's name. That is the label which Prometheus gives to the series of a
 //! node that it scrapes directly, so the same rules and dashboards work for both.
@@ -17,8 +17,8 @@ use crate::limits::METRICS_GROUPS_MAX;
 
 /// Well within the 10 s that Prometheus waits by default.
 const NODES_WITHIN: Millis = Millis(4_000);
-/// The same for the last few nodes of a large cluster.
-const STRAGGLERS_WITHIN: Millis = Millis(1_500);
+/// The same for the last few nodes of a summary. A node whose core is stuck still gets to say so.
+const STRAGGLERS_WITHIN: Millis = Millis(super::CORE_WITHIN.0 + 400);
 /// Replicas of groups with series of their own, over all nodes.
 const REPLICAS_MAX: u32 = 3 * METRICS_GROUPS_MAX;
 
@@ -39,29 +39,27 @@ impl Scraper {
     /// Answers the nodes that collect the metrics of all.
     pub fn serve(&self) {
         let scraper = self.clone();
-        self.services.answer(move |GetMetrics { groups_max }| {
-            let detail = match Mesh::of(scraper.handle.metadata().nodes.len()) {
-                Mesh::Full => Detail::Full,
-                Mesh::Sparse => Detail::Summary,
-            };
+        self.services.answer(move |GetMetrics { groups_max, is_summary }| {
+            let detail = if is_summary == Some(true) { Detail::Summary } else { Detail::Full };
             let scrape = scraper.clone().scrape_in(detail, groups_max.min(METRICS_GROUPS_MAX));
             async { Ok(scrape.await) }
         });
     }
 
-    pub async fn scrape_cluster(self) -> String {
+    pub async fn scrape_cluster(self, detail: Detail) -> String {
         let metadata = self.handle.metadata();
         let groups_max = REPLICAS_MAX / metadata.nodes.len().max(1) as u32;
         // An operator has declared the others dead.
         let members: Vec<_> =
             metadata.nodes.values().filter(|record| record.lifecycle != NodeLifecycle::Removing).collect();
         let stragglers = Stragglers::among(members.len());
-        let usual = Clock.now().mono.plus(match Mesh::of(metadata.nodes.len()) {
-            Mesh::Full => NODES_WITHIN,
-            Mesh::Sparse => STRAGGLERS_WITHIN,
+        let usual = Clock.now().mono.plus(match detail {
+            Detail::Full => NODES_WITHIN,
+            Detail::Summary => STRAGGLERS_WITHIN,
         });
         let ask = async |record: &NodeRecord| {
-            let answer = stragglers.wait_for(&crate::observe::Clock, usual, self.scrape_node(record, groups_max)).await;
+            let request = GetMetrics { groups_max, is_summary: Some(detail == Detail::Summary) };
+            let answer = stragglers.wait_for(&crate::observe::Clock, usual, self.scrape_node(record, request)).await;
             answer.unwrap_or_else(|| NodeMetrics::down(record))
         };
         let asked: Vec<_> = members.into_iter().map(&ask).collect();
@@ -69,7 +67,7 @@ impl Scraper {
         tokio::task::spawn_blocking(move || merge(&nodes)).await.unwrap_or_default()
     }
 
-    async fn scrape_node(&self, record: &NodeRecord, groups_max: u32) -> NodeMetrics {
+    async fn scrape_node(&self, record: &NodeRecord, request: GetMetrics) -> NodeMetrics {
         let (node, name) = (record.member.node, record.member.name.clone());
         if record.member.versions.max < ClusterVersion::V3 && node != self.handle.me() {
             // Its release does not answer host calls.
@@ -79,7 +77,7 @@ impl Scraper {
             return NodeMetrics::down(record);
         }
         let deadline = Clock.now().mono.plus(NODES_WITHIN);
-        let text = <dyn Hosts>::call(&self.services, node, deadline, GetMetrics { groups_max }).await;
+        let text = <dyn Hosts>::call(&self.services, node, deadline, request).await;
         NodeMetrics { name, up: text.is_ok(), text: text.unwrap_or_default() }
     }
 }
@@ -105,7 +103,7 @@ pub(super) fn merge(nodes: &[NodeMetrics]) -> String {
         }
     }
     let mut out = Exposition::new();
-    let help = "Only at /metrics/cluster: 1 if a node answered this scrape. If not, its other series are missing.";
+    let help = "Only in scrapes of all nodes: 1 if a node answered this scrape. If not, its other series are missing.";
     out.family("muster_node_up", Kind::Gauge, help)
         .samples_by("instance", nodes.iter().map(|node| (&node.name, f64::from(node.up))));
     std::iter::once(out.finish()).chain(families.into_values()).collect()

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::GroupId;
 use coordinator::Groups;
-use engine::{Reply, Request, Target};
+use engine::{Reply, Request};
+use futures::future::join_all;
 use metadata::Metadata;
-use runtime::{Exposition, Kind};
+use runtime::{Clock, Exposition, Kind};
 use workers::limits::STATE_ANSWER_WITHIN;
 
 use crate::handle::NodeHandle;
@@ -30,16 +31,17 @@ struct Position<'a> {
 }
 
 /// Asks the leaders of the partitions where those end: a follower may be behind itself.
-pub(crate) async fn measure(handle: &NodeHandle, context: &workers::Context) -> Vec<Lag> {
+pub(crate) async fn measure(handle: &NodeHandle, services: &workers::Services) -> Vec<Lag> {
     let metadata = handle.metadata();
-    let states = workers::coordinated_groups(context).await;
+    let states = workers::coordinated_groups(&services.context).await;
     let positions: Vec<_> = states.values().flat_map(|groups| positions(&metadata, groups)).collect();
     let partitions = positions.iter().flat_map(|position| &position.offsets);
     let leaders: BTreeSet<_> = partitions.filter_map(|(partition, _)| handle.leader(*partition)?.leader).collect();
-    let ask = |node| handle.request_within(STATE_ANSWER_WITHIN, Target::Node(node), Request::Status);
+    let deadline = Clock.now().mono.plus(STATE_ANSWER_WITHIN);
+    let ask = |node| services.ask_core(node, deadline, Request::Status);
     let mut ends = BTreeMap::new();
-    for reply in leaders.into_iter().map(ask).collect::<Vec<_>>() {
-        if let Ok(Reply::Status(status)) = reply.await {
+    for reply in join_all(leaders.into_iter().map(ask)).await {
+        if let Ok(Reply::Status(status)) = reply {
             let led = status.groups.iter().filter(|view| view.role == "leader");
             ends.extend(led.filter_map(|view| Some((view.group, view.high_watermark?))));
         }

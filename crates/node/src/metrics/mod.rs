@@ -13,6 +13,7 @@ mod consensus;
 mod jobs;
 mod lag;
 mod process;
+mod summary;
 mod templates;
 mod turns;
 mod usage;
@@ -39,11 +40,11 @@ pub(crate) use turns::Turns;
 /// How long the core may take to answer a scrape. Without its answer the rest is told all the same.
 const CORE_WITHIN: Millis = Millis(1_000);
 
-/// How much a node says about each of its peers. In full, that makes the text of a whole cluster grow with the square of its nodes.
+/// How much a node says. In full, that makes the text of a whole cluster grow with the square of its nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Detail {
+pub(crate) enum Detail {
     Full,
-    /// Only problems are told for each peer. The rest is summed up or left out.
+    /// Only the [main families](summary::FAMILIES). Of tasks and silences, only those that are problems.
     Summary,
 }
 
@@ -88,17 +89,20 @@ impl Scraper {
         };
         let deadline = Clock.now().mono.plus(CORE_WITHIN);
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await;
-        let lags = if stats.is_some() { lag::measure(&self.handle, &self.services.context).await } else { Vec::new() };
-        let usage = if stats.is_some() { self.usage().await } else { None };
+        let lags = if stats.is_some() { lag::measure(&self.handle, &self.services).await } else { Vec::new() };
+        let usage = if stats.is_some() && detail == Detail::Full { self.usage().await } else { None };
         let metadata = self.handle.metadata();
         let certificates = alerts::certificates(&metadata, served.ok().and_then(|report| report.certificate));
         let mut task_list = self.supervisor.list();
         if detail == Detail::Summary {
-            task_list.retain(|task| !task.name.starts_with(transport::PEER_TASKS) || task.run > 1 || !is_running(task));
+            task_list.retain(|task| task.run > 1 || !is_running(task));
         }
-        let mut out = Exposition::new();
+        let (mut out, threads) = match detail {
+            Detail::Full => (Exposition::new(), process::threads()),
+            Detail::Summary => (Exposition::only(summary::FAMILIES), process::Threads::new()),
+        };
         build_info(&mut out);
-        process::write(&mut out, &self.data_dir, &process::threads());
+        process::write(&mut out, &self.data_dir, &threads);
         let waiting = self.handle.queues.iter().map(|queue| REQUEST_QUEUE.saturating_sub(queue.capacity())).sum();
         core(&mut out, stats.as_deref(), waiting, &metadata, detail);
         tables(&mut out, &metadata);
@@ -113,10 +117,7 @@ impl Scraper {
         beam::write(&mut out, &self.attachments.latest_samples());
         tasks(&mut out, &task_list);
         self.transport.count_waiting();
-        match detail {
-            Detail::Full => self.registry.render_into(&mut out),
-            Detail::Summary => self.registry.summarize_into(&mut out, "peer"),
-        }
+        self.registry.render_into(&mut out);
         out.finish()
     }
 }

@@ -28,6 +28,7 @@ pub struct GetAccessReport {
 
 impl HostCall for GetAccessReport {
     const SERVICE: &'static str = "access/report";
+    const IS_QUESTION: bool = true;
     type Answer = AccessReport;
 }
 

@@ -35,6 +35,7 @@ pub struct GetHealth;
 
 impl HostCall for GetHealth {
     const SERVICE: &'static str = "alert.health";
+    const IS_QUESTION: bool = true;
     type Answer = HealthReport;
 }
 

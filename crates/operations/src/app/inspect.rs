@@ -22,6 +22,7 @@ pub struct GetPortProblems(#[n(0)] pub String);
 
 impl HostCall for GetPortProblems {
     const SERVICE: &'static str = "apps/ports";
+    const IS_QUESTION: bool = true;
     type Answer = BTreeMap<u16, String>;
 }
 

@@ -203,31 +203,34 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         return Err(super::status::not_a_member_yet(&call).await);
     }
     let groups = notable(&metadata, &asked);
-    Ok(Output { answered_by: node_name(&metadata, core.me()), nodes: asked.into_iter().map(entry).collect(), groups })
+    let nodes = asked.into_iter().map(|one| entry(one, metadata.is_large())).collect();
+    Ok(Output { answered_by: node_name(&metadata, core.me()), nodes, groups })
 }
 
-fn entry(asked: NodeAnswer<ConsensusStats>) -> NodeEntry {
+fn entry(asked: NodeAnswer<ConsensusStats>, is_large: bool) -> NodeEntry {
     let member = asked.record.member;
     let (consensus, reason) = match asked.answer {
-        Ok(stats) => (Some(consensus(&stats)), String::new()),
+        Ok(stats) => (Some(consensus(&stats, is_large)), String::new()),
         Err(error) => (None, error.message),
     };
     NodeEntry { node: member.name, id: member.node.0, reachable: consensus.is_some(), reason, consensus }
 }
 
-fn consensus(stats: &ConsensusStats) -> Consensus {
+fn consensus(stats: &ConsensusStats, is_large: bool) -> Consensus {
     let engine::Elections { pre_votes, started, won, term_changes, leader_changes, step_downs } = stats.elections;
     let engine::Ticks { passed, skipped, pauses } = stats.ticks;
     let queues = stats.queues;
     let engine::GroupTotals { all, led, without_leader, recovering, term_max, .. } = stats.groups;
     let interval = Millis(stats.heartbeat_interval_ms);
+    // In a large cluster, heartbeats wait for the gossip, and learners get fewer.
+    let receive_interval = if is_large { interval.max(base::limits::LEARNER_CONTACT_INTERVAL) } else { interval };
     Consensus {
         counted_ms: stats.counted_ms,
         elections: Elections { pre_votes, started, won, term_changes, leader_changes, step_downs },
         ticks: Ticks { passed, skipped, pauses },
         heartbeat_interval_ms: interval.0,
         heartbeats_sent: gaps(&stats.heartbeats_sent, interval),
-        heartbeats_received: gaps(&stats.heartbeats_received, interval),
+        heartbeats_received: gaps(&stats.heartbeats_received, receive_interval),
         commits: spread(&stats.committed),
         syncs: spread(&stats.synced),
         queues: Queues {

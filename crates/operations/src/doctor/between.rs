@@ -59,7 +59,7 @@ fn state(node: &Node) -> Vec<Finding> {
         ),
         Silence::Failed(reason) => Finding::error(
             check,
-            format!("it does not answer: {reason}"),
+            if reason.contains("does not answer") { reason.clone() } else { format!("it does not answer: {reason}") },
             "start it, or run `muster doctor --local` on its host; if it is gone for good, use `muster node remove`",
         ),
     }));

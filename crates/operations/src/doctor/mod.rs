@@ -23,6 +23,7 @@ pub struct GetTime;
 
 impl HostCall for GetTime {
     const SERVICE: &'static str = "doctor.time";
+    const IS_QUESTION: bool = true;
     type Answer = Wall;
 }
 
@@ -32,6 +33,7 @@ pub struct Examine;
 
 impl HostCall for Examine {
     const SERVICE: &'static str = "doctor.examine";
+    const IS_QUESTION: bool = true;
     type Answer = Examination;
 }
 

@@ -159,7 +159,8 @@ fn view(metadata: &Metadata, asked: &NodeAnswer, best: Option<&NodeStatus>, hear
         Ok(status) => ("joining", status.reason.clone()),
         Err(error) => (
             "unreachable",
-            match heard {
+            // In a large cluster, a silence counts as 0 at first.
+            match heard.filter(|ms| *ms > 0) {
                 Some(ms) => format!("{}; last heard from {} ago", error.message, human::duration(ms)),
                 None => error.message.clone(),
             },

@@ -24,6 +24,7 @@ type Paths = BTreeMap<NodeId, Option<String>>;
 
 impl HostCall for GetPeerPaths {
     const SERVICE: &'static str = "peers/paths";
+    const IS_QUESTION: bool = true;
     type Answer = Paths;
 }
 

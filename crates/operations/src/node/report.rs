@@ -27,6 +27,7 @@ pub struct GetNodeReport;
 
 impl HostCall for GetNodeReport {
     const SERVICE: &'static str = "node.report";
+    const IS_QUESTION: bool = true;
     type Answer = NodeReport;
 }
 

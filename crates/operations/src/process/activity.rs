@@ -31,6 +31,7 @@ pub struct GetActivity {
 
 impl HostCall for GetActivity {
     const SERVICE: &'static str = "process.activity";
+    const IS_QUESTION: bool = true;
     type Answer = Activity;
 }
 
@@ -204,6 +205,12 @@ impl GetActivity {
     /// Keeps the first `limit`, in order.
     pub(super) fn rank(&self, processes: &mut Vec<Process>) {
         let place = |a: &Process, b: &Process| by_path(&a.node, &b.node).then(a.kind.cmp(&b.kind));
+        // Comparing names is slow, so those that are too light for the list go first.
+        if let Some(by) = self.by.filter(|_| processes.len() > self.limit as usize) {
+            let mut weights: Vec<_> = processes.iter().map(|it| Reverse(it.weight(by))).collect();
+            let Reverse(least) = *weights.select_nth_unstable((self.limit as usize).saturating_sub(1)).1;
+            processes.retain(|it| it.weight(by) >= least);
+        }
         processes.sort_by(|a, b| match self.by {
             None => place(a, b).then_with(|| by_path(&a.name, &b.name)),
             Some(by) => Reverse(a.weight(by))

@@ -24,7 +24,7 @@ struct Input {
     /// How many processes to show; 20 by default.
     #[schemars(range(min = 1, max = PROCESSES_MAX))]
     limit: Option<u32>,
-    /// How long to measure; 1 s by default.
+    /// How long to measure; 1 s by default, and 500 ms from ten nodes on.
     #[schemars(range(min = 100, max = PROCESS_WINDOW_MAX.0))]
     window_ms: Option<u64>,
 }
@@ -47,6 +47,7 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Listing, OpError> {
     let Input { name, node, kind, by, limit, window_ms } = input;
-    let (window_ms, limit) = (window_ms.unwrap_or(1_000), limit.unwrap_or(20));
+    let window_ms = window_ms.unwrap_or(if crate::common::is_large(&call) { 500 } else { 1_000 });
+    let limit = limit.unwrap_or(20);
     gather(&call, node.as_deref(), GetActivity { window_ms, kind, name, by: Some(by), limit }).await
 }

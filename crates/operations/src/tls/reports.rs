@@ -19,6 +19,7 @@ pub struct GetCertificate;
 
 impl HostCall for GetCertificate {
     const SERVICE: &'static str = "tls.certificate";
+    const IS_QUESTION: bool = true;
     type Answer = CertificateReport;
 }
 

@@ -23,6 +23,7 @@ pub struct GetFiles {
 
 impl HostCall for GetFiles {
     const SERVICE: &'static str = "usage.files";
+    const IS_QUESTION: bool = true;
     type Answer = FileUsage;
 }
 

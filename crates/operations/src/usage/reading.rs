@@ -98,6 +98,7 @@ pub struct GetLoad;
 
 impl HostCall for GetLoad {
     const SERVICE: &'static str = "usage.load";
+    const IS_QUESTION: bool = true;
     type Answer = Load;
 }
 

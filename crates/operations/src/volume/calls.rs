@@ -10,6 +10,7 @@ pub struct VolumeSpace;
 
 impl HostCall for VolumeSpace {
     const SERVICE: &'static str = "volume.space";
+    const IS_QUESTION: bool = true;
     type Answer = u64;
 }
 

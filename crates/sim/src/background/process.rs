@@ -134,6 +134,7 @@ struct View {
     metadata: Arc<Metadata>,
     leading_terms: BTreeMap<GroupId, u64>,
     unreachable: BTreeSet<NodeId>,
+    relays: engine::Relays,
     watchers: Vec<mpsc::Sender<()>>,
     timers: BTreeMap<Mono, Vec<oneshot::Sender<()>>>,
     spawned: Vec<BoxFuture<'static, ()>>,
@@ -147,6 +148,7 @@ impl View {
             // Dropping a timer fires it.
             due.remove();
         }
+        self.relays.clone_from(&node.relays);
         let led = node.leaders.values().filter(|info| info.leader == Some(node.id()));
         let leading_terms = led.map(|info| (info.group, info.term)).collect::<BTreeMap<_, _>>();
         let is_newer = node.shown.applied != self.metadata.applied;
@@ -238,6 +240,10 @@ impl workers::ports::Node for Port {
         let (watcher, changes) = mpsc::channel(0);
         self.view.lock().watchers.push(watcher);
         changes.boxed()
+    }
+
+    fn relays_for(&self, node: NodeId) -> Vec<NodeId> {
+        self.view.lock().relays.to(node)
     }
 
     fn connect(&self, node: NodeId) -> BoxFuture<'_, io::Result<Stream>> {

@@ -51,8 +51,13 @@ pub fn run(
     stopwatch: &dyn Fn() -> Nanos,
     report: &mut dyn FnMut(String),
 ) -> Option<Violation> {
-    let mut life =
-        Life { cluster: Cluster::new(seed, nodes, stopwatch), report, written: BTreeMap::new(), longest_turn: 0 };
+    let mut life = Life {
+        cluster: Cluster::new(seed, nodes, stopwatch),
+        report,
+        written: BTreeMap::new(),
+        longest_turn: 0,
+        idle_frames: 0,
+    };
     let stages =
         [Life::form, Life::fill, Life::idle, Life::overload, Life::lose_voters, Life::lose_a_tenth, Life::lose_power];
     for stage in stages {
@@ -73,6 +78,8 @@ struct Life<'a> {
     /// The offset after the last confirmed record of each partition.
     written: BTreeMap<GroupId, i64>,
     longest_turn: Nanos,
+    /// The frames per second of an idle learner, as counted last.
+    idle_frames: u64,
 }
 
 impl Life<'_> {
@@ -207,8 +214,13 @@ impl Life<'_> {
     }
 
     fn idle(&mut self) {
-        const SECONDS: u64 = 10;
         self.cluster.run_for(ms(dialling::UNUSED_MAX.0 + 1_000));
+        self.check_idle_cost(LEARNER_FRAMES_PER_SECOND_MAX, LEARNER_CONNECTIONS_MAX);
+        self.await_whole("idle", LOOK);
+    }
+
+    fn check_idle_cost(&mut self, frames_allowed: u64, connections_max: usize) {
+        const SECONDS: u64 = 6;
         self.cluster.machines.iter_mut().for_each(|machine| machine.frames_sent = 0);
         self.cluster.run_for(ms(1_000 * SECONDS));
         let voters = self.cluster.meta_voters();
@@ -226,11 +238,11 @@ impl Life<'_> {
             "an idle learner sends {frames} frames a second (at most {frames_max}) on {links} connections (at most {links_max}), \
              and has {partners} partners (at most {partners_max}); the leader sends {leader}"
         );
-        if frames > LEARNER_FRAMES_PER_SECOND_MAX || links > LEARNER_CONNECTIONS_MAX {
+        self.idle_frames = frames;
+        if frames > frames_allowed || links > connections_max {
             return self.cluster.fail(BOUNDED, figures);
         }
         (self.report)(figures);
-        self.await_whole("idle", LOOK);
     }
 
     fn overload(&mut self) {
@@ -238,6 +250,9 @@ impl Life<'_> {
         self.cluster.run_for(OVERLOAD);
         self.cluster.machines.iter_mut().for_each(|machine| machine.cpu.overload = 1);
         self.await_whole("after a minute of overload", WHOLE_AFTER_OVERLOAD);
+        // Its elections have given each group a pace of its own, which must not cost anything.
+        self.cluster.run_for(ms(10_000));
+        self.check_idle_cost(self.idle_frames * 6 / 5, usize::MAX);
     }
 
     /// Partitions stay writable through any node while `__meta` has no majority.

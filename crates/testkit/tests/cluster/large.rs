@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use serde_json::json;
-use testkit::{Cluster, Folder, Load, LoadPlan, Scrape, Signal, Start, wait_until};
+use testkit::{Cluster, Folder, Load, LoadPlan, Node, Scrape, Signal, Start, wait_until};
 
 use crate::released::{NEWEST, RELEASE_0_3};
 use crate::support::PATIENCE;
@@ -23,15 +23,32 @@ fn twelve_nodes_join_at_once_and_take_records_without_a_full_mesh() {
             connections.iter().any(|count| *count < (NODES - 1) as f64),
             "all are connected to all: {connections:?}"
         );
-        wait_until(PATIENCE, "all nodes are in the summary of the metrics", || {
-            let scrape = Scrape::parse(&cluster.nodes[0].api().text("/metrics/cluster")?.body)?;
-            let frames = scrape.series("muster_peer_frames_sent_total", &[("channel", "control")]).count();
-            let silences = scrape.series("muster_peer_silence_seconds", &[]).count();
-            ensure!((frames, silences) == (NODES, 0), "{frames} series of frames, and {silences} of silences");
-            Ok(())
-        })?;
+        let loneliest = (0..NODES).min_by_key(|at| connections[*at] as usize).context("no nodes")?;
+        answers_for_all_without_dialling(&cluster.nodes[loneliest])?;
         cluster.ensure_holds("wide", &values, PATIENCE)
     });
+}
+
+fn answers_for_all_without_dialling(node: &Node) -> anyhow::Result<()> {
+    let scrape = |path| Scrape::parse(&node.api().text(path)?.body);
+    wait_until(PATIENCE, "all nodes are in the status and in the summary of the metrics", || {
+        let members = node.members()?;
+        ensure!(members.iter().filter(|it| it["state"] == "ready").count() == NODES, "{members:?}");
+        let summary = scrape("/metrics/summary")?;
+        let ready = summary.series("muster_ready", &[]).count();
+        let silences = summary.series("muster_peer_silence_seconds", &[]).count();
+        ensure!((ready, silences) == (NODES, 0), "{ready} nodes, and {silences} silences");
+        Ok(())
+    })?;
+    wait_until(PATIENCE, "the full metrics name each peer, as in the releases", || {
+        let labels = [("peer", "1"), ("channel", "control")];
+        let series = scrape("/metrics/cluster")?.series("muster_peer_frames_sent_total", &labels).count();
+        ensure!(series > 1, "{series} nodes tell of the founder");
+        Ok(())
+    })?;
+    let connections = scrape("/metrics")?.sum("muster_peer_connected", &[]);
+    ensure!(connections < (NODES - 1) as f64, "{} has dialled all others", node.name);
+    Ok(())
 }
 
 #[test]
@@ -68,7 +85,7 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
             ensure!(nodes.iter().filter(|node| node["state"] == "ready").count() == NODES - 1, "{nodes:?}");
             Ok(())
         })?;
-        for path in ["/v1/status", "/v1/nodes", "/v1/doctor", "/metrics/cluster"] {
+        for path in ["/v1/status", "/v1/nodes", "/v1/doctor", "/metrics/cluster", "/metrics/summary"] {
             let began = Instant::now();
             ensure!(asked.api().text(path)?.status == 200, "{path} fails");
             ensure!(began.elapsed() < Duration::from_secs(2), "{path} takes {:?}", began.elapsed());

@@ -3,21 +3,26 @@
 //! A stream begins with a frame that names its service. A call is a stream with one more frame each way. A frame is its
 //! length, a big-endian `u32`, and so many bytes. A service of this node is reached in the same way, through memory.
 
+mod relay;
+#[cfg(test)]
+mod relay_tests;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use base::limits::SERVICE_MESSAGE_BYTES_MAX;
 use base::{ErrorCode, Mono, NodeId};
-use engine::RequestError;
+use engine::{Outcome, Request, RequestError};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt, once, try_unfold};
 use futures::{FutureExt, TryFutureExt};
 use minicbor::Encode;
 use operations::{HostCall, Hosts};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use self::relay::Question;
 use crate::context::race;
 use crate::{Context, Failure};
 
@@ -35,12 +40,17 @@ type Handler = Arc<dyn Fn(NodeId, Stream) -> BoxFuture<'static, io::Result<()>> 
 pub struct Services {
     pub context: Context,
     handlers: Arc<RwLock<BTreeMap<&'static [u8], Handler>>>,
+    /// When each voter has last sent a frame for a relayed question.
+    relays_heard: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
 }
 
 impl Services {
     #[must_use]
     pub fn new(context: Context) -> Services {
-        Services { context, handlers: Arc::default() }
+        let services = Services { context, handlers: Arc::default(), relays_heard: Arc::default() };
+        let voter = services.clone();
+        services.serve(relay::SERVICE, move |_, stream| voter.clone().relay(stream));
+        services
     }
 
     /// Passes a stream that `from` has opened to its service, in a task of its own.
@@ -138,6 +148,30 @@ impl Services {
         write_frame(&mut stream, request).await?;
         Ok(stream)
     }
+
+    async fn call_directly(
+        &self,
+        node: NodeId,
+        service: &str,
+        request: &[u8],
+        deadline: Mono,
+    ) -> Result<Vec<u8>, RequestError> {
+        let exchange = async { read_frame(&mut self.send_request(node, service, request).await?).await };
+        self.within(node, deadline, exchange.map_err(|error| unreachable(&self.context.name_of(node), &error))).await
+    }
+
+    async fn within<T>(
+        &self,
+        node: NodeId,
+        deadline: Mono,
+        answer: impl Future<Output = Result<T, RequestError>>,
+    ) -> Result<T, RequestError> {
+        let too_late = self.context.clock.sleep_until(deadline).map(|()| {
+            let message = format!("node {} did not answer in time", self.context.name_of(node));
+            Err(Failure::new(ErrorCode::DeadlineExceeded, message).into())
+        });
+        race(answer, too_late).await
+    }
 }
 
 fn unreachable(name: &str, error: &io::Error) -> RequestError {
@@ -169,13 +203,26 @@ impl Hosts for Services {
         request: Vec<u8>,
         deadline: Mono,
     ) -> BoxFuture<'_, Result<Vec<u8>, RequestError>> {
-        let exchange = async move { read_frame(&mut self.send_request(node, service, &request).await?).await };
-        let exchange = exchange.map_err(move |error| unreachable(&self.context.name_of(node), &error));
-        let too_late = self.context.clock.sleep_until(deadline).map(move |()| {
-            let message = format!("node {} did not answer in time", self.context.name_of(node));
-            Err(Failure::new(ErrorCode::DeadlineExceeded, message).into())
-        });
-        race(exchange, too_late).boxed()
+        Box::pin(async move { self.call_directly(node, service, &request, deadline).await })
+    }
+
+    fn inquire(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+        deadline: Mono,
+    ) -> BoxFuture<'_, Result<Vec<u8>, RequestError>> {
+        match self.relays_for(node) {
+            Some(voters) => {
+                self.ask_through(voters, node, Question::Host(service.into(), request.into()), deadline).boxed()
+            }
+            None => self.exchange(node, service, request, deadline),
+        }
+    }
+
+    fn relay_to_core(&self, node: NodeId, deadline: Mono, request: &Request) -> Option<BoxFuture<'static, Outcome>> {
+        self.ask_distant_core(node, deadline, request)
     }
 }
 
