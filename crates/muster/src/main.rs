@@ -21,6 +21,7 @@ mod image;
 mod job;
 mod lab;
 mod log;
+mod log_queue;
 mod login;
 mod manual;
 mod output;

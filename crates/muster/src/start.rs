@@ -13,9 +13,10 @@ use node::{Config, ConfigError, Node, SETTINGS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::writer::MakeWriterExt;
+use tracing_subscriber::fmt::writer::{MakeWriter, MakeWriterExt};
 use tracing_subscriber::{EnvFilter, reload};
 
+use crate::log_queue::LogThread;
 use crate::terminal::misuse;
 use crate::{output, remote, terminal};
 
@@ -59,7 +60,7 @@ pub(crate) fn node(args: &ArgMatches) -> anyhow::Result<()> {
     if !args.get_flag("check") {
         return start(args, read);
     }
-    drop(log_to_stderr()?);
+    drop(start_logging(std::io::stderr)?);
     let settings = read()?.shown();
     let text = settings.iter().map(|(key, value)| format!("{key} = {value}")).join("\n");
     output::print_result(remote::format(args), &json!(BTreeMap::from_iter(settings)), text)
@@ -91,7 +92,8 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
     if let Some(parent) = args.get_one::<i32>("parent") {
         end_with(*parent)?;
     }
-    let set_log_level = log_to_stderr()?;
+    let log = LogThread::start(std::io::stderr()).context("cannot start logging")?;
+    let set_log_level = start_logging(log.queue())?;
     let config = Config { console: crate::console::FILES, query_engine: crate::sql::ENGINE, ..config()? };
     open_many_files();
     let (format, began) = (output_format(args), Instant::now());
@@ -100,8 +102,10 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
         if let Err(error) = node.follow_log_level(set_log_level) {
             tracing::warn!(%error, "cannot follow the cluster's log.level");
         }
+        log.flush();
         announce(format, began, node);
     });
+    drop(log);
     if ended.is_err() {
         warn_of_volumes(&data_dir);
     }
@@ -157,10 +161,10 @@ fn with_level(told: &str, level: &str) -> String {
     [level].into_iter().chain(of_parts).collect::<Vec<_>>().join(",")
 }
 
-fn log_to_stderr() -> anyhow::Result<SetLogLevel> {
+fn start_logging(output: impl for<'a> MakeWriter<'a> + Send + Sync + 'static) -> anyhow::Result<SetLogLevel> {
     let told = std::env::var(LOG_ENV).unwrap_or_default();
     let filter = log_filter(&told).map_err(|problem| misuse(format!("{LOG_ENV}={told}: {problem}")))?;
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr.and(|| node::RecentLog));
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(output.and(|| node::RecentLog));
     let started = match log_format().as_str() {
         "" | "text" => {
             let log =

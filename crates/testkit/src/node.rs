@@ -382,6 +382,18 @@ impl Node {
         let path = self.logs.join(format!("{}.err", self.name));
         std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
     }
+
+    /// A node writes its log in the background, so a line may come after the answer that it belongs to.
+    ///
+    /// # Errors
+    /// If the log does not get this text.
+    pub fn wait_logged(&self, text: &str, limit: Duration) -> anyhow::Result<()> {
+        wait_until(limit, &format!("{} logs {text:?}", self.name), || {
+            let log = self.log();
+            ensure!(log.contains(text), "{log}");
+            Ok(())
+        })
+    }
 }
 
 impl Drop for Node {

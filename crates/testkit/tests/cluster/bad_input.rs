@@ -49,7 +49,7 @@ fn garbage_on_any_port_closes_its_connection_and_nothing_else() {
         ensure_answers(&mut kafka_neighbour).context("a neighbour on the Kafka port")?;
         ensure_http(&mut api_neighbour).context("a neighbour on the API port")?;
         for line in ["Kafka connection closed", "API connection closed: it did not send a valid HTTP request"] {
-            ensure!(node.log().contains(line), "no line of the log says \"{line}\"");
+            node.wait_logged(line, PATIENCE)?;
         }
         cluster.wait_ready(PATIENCE)?;
         cluster.nodes[1].kcat().produce("t", [(&b"k"[..], &b"v"[..])], &[], &[])?;

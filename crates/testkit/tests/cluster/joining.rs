@@ -248,7 +248,7 @@ fn two_nodes_that_want_one_name_get_two_and_an_order_by_name_reaches_who_has_it(
             ensure!(shown.contains("node-2 (node 2) is ready"), "{shown}");
             Ok(())
         })?;
-        ensure!(second.log().contains("another member is called node1"), "it does not say so:\n{}", second.log());
+        second.wait_logged("another member is called node1", PATIENCE)?;
 
         // Once the cluster has its new address, it has also heard again how it wants to be called.
         second.stop()?;
@@ -293,6 +293,8 @@ fn refused(cluster: &Cluster, stranger: &Node, token: &str, reasons: &[&str]) ->
     ensure!(members.iter().all(|member| member["name"] != "stranger"), "the members are {members:?}");
     let heard = || cluster.nodes.iter().any(|node| reasons.iter().any(|reason| node.log().contains(reason)));
     let was_a_token = token.starts_with("muster1_") && !reasons.contains(&MISTYPED);
-    ensure!(!was_a_token || heard(), "no member logged one of {reasons:?}");
-    Ok(())
+    wait_until(PATIENCE, "a member logs the reason", || {
+        ensure!(!was_a_token || heard(), "no member logged one of {reasons:?}");
+        Ok(())
+    })
 }
