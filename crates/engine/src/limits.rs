@@ -53,6 +53,8 @@ pub const GOSSIP_INTERVAL: Millis = Millis(150);
 pub const PARTNER_GOSSIP_INTERVAL: Millis = Millis(300);
 /// Changed leaders in one answer of a voter. The next answer has the rest.
 pub const NEWS_LEADERS_MAX: usize = 8_192;
+/// The same for one answer to each node, together. After a power cut, all nodes ask for everything at once.
+pub const NEWS_FAN_OUT_LEADERS_MAX: usize = 1 << 20;
 /// Groups whose leader a node asks for by name in one request.
 pub const NEWS_MISSING_MAX: usize = 256;
 /// In a large cluster, a node that lacks members is sent their table when it has applied nothing for this long.
@@ -105,11 +107,11 @@ pub const LAGGING_REPLICAS_MAX: usize = 16_384;
 pub const META_VOTERS_MAX: usize = 5;
 /// The same of terms, so that no leader epoch that a client saw comes again. Epochs have 31 bits.
 pub const RECOVERY_TERMS_SKIPPED: u32 = 100_000;
-/// Events published and not yet trimmed: as many as a partition remembers of one producer, so that a new leader that
-/// publishes them again is recognised.
-pub const OUTBOX_WINDOW: usize = 5;
 /// Checks of retention (10 s each) from a deletion to the sweep that takes its bytes out of the log's files.
 pub const ERASURE_DELAY_CHECKS: u64 = 6;
+/// Further checks over which the nodes of a large cluster spread their sweeps. A restart begins the delay again, and the ten
+/// minutes that the manual promises leave no room for more.
+pub const ERASURE_TURNS: u64 = 10;
 /// Such checks between the beginnings of two sweeps, at least. A sweep replaces all files of the log.
 pub const ERASURE_PAUSE_CHECKS: u64 = 30;
 /// How long watchers can still read the values of a deleted key, at least. They are erased within twice this time.

@@ -86,6 +86,13 @@ pub const RECOVERY_NODES_SKIPPED: u64 = 1_000;
 pub const RECOVERY_EPOCHS_SKIPPED: u32 = 1_000_000;
 /// Events that wait to be published; further ones are dropped.
 pub const OUTBOX_EVENTS_MAX: usize = 65_536;
+/// Batches of events that are published and not yet trimmed. A partition remembers as many of one producer, so it recognises
+/// those that a new leader publishes again.
+pub const OUTBOX_WINDOW: usize = 5;
+/// Events in one such batch. It is a power of two, so that Kafka's sequences wrap between two batches.
+pub const OUTBOX_BATCH_EVENTS_MAX: usize = 64;
+/// A larger event gets a batch of its own.
+pub const OUTBOX_BATCHED_EVENT_BYTES_MAX: usize = 4 << 10;
 /// Join tokens that are valid at the same time.
 pub const JOIN_TOKENS_MAX: usize = 1_024;
 

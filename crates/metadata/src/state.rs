@@ -316,4 +316,7 @@ pub struct OutboxEvent {
     /// Record value: JSON.
     #[n(3)]
     pub json: String,
+    /// It is published in one batch with the event before it. From cluster version 5 on.
+    #[n(4)]
+    pub continues_batch: Option<bool>,
 }

@@ -18,7 +18,8 @@ use crate::limits::STATE_ANSWER_WITHIN;
 use crate::ports::Node;
 use crate::{Failure, Result};
 
-const READY_POLL: Millis = Millis(10);
+const READY_PAUSE_MIN: Millis = Millis(10);
+const READY_PAUSE_MAX: Millis = Millis(1_000);
 
 /// The ports that every worker uses.
 #[derive(Clone)]
@@ -38,12 +39,21 @@ pub(crate) async fn race<T>(first: impl Future<Output = T>, second: impl Future<
 
 /// Waits until the core reports that the node is ready.
 pub async fn until_ready(core: &dyn Core, clock: &dyn Clock) {
+    let began = clock.now().mono;
     loop {
         match core.request(Target::Here, clock.now().mono.plus(STATE_ANSWER_WITHIN), Request::Status).await {
             Ok(Reply::Status(status)) if status.ready => return,
-            _ => clock.sleep_until(clock.now().mono.plus(READY_POLL)).await,
+            _ => {
+                let now = clock.now().mono;
+                clock.sleep_until(now.plus(ready_pause(now.since(began)))).await;
+            }
         }
     }
+}
+
+/// A status visits every peer and replica. Asking often would slow down just the nodes that are slow to start.
+fn ready_pause(waited: Millis) -> Millis {
+    Millis(waited.0 / 10).clamp(READY_PAUSE_MIN, READY_PAUSE_MAX)
 }
 
 impl Context {
@@ -163,4 +173,15 @@ impl Context {
 
 fn task_panicked() -> Failure {
     Failure::new(ErrorCode::Internal, "a task of this node panicked")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_slow_to_start_is_asked_ever_more_rarely() {
+        let pauses = [0, 100, 2_000, 60_000].map(|waited| ready_pause(Millis(waited)).0);
+        assert_eq!(pauses, [10, 10, 200, 1_000]);
+    }
 }

@@ -2,7 +2,7 @@
 //! event's sequence, so that a new leader that publishes it again is recognised, and nothing is lost or doubled. Each
 //! incarnation of the cluster has a producer id of its own: a recovered cluster may have lost events that were published.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
@@ -11,7 +11,6 @@ use bytes::Bytes;
 use metadata::{Command, EVENTS_TOPIC, Metadata, OutboxEvent};
 use stream::{ProducerStamp, Record, encode_batch};
 
-use crate::limits::OUTBOX_WINDOW;
 use crate::origin::Internal;
 use crate::view::{Action, View};
 use crate::{Acks, Produce, Request, Target};
@@ -31,7 +30,8 @@ pub(crate) fn producer_id(metadata: &Metadata) -> i64 {
 /// The leader's progress in publishing the outbox.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    in_flight: BTreeSet<u64>,
+    /// The first sequence of each batch, and the number of its events.
+    in_flight: BTreeMap<u64, usize>,
     done: BTreeSet<u64>,
     /// All events up to this sequence are published.
     trimmed: u64,
@@ -55,23 +55,20 @@ impl Outbox {
             return Vec::new();
         };
         let mut actions: Vec<_> = self.trim(metadata, view.now.mono).into_iter().collect();
-        // The first event of all opens the producer's sequence: nothing may overtake it.
-        let opens = metadata.outbox.contains_key(&metadata.outbox_first);
-        let window = if opens { 1 } else { OUTBOX_WINDOW };
         // Counted from what is trimmed in the state, not from what this leader believes: a trim that was refused or
         // lost with this leadership would leave the next leader with events that the partition no longer remembers.
-        let waiting = metadata.outbox.values().take(window).filter(|event| {
-            let sequence = event.sequence;
-            sequence > self.trimmed && !self.in_flight.contains(&sequence) && !self.done.contains(&sequence)
-        });
-        for event in waiting.collect::<Vec<_>>() {
-            let Some(batch) = encode(event, metadata) else {
-                actions.push(Action::Fail(format!("event {} is too large for a record batch", event.sequence)));
+        for events in metadata.outbox_window() {
+            let sequence = events[0].sequence;
+            if sequence <= self.trimmed || self.in_flight.contains_key(&sequence) || self.done.contains(&sequence) {
+                continue;
+            }
+            let Some(batch) = encode(&events, metadata) else {
+                actions.push(Action::Fail(format!("event {sequence} is too large for a record batch")));
                 return actions;
             };
-            self.in_flight.insert(event.sequence);
+            self.in_flight.insert(sequence, events.len());
             let produce = Request::Produce(Produce { group, acks: Acks::All, batches: vec![batch] });
-            let name = Internal::Publish { sequence: event.sequence };
+            let name = Internal::Publish { sequence };
             actions.push(Action::Ask(name, Target::Leader(group), produce));
         }
         actions
@@ -89,18 +86,18 @@ impl Outbox {
         Some(Action::Propose(Command::TrimOutbox { through: self.trimmed }))
     }
 
-    /// Handles the outcome of publishing an event.
+    /// Handles the outcome of publishing the batch that begins with this event.
     pub fn published(&mut self, sequence: u64, ok: bool, metadata: &Metadata, now: Mono) -> Option<Action> {
-        if !self.in_flight.remove(&sequence) {
+        let Some(count) = self.in_flight.remove(&sequence) else {
             mark(Mark::EventPublishedForOldLeader);
             return None; // An earlier leadership published this event.
-        }
+        };
         if !ok && !planted(Plant::OutboxIgnoresFailures) {
             mark(Mark::EventNotPublished);
             self.retry_at = Some(now.plus(RETRY));
             return None;
         }
-        self.done.insert(sequence);
+        self.done.extend((sequence..).take(count));
         let first = metadata.outbox.range(self.trimmed + 1..).next().map(|(sequence, _)| *sequence)?;
         let mut through = None;
         let mut next = first;
@@ -116,16 +113,17 @@ impl Outbox {
     }
 }
 
-/// The batch of one event; `None` if it is too large for one.
-fn encode(event: &OutboxEvent, metadata: &Metadata) -> Option<Bytes> {
-    let record = Record {
+/// `None` if the events are too large for one batch.
+fn encode(events: &[&OutboxEvent], metadata: &Metadata) -> Option<Bytes> {
+    let record = |event: &&OutboxEvent| Record {
         key: Some(Bytes::copy_from_slice(event.key.as_bytes())),
         value: Some(Bytes::copy_from_slice(event.json.as_bytes())),
         headers: Vec::new(),
         timestamp: event.wall.0,
     };
     // Kafka's sequences have 31 bits and wrap to 0.
-    let base_sequence = i32::try_from((event.sequence - 1) % (1 << 31)).expect("31 bits fit");
+    let base_sequence = i32::try_from((events[0].sequence - 1) % (1 << 31)).expect("31 bits fit");
     let stamp = ProducerStamp { id: producer_id(metadata), epoch: 0, base_sequence };
-    encode_batch(&[record], (!planted(Plant::OutboxUnnumbered)).then_some(stamp)).ok()
+    let records: Vec<Record> = events.iter().map(record).collect();
+    encode_batch(&records, (!planted(Plant::OutboxUnnumbered)).then_some(stamp)).ok()
 }

@@ -25,7 +25,7 @@ pub(crate) struct Leaders {
     beliefs: BTreeMap<GroupId, Belief>,
     by_leader: BTreeSet<(NodeId, GroupId)>,
     /// The groups with a leader, in the order in which it was learned. Other nodes ask for those after a number.
-    by_number: BTreeMap<u64, GroupId>,
+    by_number: BTreeMap<u64, KnownLeader>,
     last_number: u64,
     /// Groups whose leader was known and dropped. No news will name it again unless this node asks.
     missing: BTreeSet<GroupId>,
@@ -82,7 +82,7 @@ impl Leaders {
             self.last_number += 1;
             belief.number = self.last_number;
             self.by_leader.insert((node, group));
-            self.by_number.insert(belief.number, group);
+            self.by_number.insert(belief.number, KnownLeader { group, term: belief.term, node });
             self.missing.remove(&group);
         }
         self.changed.insert(group);
@@ -108,7 +108,7 @@ impl Leaders {
     /// At most `count` of the leaders that were learned after a number, and the number at which to continue.
     pub fn learned_after(&self, number: u64, count: usize) -> (Vec<KnownLeader>, u64) {
         let mut later = self.by_number.range(number.saturating_add(1)..);
-        let leaders = later.by_ref().take(count).filter_map(|(_, group)| self.known(*group)).collect();
+        let leaders = later.by_ref().take(count).map(|(_, known)| *known).collect();
         (leaders, later.next().map_or(self.last_number, |(next, _)| next - 1))
     }
 

@@ -15,7 +15,7 @@ use base::{GroupId, Millis, Mono, NodeId, hash64};
 use wire::{Channel, Gossip, KnownLeader, News, NewsCursor, NewsRequest, PeerMessage, Relay};
 
 use crate::core::NodeCore;
-use crate::limits::{NEWS_LEADERS_MAX, NEWS_MISSING_MAX, PARTNER_GOSSIP_INTERVAL};
+use crate::limits::{NEWS_FAN_OUT_LEADERS_MAX, NEWS_LEADERS_MAX, NEWS_MISSING_MAX, PARTNER_GOSSIP_INTERVAL};
 
 /// A node that hears no voter asks other members, with pauses that double from the first to the second.
 const SEARCH_PAUSE_MIN: Millis = Millis(3_000);
@@ -112,7 +112,8 @@ impl NodeCore {
     fn news_for(&self, request: &NewsRequest) -> News {
         let incarnation = self.config.incarnation;
         let after = Some(request.after).filter(|cursor| cursor.incarnation == incarnation);
-        let (mut leaders, through) = self.leaders.learned_after(after.map_or(0, |it| it.leaders), NEWS_LEADERS_MAX);
+        let count = NEWS_LEADERS_MAX.min(NEWS_FAN_OUT_LEADERS_MAX / self.peers.count().max(1));
+        let (mut leaders, through) = self.leaders.learned_after(after.map_or(0, |it| it.leaders), count);
         leaders.extend(request.missing.iter().take(NEWS_MISSING_MAX).filter_map(|group| self.leaders.known(*group)));
         leaders.retain(|known| known.group == GroupId::META || !planted(Plant::LeadersNotRelayed));
         let (lag_number, lagging) = self.controllers.lag.first_hand();
@@ -138,7 +139,8 @@ impl NodeCore {
     fn learn_leaders(&mut self, leaders: &[KnownLeader]) {
         // This node knows best what it leads. Others may remember what an earlier process of it led.
         for known in leaders.iter().filter(|known| known.node != self.config.me.node) {
-            if !self.is_deleted(known.group) {
+            // Each voter tells the same, so most of it is known.
+            if self.leaders.known(known.group).as_ref() != Some(known) && !self.is_deleted(known.group) {
                 self.leaders.learn(known.group, known.term, Some(known.node));
             }
         }

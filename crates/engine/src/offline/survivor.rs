@@ -109,7 +109,8 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         let outbox = (events == Some(record.group)).then(|| producer_id(&survivor.metadata));
         let remains = read_partition(record, found, journals.of(record.group), |header| {
             if Some(header.producer_id) == outbox {
-                published = published.max(u64::try_from(header.base_sequence).unwrap_or(0) + 1);
+                let last = i64::from(header.base_sequence) + i64::from(header.last_offset_delta);
+                published = published.max(u64::try_from(last).unwrap_or(0) + 1);
             }
         })?;
         survivor.published = survivor.published.max(published);

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use base::{ClusterVersion, GroupId, Millis, Mono};
+use base::{ClusterVersion, GroupId, Millis, Mono, NodeId};
 
 use super::Replicas;
 use super::group::{Group, Machine};
-use crate::limits::{ERASURE_DELAY_CHECKS, ERASURE_PAUSE_CHECKS};
+use crate::limits::{ERASURE_DELAY_CHECKS, ERASURE_PAUSE_CHECKS, ERASURE_TURNS};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Step {
@@ -41,6 +41,11 @@ impl Erasure {
     }
 }
 
+/// A power cut or a deleted key makes all nodes sweep, so those of a large cluster take turns.
+fn spread_delay(node: NodeId, check: Millis) -> Millis {
+    Millis(check.0 * (ERASURE_DELAY_CHECKS + node.0 % ERASURE_TURNS))
+}
+
 impl Group {
     /// The offsets below this one are deleted.
     pub(super) fn start_offset(&self) -> i64 {
@@ -64,6 +69,7 @@ impl Replicas {
         self.archive.tend_kept(now, delay, self.journal.is_short_of_space());
         match self.erasure.step {
             Step::Idle if self.erasure.wanted && self.metadata.cluster_version >= ClusterVersion::V3 => {
+                let delay = if self.metadata.is_large() { spread_delay(self.config.me.node, check) } else { delay };
                 self.erasure.step = Step::Waiting(now.plus(delay).max(self.erasure.not_before));
             }
             Step::Waiting(due) if due <= now && !self.disk_full => {
@@ -93,5 +99,18 @@ impl Replicas {
             }
         }
         self.erasure.step = Step::Dropping(self.groups.get(&GroupId::META).map(|meta| meta.applied));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::limits::RETENTION_CHECK;
+
+    use super::*;
+
+    #[test]
+    fn many_nodes_sweep_in_turns() {
+        let seconds: BTreeSet<u64> = (1..=100).map(|id| spread_delay(NodeId(id), RETENTION_CHECK).0 / 1_000).collect();
+        assert_eq!(seconds, (60..=150).step_by(10).collect());
     }
 }

@@ -75,7 +75,10 @@ mod tests {
         state.outbox_next = sequences.end() + 1;
         for sequence in sequences {
             let json = text(sequence);
-            state.outbox.insert(sequence, OutboxEvent { sequence, wall: base::Wall(0), key: "k".into(), json });
+            state.outbox.insert(
+                sequence,
+                OutboxEvent { sequence, wall: base::Wall(0), key: "k".into(), json, continues_batch: None },
+            );
         }
         state
     }
