@@ -15,7 +15,9 @@ use wire::{RaftMessage, RaftMessageKind};
 
 use crate::convert;
 use crate::group::Group;
-use crate::limits::{RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX, RAFT_META_LEARNER_INFLIGHT_MAX};
+use crate::limits::{
+    RAFT_FAN_OUT_ENTRIES_MAX, RAFT_INFLIGHT_MAX, RAFT_LEARNER_INFLIGHT_MAX, RAFT_META_LEARNER_INFLIGHT_MAX,
+};
 
 /// With the usual times these take nearly as long as an election timeout, and twice that in a large cluster. Few
 /// disks are slower than that.
@@ -26,6 +28,9 @@ impl Group {
     pub(crate) fn limit_learners(&mut self) {
         let learners: BTreeSet<u64> = self.membership.learners.iter().map(|id| id.0).collect();
         self.unacknowledged.retain(|id, _| learners.contains(id));
+        let receivers = Some(learners.len() as u64).filter(|_| self.has_many_learners());
+        let share = receivers.and_then(|count| RAFT_FAN_OUT_ENTRIES_MAX.checked_div(count));
+        self.raw.raft.mut_store().message_entries_max = share.unwrap_or(u64::MAX).max(1);
         let learners_max = match self.id {
             _ if self.has_many_learners() => RAFT_META_LEARNER_INFLIGHT_MAX,
             GroupId::META => RAFT_INFLIGHT_MAX,

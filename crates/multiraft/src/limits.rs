@@ -12,6 +12,8 @@ pub const RAFT_INFLIGHT_MAX: usize = 64;
 pub const RAFT_LEARNER_INFLIGHT_MAX: usize = 4;
 /// ... and to a learner of `__meta` in a large cluster. Entries that come meanwhile share the next message.
 pub const RAFT_META_LEARNER_INFLIGHT_MAX: usize = 1;
+/// Entries in one append message to each of those, together. Their answers may all come in one turn of the leader's core.
+pub const RAFT_FAN_OUT_ENTRIES_MAX: u64 = 65_536;
 /// Bytes proposed and not yet committed in one group; above it proposals answer "busy".
 pub const RAFT_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of applied entries that `__meta` keeps in memory for followers that lag a little. A partition keeps

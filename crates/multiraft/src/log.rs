@@ -35,6 +35,8 @@ pub(crate) struct GroupLog {
     /// What a follower gets that lags behind the log.
     checkpoint: SnapshotMeta,
     reads: RefCell<Reads>,
+    /// Raft bounds only the bytes of an append message, but copying a small entry takes as long as copying a large one.
+    pub(crate) message_entries_max: u64,
 }
 
 #[derive(Default)]
@@ -87,6 +89,7 @@ impl GroupLog {
             resident_bytes,
             checkpoint,
             reads: RefCell::new(Reads { token, ..Reads::default() }),
+            message_entries_max: u64::MAX,
         }
     }
 
@@ -298,6 +301,8 @@ impl Storage for GroupLog {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
         assert!(low <= high && high <= self.last + 1, "entries {low}..{high} of a log that ends at {}", self.last);
+        // Only reads for append messages can be asynchronous.
+        let high = if context.can_async() { high.min(low.saturating_add(self.message_entries_max)) } else { high };
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
         let first = self.resident_first();
         if low >= first {
@@ -359,6 +364,15 @@ mod tests {
     fn read(log: &GroupLog, low: u64, high: u64, can_async: bool) -> raft::Result<Vec<u64>> {
         let entries = log.entries(low, high, None, GetEntriesContext::empty(can_async))?;
         Ok(entries.iter().map(|entry| entry.index).collect())
+    }
+
+    #[test]
+    fn the_bound_on_a_message_does_not_shorten_other_reads() {
+        let mut log = log();
+        log.append((2..6).map(|index| entry(index, 1, 1)).collect());
+        log.message_entries_max = 2;
+        assert_eq!(read(&log, 2, 6, true).unwrap(), [2, 3]);
+        assert_eq!(read(&log, 2, 6, false).unwrap(), [2, 3, 4, 5]);
     }
 
     #[test]

@@ -49,7 +49,7 @@ impl Planner {
         }
         self.due = false;
         let waited = self.ran.is_none_or(|at| view.now.mono.since(at) >= INTERVAL);
-        if !waited && self.ran_for == applied {
+        if !waited && self.ran_for == applied && !self.replicas.is_examining() {
             return Vec::new();
         }
         self.ran = Some(view.now.mono);
@@ -205,6 +205,21 @@ mod tests {
             apply(&mut core, change);
         }
         assert!(decisions > 16, "only {decisions} decisions were compared");
+    }
+
+    #[test]
+    fn many_partitions_are_examined_in_several_runs_before_any_is_planned() {
+        let mut core = of_three_nodes(1_000);
+        let name = "more".into();
+        let topic_id = TopicId([3; 16]);
+        apply(
+            &mut core,
+            Command::CreateTopic { name, topic_id, partitions: 100, replication_factor: None, config: vec![] },
+        );
+        let mut planner = ReplicaPlanner::default();
+        let mut run =
+            || (planner.plan(&core.replicas.metadata, [1, 2, 3].map(NodeId).into(), 0).len(), planner.is_examining());
+        assert_eq!([run(), run()], [(0, true), (REPLICAS_BUILDING_MAX / 2, false)]);
     }
 
     #[test]

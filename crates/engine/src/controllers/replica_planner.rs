@@ -13,6 +13,11 @@ use metadata::{
 
 use crate::limits::REPLICAS_MOVING_MAX;
 
+/// Partitions that one run examines. A change of the members concerns all, which would hold up the core.
+const EXAMINED_MAX: usize = 1_024;
+/// Nodes that one run compares, for all the replicas that it places.
+const COMPARED_MAX: usize = 8_192;
+
 #[derive(Debug, Default)]
 pub(super) struct ReplicaPlanner {
     index: ReplicaIndex,
@@ -24,37 +29,44 @@ pub(super) struct ReplicaPlanner {
 /// The partitions that may need a decision, and the tables in which they were found.
 #[derive(Debug, Default)]
 struct Unsettled {
-    groups: BTreeSet<GroupId>,
+    plans: BTreeMap<GroupId, ReplicaPlan>,
+    /// Partitions that have not been examined since a change that can concern them.
+    suspects: BTreeSet<GroupId>,
     nodes: OrdMap<NodeId, NodeRecord>,
     topics: OrdMap<String, TopicRecord>,
     partitions: OrdMap<GroupId, PartitionRecord>,
 }
 
 impl Unsettled {
-    /// Looks at the partitions that a change of the tables can concern. Returns whether there was a change.
-    fn follow(&mut self, tables: &Metadata) -> bool {
+    /// Notes the partitions that a change of the tables can concern.
+    fn follow(&mut self, tables: &Metadata) {
         let Metadata { nodes, topics, partitions, .. } = tables;
         if self.nodes.ptr_eq(nodes) && self.topics.ptr_eq(topics) && self.partitions.ptr_eq(partitions) {
-            return false;
+            return;
         }
-        let mut suspects: Vec<GroupId> = changed(&self.partitions, partitions).copied().collect();
-        suspects
-            .extend(changed(&self.topics, topics).filter_map(|name| topics.get(name)).flat_map(|it| &it.partitions));
         if changed(&self.nodes, nodes).next().is_some() {
-            suspects.retain(|group| !partitions.contains_key(group));
-            suspects.extend(partitions.keys());
-        }
-        for group in suspects {
-            if partitions.get(&group).is_none_or(|partition| is_plainly_complete(tables, partition)) {
-                self.groups.remove(&group);
-            } else {
-                self.groups.insert(group);
-            }
+            self.suspects = partitions.keys().copied().collect();
+            self.plans.clear();
+        } else {
+            let changed_topics = changed(&self.topics, topics).filter_map(|name| topics.get(name));
+            self.suspects
+                .extend(changed(&self.partitions, partitions).chain(changed_topics.flat_map(|it| &it.partitions)));
         }
         self.nodes.clone_from(nodes);
         self.topics.clone_from(topics);
         self.partitions.clone_from(partitions);
-        true
+    }
+
+    /// Examines some of the suspects. Returns whether there were any.
+    fn examine(&mut self, tables: &Metadata) -> bool {
+        let had_suspects = !self.suspects.is_empty();
+        for group in std::iter::from_fn(|| self.suspects.pop_first()).take(EXAMINED_MAX) {
+            match tables.partitions.get(&group).filter(|partition| !is_plainly_complete(tables, partition)) {
+                Some(partition) => self.plans.insert(group, tables.replica_plan(partition)),
+                None => self.plans.remove(&group),
+            };
+        }
+        had_suspects
     }
 }
 
@@ -63,14 +75,22 @@ fn changed<'a, K: Ord, V: PartialEq>(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V
 }
 
 impl ReplicaPlanner {
+    /// Whether it needs further runs before it can decide.
+    pub fn is_examining(&self) -> bool {
+        !self.unsettled.suspects.is_empty()
+    }
+
     /// `up` are the members that this node hears, and itself.
     pub fn plan(&mut self, tables: &Metadata, up: BTreeSet<NodeId>, retirements_max: usize) -> Vec<Command> {
-        if !self.unsettled.follow(tables) && self.content_with.as_ref() == Some(&up) {
+        self.unsettled.follow(tables);
+        let is_unchanged = !self.unsettled.examine(tables) && self.content_with.as_ref() == Some(&up);
+        // The bound on replicas that are being built holds only if all of them are known.
+        if is_unchanged || self.is_examining() {
             return Vec::new();
         }
         self.index.follow(&tables.nodes, &tables.partitions);
-        let unsettled = self.unsettled.groups.iter().map(|group| &tables.partitions[group]);
-        let plans: Vec<_> = unsettled.map(|partition| (partition, tables.replica_plan(partition))).collect();
+        let plans: Vec<_> =
+            self.unsettled.plans.iter().map(|(group, plan)| (&tables.partitions[group], plan)).collect();
         // Replicas that their partitions can do without: on nodes that go or are lost, or too many.
         let spare = plans.iter().flat_map(|(partition, plan)| {
             plan.spare.iter().map(|replica| Command::RetireReplica { group: partition.group, replica: *replica })
@@ -118,7 +138,7 @@ impl<'a> Additions<'a> {
 
     /// Partitions below their target get one replica at a time each, and not more at once than the cluster makes in its
     /// spare time. What is complete and would be spread better with another one gets that, and then loses one.
-    fn plan(mut self, plans: &[(&PartitionRecord, ReplicaPlan)]) -> Vec<Command> {
+    fn plan(mut self, plans: &[(&PartitionRecord, &ReplicaPlan)]) -> Vec<Command> {
         // Without a majority no replica can be built, so such partitions must not take the room of the others.
         let plans: Vec<_> = plans.iter().filter(|(partition, _)| self.has_majority(partition)).collect();
         // Learners may vote only once their partition has all its replicas. So one that has begun has room reserved for the
@@ -128,6 +148,9 @@ impl<'a> Additions<'a> {
             begun.filter(|(learners, _)| *learners > 0).map(|(learners, missing)| learners + missing).sum();
         let mut commands = Vec::new();
         for (partition, plan) in plans {
+            if commands.len() * self.load.len() >= COMPARED_MAX {
+                break;
+            }
             let begins = self.learners(partition) == 0;
             if begins
                 && building >= if self.only_moves(partition) { REPLICAS_MOVING_MAX } else { REPLICAS_BUILDING_MAX }
