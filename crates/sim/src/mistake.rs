@@ -233,7 +233,7 @@ impl SimConfig {
     /// soon. Every fault is allowed where that does no harm.
     #[must_use]
     pub fn with_mistake(mistake: Mistake, seed: u64) -> Self {
-        if matches!(mistake, Mistake::Code(Plant::FullMeshAtAnySize | Plant::LeadersNotRelayed)) {
+        if matches!(mistake, Mistake::Code(plant) if crate::scale::invariant_against(plant).is_some()) {
             return SimConfig { nodes: 30, scale: true, plant: Some(mistake), ..SimConfig::new(seed) };
         }
         if matches!(mistake, Mistake::Code(plant) if OF_FAILOVER.contains(&plant)) {

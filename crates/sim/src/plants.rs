@@ -111,8 +111,7 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::ConsoleSequenceSkipped => own_topics::CONSOLE,
         Plant::OffsetsWithoutTombstones => own_topics::OFFSETS,
         Plant::OnlyNewestKeyShared => cluster_keys::SHARED,
-        Plant::FullMeshAtAnySize | Plant::LeadersNotRelayed => crate::scale::CONVERGES,
-        _ => return None,
+        other => return crate::scale::invariant_against(other),
     })
 }
 

@@ -289,6 +289,10 @@ super::table! {
             "In a large cluster too, every node dials every other, gossips to it, and retries without backing off.",
         LeadersNotRelayed "leaders-not-relayed"
             "Voters do not tell the nodes of a large cluster who leads the partitions of others.",
+        BeatsNotHeld "beats-not-held"
+            "In a large cluster too, each heartbeat of a partition leaves at its own moment.",
+        HandedToSlowDisks "handed-to-slow-disks"
+            "In a large cluster too, a leader with a slow disk hands over to voters whose disks are as slow.",
         LeasesNotRenewed "leases-not-renewed"
             "A lease renewal is granted but not recorded.",
         ReadsShareAnOlderRound "reads-share-an-older-round"

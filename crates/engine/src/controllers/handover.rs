@@ -32,7 +32,7 @@ pub(crate) fn when_drained(view: &View<'_>) -> Vec<Action> {
     view.led().filter_map(successor).collect()
 }
 
-/// Moves leaderships to voters with space on their disks, where these are enough to commit: elsewhere a new leader
+/// Moves leaderships to voters whose disks take writes, where these are enough to commit: elsewhere a new leader
 /// would take writes to no end, which this one refuses with the reason.
 pub(crate) fn to_space(view: &View<'_>) -> Vec<Action> {
     let successor = |group: GroupId| {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use base::simulation::{Plant, planted};
 use base::{GroupId, Millis, Mono, NodeId};
 use wire::{Channel, PeerMessage, RaftMessage};
 
@@ -35,6 +36,7 @@ impl NodeCore {
             && message.context.is_empty()
             && self.replicas.is_active(group)
             && self.gossip.names_all
+            && !planted(Plant::BeatsNotHeld)
     }
 
     pub(crate) fn release_beats(&mut self) {

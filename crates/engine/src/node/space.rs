@@ -22,6 +22,7 @@ impl NodeCore {
     /// goes elsewhere, and this node does not campaign until the disk moves again. So is one that takes three times as
     /// long for a round, though it moves. Whatever is between says more of a core with too much to do than of its disk, and
     /// to hand everything over then would be more work still. Whoever waits here for what others lead by then is told so.
+    /// A large cluster treats a stuck disk like a full one when it hands over.
     ///
     /// A full disk takes no writes, but others may: leadership goes to voters that have space, and only to such, so that
     /// where every disk is full the leaders stay, and reads go on. For the same reason it may be won again. Disks on the
@@ -37,7 +38,12 @@ impl NodeCore {
         }
         if stuck && self.disk_watch.hands_over(now) {
             mark(Mark::DiskStuck);
-            self.hand_over_leaderships();
+            // Many nodes may share one slow store. Each handover writes to it, and all nodes have to learn of it.
+            if self.replicas.metadata.is_large() && !planted(Plant::HandedToSlowDisks) {
+                self.control(|_, view| handover::to_space(view));
+            } else {
+                self.hand_over_leaderships();
+            }
         }
         self.full_disks.others = self.peers.with_full_disks(now);
         self.full_disks.since = self.replicas.disk_full.then(|| self.full_disks.since.unwrap_or(now));

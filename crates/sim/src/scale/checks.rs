@@ -84,6 +84,11 @@ impl Cluster<'_> {
         })
     }
 
+    pub fn unpublished_events(&self) -> Option<String> {
+        let waiting = self.tables().outbox.len();
+        (waiting > 0).then(|| format!("{waiting} events wait in the outbox"))
+    }
+
     /// A partition that could be repaired, and still has a replica on a node that does not run.
     pub fn first_unrepaired(&self) -> Option<String> {
         let tables = self.tables();

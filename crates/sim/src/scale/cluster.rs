@@ -18,8 +18,6 @@ use crate::node::{SimNode, Stage};
 use crate::queue::{NodeIx, Queue};
 use crate::time::{Nanos, ms, us};
 
-/// Small, because every machine keeps its disk in memory.
-const SEGMENT_BYTES: u64 = 1 << 20;
 const TICK: Nanos = ms(25);
 const PACK_DISK_EVERY: Nanos = ms(1_000);
 
@@ -116,8 +114,8 @@ impl<'a> Cluster<'a> {
         node.boot += 1;
         let Some(drawn) = node.config(self.seed, Engines::ONE) else { return };
         let config = CoreConfig {
-            segment_bytes: SEGMENT_BYTES,
-            density: Density::of(SEGMENT_BYTES),
+            segment_bytes: limits::WAL_SEGMENT_BYTES,
+            density: Density::of(limits::WAL_SEGMENT_BYTES),
             checkpoint_entries: limits::META_CHECKPOINT_ENTRIES,
             checkpoint_keep_entries: limits::META_CHECKPOINT_KEEP_ENTRIES,
             checkpoint_part_bytes: limits::CHECKPOINT_CHUNK_BYTES,

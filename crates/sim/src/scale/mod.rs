@@ -11,6 +11,7 @@ mod links;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use base::simulation::Plant;
 use base::{ErrorCode, GroupId, Millis, NodeId, TopicId};
 use compute::VmSpec;
 use engine::{Acks, Produce, Reply, Request, Target};
@@ -22,14 +23,18 @@ use crate::check::Violation;
 use crate::records::{self, Producer};
 use crate::time::{Nanos, ms};
 
-pub(crate) const CONVERGES: &str = "a large cluster converges";
+const CONVERGES: &str = "a large cluster converges";
 const BOUNDED: &str = "an idle node's cost does not grow with the cluster";
+const STEADY: &str = "leaders stay while all disks are equally slow";
 
 const CONVERGE: Nanos = ms(60_000);
 const OVERLOAD: Nanos = ms(60_000);
 /// An overloaded machine is so much slower.
 const OVERLOAD_FACTOR: u64 = 150;
 const WHOLE_AFTER_OVERLOAD: Nanos = ms(30_000);
+const SLOW_DISKS: Nanos = ms(60_000);
+const SLOW_DISK_DELAY_MAX: Nanos = ms(2_000);
+const META_ELECTIONS_MAX: u64 = 2;
 /// From the death of a leader until all nodes know the next one.
 const FAILOVER: Nanos = ms(5_000);
 /// Of real time, for one turn of the core that leads `__meta`.
@@ -39,8 +44,20 @@ const LOOK: Nanos = ms(500);
 const PER_NODE: usize = 10;
 const TOPIC_PARTITIONS: usize = 500;
 const REQUESTS_AT_ONCE: usize = 128;
-const LEARNER_FRAMES_PER_SECOND_MAX: u64 = 40;
+/// What an idle learner may send in a second: to the voters, and to each of its partners.
+const FRAMES_TO_VOTERS_MAX: u64 = 8;
+const FRAMES_TO_PARTNER_MAX: u64 = 4;
 const LEARNER_CONNECTIONS_MAX: usize = 16;
+
+/// The invariant that a mistake has to violate, if only this simulator can show it.
+pub(crate) fn invariant_against(plant: Plant) -> Option<&'static str> {
+    match plant {
+        Plant::FullMeshAtAnySize | Plant::LeadersNotRelayed => Some(CONVERGES),
+        Plant::BeatsNotHeld => Some(BOUNDED),
+        Plant::HandedToSlowDisks => Some(STEADY),
+        _ => None,
+    }
+}
 
 /// Runs the scenario, and passes each figure to `report` as it becomes known. `stopwatch` is a real clock, with which the
 /// turns of the leader are timed; nothing else depends on it.
@@ -51,15 +68,20 @@ pub fn run(
     stopwatch: &dyn Fn() -> Nanos,
     report: &mut dyn FnMut(String),
 ) -> Option<Violation> {
-    let mut life = Life {
-        cluster: Cluster::new(seed, nodes, stopwatch),
-        report,
-        written: BTreeMap::new(),
-        longest_turn: 0,
-        idle_frames: 0,
-    };
-    let stages =
-        [Life::form, Life::fill, Life::idle, Life::overload, Life::lose_voters, Life::lose_a_tenth, Life::lose_power];
+    let mut life =
+        Life { cluster: Cluster::new(seed, nodes, stopwatch), report, written: BTreeMap::new(), longest_turn: 0 };
+    let stages = [
+        Life::form,
+        Life::slow_disks,
+        Life::fill,
+        Life::idle,
+        Life::overload,
+        Life::lose_voters,
+        Life::lose_a_tenth,
+        Life::lose_power,
+        Life::stick_leaders_disk,
+        Life::check_data,
+    ];
     for stage in stages {
         stage(&mut life);
         if life.cluster.violation.is_some() {
@@ -78,8 +100,6 @@ struct Life<'a> {
     /// The offset after the last confirmed record of each partition.
     written: BTreeMap<GroupId, i64>,
     longest_turn: Nanos,
-    /// The frames per second of an idle learner, as counted last.
-    idle_frames: u64,
 }
 
 impl Life<'_> {
@@ -172,6 +192,20 @@ impl Life<'_> {
         }
     }
 
+    /// The topic of events has one record for each event.
+    fn check_events(&mut self) {
+        let before = self.cluster.tables();
+        let group = before.topics[metadata::EVENTS_TOPIC].partitions[0];
+        let batches = vec![records::encode(&[1], 0, Producer::NONE)];
+        let last = Request::Produce(Produce { group, acks: Acks::All, batches });
+        let replies = self.ask_all(self.some_learner(), vec![(group, last)]);
+        let expected = before.outbox_next - 1..self.cluster.tables().outbox_next;
+        if !matches!(replies[..], [(_, Reply::Produced { base_offset, .. })] if expected.contains(&(base_offset as u64)))
+        {
+            self.cluster.fail("each event is published once", format!("there are {expected:?}, but {replies:?}"));
+        }
+    }
+
     fn check_kept(&mut self, group: GroupId, end: i64) {
         if let Some(confirmed) = self.written.get(&group).filter(|confirmed| **confirmed > end) {
             self.cluster
@@ -179,17 +213,36 @@ impl Life<'_> {
         }
     }
 
+    fn new_token(&self) -> Command {
+        let expires = self.cluster.machines[0].node.now(self.cluster.queue.now).wall.plus(Millis(3_600_000));
+        Command::CreateToken { secret_hash: token_hash(&joins::SECRET), expires, uses: 10_000 }
+    }
+
     fn form(&mut self) {
         self.cluster.start(0);
-        let expires = self.cluster.machines[0].node.now(0).wall.plus(Millis(3_600_000));
-        let token = Command::CreateToken { secret_hash: token_hash(&joins::SECRET), expires, uses: 10_000 };
-        let replies = self.command_all(std::iter::once(token));
+        let replies = self.command_all(std::iter::once(self.new_token()));
         let [(_, Reply::Command { result: CommandResult::TokenCreated { token_id }, .. })] = replies[..] else {
             return self.cluster.fail(CONVERGES, format!("there is no token: {replies:?}"));
         };
         self.cluster.meta_elections = 0;
         self.cluster.join_all(token_id);
         self.await_whole("all join at once", CONVERGE);
+    }
+
+    /// Machines that start together on shared storage find it slow.
+    fn slow_disks(&mut self) {
+        self.cluster.machines.iter_mut().for_each(|machine| machine.node.disk.mood.slow = SLOW_DISK_DELAY_MAX);
+        let through = self.cluster.places[&self.some_learner()];
+        for _ in 0..SLOW_DISKS / LOOK {
+            self.cluster.ask(through, Target::Leader(GroupId::META), Request::Command(self.new_token()));
+            self.cluster.run_for(LOOK);
+        }
+        self.cluster.machines.iter_mut().for_each(|machine| machine.node.disk.mood.slow = 0);
+        self.cluster.run_for(2 * SLOW_DISK_DELAY_MAX);
+        if self.cluster.meta_elections > META_ELECTIONS_MAX {
+            self.cluster.fail(STEADY, format!("__meta has had {} elections", self.cluster.meta_elections));
+        }
+        self.await_whole("after a minute of slow disks", CONVERGE);
     }
 
     fn fill(&mut self) {
@@ -210,16 +263,17 @@ impl Life<'_> {
             (0..count).map(|number| Command::CreateVm { name: format!("vm{number}"), spec: spec.clone() }),
         );
         self.converge(&format!("{count} VMs, each with a topic"), began, CONVERGE, |cluster| cluster.first_lack());
+        self.converge("their events are published", began, CONVERGE, |cluster| cluster.unpublished_events());
         self.write(self.some_learner());
     }
 
     fn idle(&mut self) {
         self.cluster.run_for(ms(dialling::UNUSED_MAX.0 + 1_000));
-        self.check_idle_cost(LEARNER_FRAMES_PER_SECOND_MAX, LEARNER_CONNECTIONS_MAX);
+        self.check_idle_cost(LEARNER_CONNECTIONS_MAX);
         self.await_whole("idle", LOOK);
     }
 
-    fn check_idle_cost(&mut self, frames_allowed: u64, connections_max: usize) {
+    fn check_idle_cost(&mut self, connections_max: usize) {
         const SECONDS: u64 = 6;
         self.cluster.machines.iter_mut().for_each(|machine| machine.frames_sent = 0);
         self.cluster.run_for(ms(1_000 * SECONDS));
@@ -238,8 +292,7 @@ impl Life<'_> {
             "an idle learner sends {frames} frames a second (at most {frames_max}) on {links} connections (at most {links_max}), \
              and has {partners} partners (at most {partners_max}); the leader sends {leader}"
         );
-        self.idle_frames = frames;
-        if frames > frames_allowed || links > connections_max {
+        if frames > FRAMES_TO_VOTERS_MAX + FRAMES_TO_PARTNER_MAX * partners as u64 || links > connections_max {
             return self.cluster.fail(BOUNDED, figures);
         }
         (self.report)(figures);
@@ -252,7 +305,7 @@ impl Life<'_> {
         self.await_whole("after a minute of overload", WHOLE_AFTER_OVERLOAD);
         // Its elections have given each group a pace of its own, which must not cost anything.
         self.cluster.run_for(ms(10_000));
-        self.check_idle_cost(self.idle_frames * 6 / 5, usize::MAX);
+        self.check_idle_cost(usize::MAX);
     }
 
     /// Partitions stay writable through any node while `__meta` has no majority.
@@ -294,7 +347,26 @@ impl Life<'_> {
         all.clone().for_each(|ix| self.cluster.cut_power(ix));
         all.for_each(|ix| self.cluster.start(ix));
         self.await_whole("after a power cut", CONVERGE);
+    }
+
+    /// The events of the restarted VMs are still being published, so the next leader has to take them over.
+    fn stick_leaders_disk(&mut self) {
+        let began = self.cluster.queue.now;
+        let Some(leader) = self.cluster.machines.iter().position(|machine| machine.leads_meta) else {
+            return self.cluster.fail(CONVERGES, "__meta has no leader".into());
+        };
+        self.cluster.machines[leader].node.disk.mood.stuck_until = began + FAILOVER;
+        self.cluster.ask(leader, Target::Leader(GroupId::META), Request::Command(self.new_token()));
+        self.converge("a leader with a stuck disk hands over", began, FAILOVER, |cluster| {
+            cluster.machines[leader].leads_meta.then(|| "it still leads".to_owned())
+        });
+    }
+
+    fn check_data(&mut self) {
+        let began = self.cluster.queue.now;
         self.write(self.some_learner());
+        self.converge("all records and events are there", began, CONVERGE, |cluster| cluster.unpublished_events());
+        self.check_events();
     }
 }
 
