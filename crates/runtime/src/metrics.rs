@@ -229,18 +229,6 @@ impl Registry {
         }
     }
 
-    /// The sums of a counter or gauge by the values of its label `key`. Series without that label count under "".
-    #[must_use]
-    pub fn totals(&self, name: &str, key: &str) -> BTreeMap<String, u64> {
-        let inner = self.inner.lock();
-        let (prefix, mut totals) = (format!("{key}=\""), BTreeMap::new());
-        for (labels, series) in inner.families.get(name).into_iter().flat_map(|family| &family.series) {
-            let label = split_labels(labels).find_map(|label| label.strip_prefix(&prefix)?.strip_suffix('"'));
-            *totals.entry(label.unwrap_or_default().to_owned()).or_default() += series.amount();
-        }
-        totals
-    }
-
     /// The sum of all series of a family.
     #[must_use]
     pub fn total(&self, name: &str) -> u64 {

@@ -65,6 +65,13 @@ pub enum DialError {
     Homeless,
 }
 
+impl DialError {
+    /// Whether the peer is starting, or does not know of this node yet. That is part of every start.
+    pub fn is_early(&self) -> bool {
+        matches!(self, DialError::Refused(refusal) if refusal.code == ErrorCode::FailedPrecondition)
+    }
+}
+
 /// The addresses of a peer in iroh's form.
 pub fn endpoint_addr(endpoint: EndpointId, direct: &[String], relay: Option<&str>) -> Result<EndpointAddr, DialError> {
     let id = iroh::EndpointId::from_bytes(&endpoint.0)
@@ -204,9 +211,8 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
 fn report_failure(shared: &Shared, peer: &Peer, error: &DialError) {
     let reason = error.to_string();
     let by = peer.node;
-    peer.unreachable(&reason);
-    let refusal = if let DialError::Refused(refusal) = error { Some(refusal) } else { None };
-    if let Some(refusal) = refusal {
+    peer.unreachable(error);
+    if let DialError::Refused(refusal) = error {
         let news = [
             (refusal.code == ErrorCode::Expelled).then_some(Incoming::Expelled { by }),
             refusal.other.map(|other| Incoming::DuplicateProcess { by, other }),
@@ -220,8 +226,7 @@ fn report_failure(shared: &Shared, peer: &Peer, error: &DialError) {
     }
     if let Some(held_back) = shared.log.allow(format!("dial {by} {reason}")) {
         let addresses = peer.address().direct.join(", ");
-        // That the peer has no cluster yet is part of every start.
-        if refusal.is_some_and(|refusal| refusal.code == ErrorCode::FailedPrecondition) {
+        if error.is_early() {
             tracing::info!(peer = %by, addresses, reason, held_back, "cannot connect to the peer yet");
         } else {
             tracing::warn!(peer = %by, addresses, reason, held_back, "cannot connect to the peer");

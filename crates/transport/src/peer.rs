@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use wire::{Channel, NodeAddress, PeerMessage, Refusal};
 
 use crate::close;
+use crate::dial::DialError;
 use crate::lane::Lanes;
 use crate::limits::PEER_BULK_STREAMS;
 use crate::metrics::PeerMetrics;
@@ -22,6 +23,9 @@ const QUEUE_WITHOUT_CONNECTION: Duration = Duration::from_secs(1);
 
 /// The peer's own call is not sacrificed more often than this.
 const HANG_UP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A peer that refuses for longer than this is not merely starting.
+const START_MAX: Duration = Duration::from_secs(30);
 
 /// How one other member fares, as seen from here.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +50,8 @@ pub struct PeerStatus {
     pub bytes_out: u64,
     /// Why it cannot be reached, or why it last could not.
     pub last_error: Option<String>,
+    /// It answered the last dial, but was starting or did not know of this node yet.
+    pub was_dialled_early: bool,
     /// Why bulk data goes to it over QUIC, in whole or in part; None if all of it goes over TCP.
     pub without_tcp: Option<NoTcp>,
 }
@@ -95,6 +101,8 @@ struct Link {
     /// Which processes may speak for the peer.
     known: Known,
     last_error: Option<String>,
+    /// Since when all dials have come too early for the peer.
+    early_since: Option<Instant>,
     last_hang_up: Option<Instant>,
 }
 
@@ -199,6 +207,7 @@ impl Peer {
         link.is_dormant = !self.take_use_of(&mut link);
         if link.is_dormant {
             link.lost_at = None;
+            link.early_since = None;
             self.registry.set_hidden("peer", &self.node.to_string(), true);
         }
         link.is_dormant
@@ -260,6 +269,7 @@ impl Peer {
         }
         link.outgoing = Some(conn.clone());
         link.lost_at = None;
+        link.early_since = None;
         link.connected_since = Some(Clock.now().wall);
         link.process = Some(process);
         self.metrics.connects.inc();
@@ -297,9 +307,10 @@ impl Peer {
     }
 
     /// An attempt to connect failed. What waits for a connection in vain must not wait for ever.
-    pub fn unreachable(&self, reason: &str) {
+    pub fn unreachable(&self, error: &DialError) {
         let mut link = self.link.lock();
-        link.last_error = Some(reason.to_owned());
+        link.last_error = Some(error.to_string());
+        link.early_since = error.is_early().then(|| link.early_since.unwrap_or_else(Instant::now));
         link.lost_at.get_or_insert_with(Instant::now);
         self.drop_stale();
         self.attempted.notify_waiters();
@@ -438,6 +449,7 @@ impl Peer {
             bytes_in: channels.iter().map(|it| it.bytes_in.get()).sum(),
             bytes_out: channels.iter().map(|it| it.bytes_out.get()).sum(),
             last_error: link.last_error.clone(),
+            was_dialled_early: link.early_since.is_some_and(|at| at.elapsed() < START_MAX),
             without_tcp: link.without_tcp(),
         }
     }

@@ -67,7 +67,7 @@ async fn only_a_busy_lane_gets_a_tcp_connection() {
     first.until_status(2, |status| status.without_tcp.is_none()).await;
     send(100);
     second.bulk().await;
-    assert_eq!(first.registry.totals("muster_peer_tcp_connections", "peer")["2"], 1);
+    assert_eq!(first.registry.total("muster_peer_tcp_connections"), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

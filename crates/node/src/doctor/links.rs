@@ -35,7 +35,9 @@ pub(super) async fn check(handle: &NodeHandle, transport: &Transport) -> Vec<Lin
             Link { to: peer.node, round_trip_us, kafka_error, tcp_error }
         }
     };
-    join_all(transport.peers().into_iter().map(one)).await
+    // Such a refusal has passed all firewalls, and stands until the next dial although the peer has started since.
+    let is_outdated = |peer: &PeerStatus| peer.was_dialled_early && handle.views.is_up(peer.node);
+    join_all(transport.peers().into_iter().filter(|peer| !is_outdated(peer)).map(one)).await
 }
 
 /// Opens a TCP connection, and closes it without sending anything. Returns why that failed, for [`Link`].

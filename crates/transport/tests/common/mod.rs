@@ -57,7 +57,7 @@ impl Drop for StopAtEnd {
 impl Node {
     /// How many hellos this node has refused.
     pub fn refused(&self) -> u64 {
-        self.registry.totals("muster_peer_hellos_refused_total", "").values().sum()
+        self.registry.total("muster_peer_hellos_refused_total")
     }
 
     /// A node that is no member of anything yet.

@@ -44,11 +44,25 @@ pub(super) fn verbose(status: Output) -> String {
     text(status, true)
 }
 
+/// Only the voters matter, and in a large cluster they are few of the nodes.
+fn way_to_a_leader(status: &Output) -> String {
+    let voters = &status.meta.voters;
+    let answers = |name: &str| status.nodes.iter().any(|node| node.name == name && node.state != "unreachable");
+    let silent: Vec<&str> = voters.iter().map(String::as_str).filter(|name| !answers(name)).collect();
+    match (voters.len() / 2 + 1).saturating_sub(voters.len() - silent.len()) {
+        _ if voters.is_empty() => "start a majority of its nodes".to_owned(),
+        0 => "enough voters answer to elect one; if this lasts, see `muster doctor`".to_owned(),
+        lacking => {
+            format!("start {lacking} of the voters {}; if you cannot, only `muster recover` helps", silent.join(", "))
+        }
+    }
+}
+
 /// One word for the whole cluster, and the troubles for which there is no alert.
 fn health(status: &Output) -> (&'static str, Vec<String>) {
     let mut troubles = Vec::new();
     if status.meta.leader.is_none() {
-        troubles.push("the cluster has no leader, so nothing can be changed: start a majority of its nodes".to_owned());
+        troubles.push(format!("the cluster has no leader, so nothing can be changed: {}", way_to_a_leader(status)));
     }
     let mut leaderless = status.topics.iter().filter(|topic| topic.leaders.contains(&None));
     if let Some(first) = leaderless.next() {
