@@ -75,8 +75,11 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
         let learners = status["meta"]["learners"].as_array().context("no learners")?;
         let place = |number: usize| cluster.nodes.iter().position(|node| learners[number] == node.name.as_str());
         let (asked, hanging) = place(0).zip(place(learners.len() - 1)).context("no such nodes")?;
-        let diagnosis = cluster.nodes[asked].api().get("/v1/doctor")?.ok()?;
-        ensure!(diagnosis["errors"] == 0, "{diagnosis}");
+        wait_until(PATIENCE, "the last joiners have heard of all other nodes", || {
+            let diagnosis = cluster.nodes[asked].api().get("/v1/doctor")?.ok()?;
+            ensure!(diagnosis["errors"] == 0, "{diagnosis}");
+            Ok(())
+        })?;
         cluster.nodes[hanging].signal(Signal::Stop)?;
         let asked = &cluster.nodes[asked];
         let name = &cluster.nodes[hanging].name;
