@@ -44,8 +44,9 @@ const LOOK: Nanos = ms(500);
 const PER_NODE: usize = 10;
 const TOPIC_PARTITIONS: usize = 500;
 const REQUESTS_AT_ONCE: usize = 128;
-/// What an idle learner may send in a second: to the voters, and to each of its partners.
+/// An idle learner may send this many frames a second to all voters together.
 const FRAMES_TO_VOTERS_MAX: u64 = 8;
+/// It may send this many more to each node with which it shares a partition.
 const FRAMES_TO_PARTNER_MAX: u64 = 4;
 const LEARNER_CONNECTIONS_MAX: usize = 16;
 
