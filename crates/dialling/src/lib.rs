@@ -5,7 +5,9 @@
 //! later and more patient. A small cluster has too few connections to overload itself, and retries quickly.
 
 mod join;
+mod pace;
 mod peer;
 
 pub use join::JoinRetries;
+pub use pace::{CALL_WAIT_MAX, TURN_MAX, turn};
 pub use peer::{Dialler, Patience, TCP_AFTER_BYTES_PER_SECOND, UNUSED_MAX};

@@ -8,13 +8,14 @@ pub const UNUSED_MAX: Millis = Millis(75_000);
 pub const TCP_AFTER_BYTES_PER_SECOND: usize = 64 << 10;
 
 pub(crate) const HANDSHAKE_MIN: Millis = Millis(1_000);
-/// A question to all nodes begins hundreds of handshakes at once, which wait for each other.
+/// The handshakes of a voter wait for each other.
 const SPARSE_HANDSHAKE_MIN: Millis = Millis(4_000);
 const HANDSHAKE_MAX: Millis = Millis(8_000);
 const PAUSE_MIN: Millis = Millis(50);
 const FULL_PAUSE_MAX: Millis = Millis(1_000);
 /// A copy of a node ends only if members refuse it at least every 5 s.
 const SPARSE_PAUSE_MAX: Millis = Millis(4_000);
+const SPARSE_EARLY_PAUSE: Millis = Millis(1_000);
 /// In a sparse mesh, a connection that ends sooner counts as a failed attempt.
 const STABLE_AFTER: Millis = Millis(10_000);
 /// In a sparse mesh, so many failed attempts take about three minutes. Overload is usually over by then.
@@ -103,6 +104,13 @@ impl Dialler {
         Millis(self.random.between(pause.0 / 2, pause.0))
     }
 
+    /// The member has refused an attempt, because it is starting or does not know of this node yet. That took a whole
+    /// handshake. Returns the pause before the next one, which a call of the member ends early.
+    pub fn came_early(&mut self, mesh: Mesh) -> Millis {
+        let pause = self.failed(mesh);
+        if mesh == Mesh::Full { pause } else { Millis(pause.0 + SPARSE_EARLY_PAUSE.0).min(SPARSE_PAUSE_MAX) }
+    }
+
     /// A connection that had `lasted` so long is lost. Returns the pause before the next attempt.
     pub fn lost(&mut self, mesh: Mesh, lasted: Millis) -> Millis {
         if mesh == Mesh::Full || lasted >= STABLE_AFTER {
@@ -149,6 +157,13 @@ mod tests {
         let (handshakes, pause) = fail(&mut dialler, Mesh::Full, 100);
         assert!(handshakes.iter().all(|it| *it == 1_000) && (500..=1_000).contains(&pause));
         assert!(dialler.lost(Mesh::Full, Millis(1)) <= PAUSE_MIN);
+    }
+
+    #[test]
+    fn only_a_large_cluster_leaves_a_starting_node_alone() {
+        assert!(Dialler::new(1).came_early(Mesh::Full) <= PAUSE_MIN);
+        let mut dialler = Dialler::new(1);
+        assert!((0..20).all(|_| (1_000..=4_000).contains(&dialler.came_early(Mesh::Sparse).0)));
     }
 
     #[test]

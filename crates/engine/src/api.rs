@@ -648,7 +648,7 @@ pub enum Effect {
         group: GroupId,
         entry: Entry,
     },
-    /// For checkers, if [`CoreConfig::observe`]: a role in force (its term and vote are durable).
+    /// A role in force (its term and vote are durable) in `__meta` or, if [`CoreConfig::observe`], in any group.
     Role {
         group: GroupId,
         replica: ReplicaId,

@@ -519,7 +519,7 @@ impl NodeCore {
         if planted(Plant::LeadBeforeNoop) && role == Role::Leader {
             self.activate(group, term);
         }
-        if self.config.observe {
+        if self.config.observe || group == GroupId::META {
             self.effects.push(Effect::Role { group, replica: *replica, role, term });
         }
     }

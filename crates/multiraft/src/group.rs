@@ -26,6 +26,7 @@ use crate::api::{
 use crate::convert;
 use crate::election_timeout::ElectionTimeout;
 use crate::init::raft_config;
+use crate::join_grace::JoinGrace;
 use crate::limits::{RAFT_MESSAGE_BYTES_MAX, RAFT_RESIDENT_BYTES_MAX};
 use crate::log::GroupLog;
 
@@ -67,6 +68,7 @@ pub(crate) struct Group {
     seed: u64,
     pub(crate) raw: RawNode<GroupLog>,
     timeout: ElectionTimeout,
+    pub(crate) join_grace: JoinGrace,
     /// The hard state that was last handed out.
     emitted: HardState,
     write_seq: u64,
@@ -128,6 +130,7 @@ impl Group {
             seed: config.seed,
             raw,
             timeout: ElectionTimeout::default(),
+            join_grace: JoinGrace::default(),
             emitted,
             write_seq: 0,
             vote_seq: 0,
@@ -219,6 +222,9 @@ impl Group {
 
     /// One tick. Returns whether there may be something to do.
     pub(crate) fn tick(&mut self, electable: bool, may_rest: bool) -> bool {
+        if !self.join_grace.tick() {
+            self.raw.raft.election_elapsed = self.raw.raft.election_elapsed.saturating_sub(1);
+        }
         let raft = &self.raw.raft;
         let due = raft.election_elapsed + 1 >= raft.randomized_election_timeout();
         if raft.state != StateRole::Leader && raft.promotable() && due && !(electable && self.is_quiet()) {
@@ -731,7 +737,11 @@ impl Group {
         while self.departed.len() > DEPARTED_MAX {
             self.departed.pop_first();
         }
+        let before = convert::members(&self.membership).count();
         self.membership = membership;
+        if self.has_many_learners() && !planted(Plant::NoGraceWhileJoining) {
+            self.join_grace.extend(before, members.len());
+        }
         self.limit_learners();
     }
 

@@ -28,6 +28,7 @@ impl Countdown {
     fn of(group: &Group) -> Option<Countdown> {
         let raft = &group.raw.raft;
         let (due, follows) = match raft.state {
+            _ if group.join_grace.needs_ticks() => return None,
             StateRole::Follower => (raft.randomized_election_timeout(), Some((raft.term, raft.leader_id))),
             StateRole::Leader if group.is_silent() => (raft.election_timeout(), None),
             _ => return None,

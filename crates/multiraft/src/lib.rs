@@ -32,6 +32,7 @@ mod election_timeout;
 mod group;
 mod groups;
 mod init;
+mod join_grace;
 mod learner_flow;
 pub mod limits;
 mod log;

@@ -385,6 +385,9 @@ impl Driver {
                     let _ = recovered.send(());
                 }
             }
+            Effect::Role { group: base::GroupId::META, role, term, .. } => {
+                tracing::info!(?role, term, "this node's role in __meta has changed");
+            }
             Effect::Applied { .. } | Effect::Role { .. } => {}
             // The core has stopped. The node now shuts the other tasks down gracefully.
             Effect::Departed { asked, reason } => {

@@ -15,6 +15,8 @@ use crate::world::World;
 
 /// A process that stood still has taken in all that came meanwhile after this long.
 const RESUMES: Nanos = ms(500);
+/// When more nodes join, the leader of `__meta` takes longer to give up for a while. The scale simulator checks that.
+const NODES_WITHOUT_GRACE_MAX: usize = 12;
 
 impl World {
     /// A process that runs had its tick.
@@ -38,7 +40,9 @@ impl World {
             Unfit::Stuck => (3, "cannot write, and the others are well"),
             Unfit::Paused => (1, "stood still for longer than an election timeout, and led it before that"),
         };
-        if let Some(group) = groups.into_iter().find(|group| self.voters(node, *group) >= least) {
+        let may_have_grace = self.nodes.len() > NODES_WITHOUT_GRACE_MAX && unfit != Unfit::Paused;
+        let mut judged = groups.into_iter().filter(|group| *group != GroupId::META || !may_have_grace);
+        if let Some(group) = judged.find(|group| self.voters(node, *group) >= least) {
             self.fail("leaders can lead", format!("n{node} still leads group {group}; it {why}"));
         }
     }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::{EndpointId, ErrorCode, NodeId};
+use base::{EndpointId, ErrorCode, Mesh, NodeId};
+use dialling::CALL_WAIT_MAX;
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use runtime::{TaskContext, TaskResult};
 use tokio::io::AsyncReadExt;
@@ -13,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use wire::{Channel, Hello, HelloAck, JoinRequest, PeerFrame, Refusal};
 
+use crate::dial::duration;
 use crate::frame::FrameError;
 use crate::limits::{
     HANDSHAKES_MAX, HELLO_DEADLINE, HELLO_FRAME_BYTES_MAX, JOIN_DEADLINE, PEER_BULK_STREAMS, PEER_FRAME_BYTES_MAX,
@@ -60,6 +62,10 @@ pub async fn accept_calls(shared: Arc<Shared>, context: TaskContext) -> TaskResu
 
 /// One call, from its first packet to its end.
 async fn accept_call(shared: Arc<Shared>, incoming: iroh::endpoint::Incoming, handshake: OwnedSemaphorePermit) {
+    let is_paced = shared.gate.roster().mesh() == Mesh::Sparse;
+    if is_paced && timeout(duration(CALL_WAIT_MAX), shared.calls.pass()).await.is_err() {
+        return incoming.ignore();
+    }
     let from = format!("{:?}", incoming.remote_addr());
     let deadline = Duration::from_millis(HELLO_DEADLINE.0);
     let failed = |reason: String| {

@@ -2,6 +2,7 @@
 //! the connection is lost. In a large cluster it does so only while the peer is needed. The crate `dialling` sets the pace.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -167,6 +168,13 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
     let mut dialler = Dialler::new(getrandom::u64().unwrap_or(peer.node.0));
     while context.cancel.run_until_cancelled(peer.until_needed()).await.is_some() {
         let mesh = peer.mesh();
+        if mesh == Mesh::Sparse {
+            if context.cancel.run_until_cancelled(shared.dials.pass()).await.is_none() {
+                break;
+            }
+            // A call that has come meanwhile is older than this attempt, and must not overtake it.
+            pin!(peer.wake.notified()).enable();
+        }
         let failures = dialler.failures();
         let patience = dialler.patience(mesh);
         let attempt = tokio::select! {
@@ -194,7 +202,7 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
                     let down = shared.delivery.to_all(|| Incoming::Down { node: peer.node });
                     context.cancel.run_until_cancelled(down).await;
                 }
-                dialler.failed(mesh)
+                if error.is_early() { dialler.came_early(mesh) } else { dialler.failed(mesh) }
             }
         };
         tokio::select! {

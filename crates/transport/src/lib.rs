@@ -46,6 +46,7 @@ mod roster;
 mod streams;
 mod tcp;
 mod transport;
+mod turnstile;
 
 pub use error::{IdentityError, JoinError, SeedFailure, TransportError};
 pub use identity::Identity;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{ClusterId, ClusterVersion, EndpointId, ErrorCode, Incarnation, NodeId, RecoveryId, VersionRange};
+use base::{ClusterId, ClusterVersion, EndpointId, ErrorCode, Incarnation, Mesh, NodeId, RecoveryId, VersionRange};
 use wire::{Hello, HelloAck, HelloPurpose, JoinRequest, NodeAddress, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Refusal};
 
 use crate::processes::Process;
@@ -73,6 +73,10 @@ pub enum Verdict {
 impl Roster {
     pub fn is_member(&self, endpoint: &EndpointId) -> bool {
         self.members.contains_key(endpoint)
+    }
+
+    pub fn mesh(&self) -> Mesh {
+        Mesh::of(self.members.len())
     }
 
     pub fn set_members(&mut self, members: Arc<Members>, departed: Arc<Departed>) {

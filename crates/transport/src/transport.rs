@@ -32,6 +32,7 @@ use crate::peer::{Peer, PeerStatus};
 use crate::roster::{Departed, Local, Members, Roster};
 use crate::streams::{self, Acceptor, PeerStream};
 use crate::tcp::{self, Listener, Tls};
+use crate::turnstile::Turnstile;
 use crate::{ALPN, Identity, accept, close, dial, join};
 
 /// The same warning is logged again after this long.
@@ -102,6 +103,9 @@ pub struct Shared {
     pub tls: Option<Tls>,
     /// The port that is offered to peers; 0 if none.
     pub tcp_port: AtomicU16,
+    /// Calls and dials take turns separately, so that dials to nodes that are down keep no caller waiting.
+    pub calls: Turnstile,
+    pub dials: Turnstile,
     me: EndpointId,
     network: PriorityRuntime,
     supervisor: Supervisor,
@@ -177,6 +181,8 @@ impl Transport {
             listen: config.listen,
             tls: config.tcp.then(|| Tls::new(&config.identity)),
             tcp_port: AtomicU16::new(listener.as_ref().map_or(0, |listener| listener.port)),
+            calls: Turnstile::default(),
+            dials: Turnstile::default(),
             me: config.identity.endpoint(),
             network,
             supervisor: supervisor.clone(),

@@ -291,6 +291,8 @@ super::table! {
             "Voters do not tell the nodes of a large cluster who leads the partitions of others.",
         BeatsNotHeld "beats-not-held"
             "In a large cluster too, each heartbeat of a partition leaves at its own moment.",
+        NoGraceWhileJoining "no-grace-while-joining"
+            "The election timeout of `__meta` stays as short while dozens of nodes join.",
         HandedToSlowDisks "handed-to-slow-disks"
             "In a large cluster too, a leader with a slow disk hands over to voters whose disks are as slow.",
         LeasesNotRenewed "leases-not-renewed"

@@ -110,10 +110,15 @@ fn next_step(status: &GroupStatus, goal: &Goal) -> Option<Step> {
     }
     let (present, wanted): (BTreeSet<_>, BTreeSet<_>) =
         (voters.iter().chain(learners).collect(), goal.members.iter().collect());
+    let is_large = Mesh::of(wanted.len()) == Mesh::Sparse;
+    // A stream of joiners must not leave the founder as the only voter.
+    let promotes_first = is_large
+        && voters.len() < goal.voters
+        && chosen_voters(status, goal).is_some_and(|chosen| chosen.contains(&status.replica));
     // Many nodes that join at once would wait long for a change each.
-    let at_once = if Mesh::of(wanted.len()) == Mesh::Sparse { usize::MAX } else { 1 };
+    let at_once = if is_large { usize::MAX } else { 1 };
     let mut new = goal.members.iter().filter(|replica| !present.contains(replica)).take(at_once).peekable();
-    if new.peek().is_some() {
+    if new.peek().is_some() && !promotes_first {
         return Some(change(new.map(|replica| (MembershipOp::AddLearner, *replica))));
     }
     if let Some(old) = learners.iter().find(|replica| !wanted.contains(replica)) {
@@ -431,6 +436,15 @@ mod tests {
     }
 
     use MembershipOp::{AddLearner, AddVoter, Remove};
+
+    #[test]
+    fn joiners_wait_for_voters_only_if_those_are_ready() {
+        let goal = goal(&Vec::from_iter(1..=10), 3);
+        assert_eq!(steps(&led(&[1], &[(2, 1000), (3, 1000)]), &goal), [(AddVoter, 2), (AddVoter, 3)]);
+        let joiners: Vec<_> = (4..=10).map(|replica| (AddLearner, replica)).collect();
+        assert_eq!(steps(&led(&[1], &[(2, 1000), (3, 0)]), &goal), joiners);
+        assert_eq!(steps(&led(&[1, 2, 3], &[]), &goal), joiners);
+    }
 
     #[test]
     fn a_leader_that_is_to_go_does_not_wait_for_those_who_come() {

@@ -12,6 +12,7 @@ use multiraft::Role;
 use super::cpu::{self, Cpu};
 use super::joins::Joins;
 use super::links::{Link, LinkEvent};
+use super::turnstile::{Direction, Turnstile};
 use crate::check::Violation;
 use crate::engines::Process;
 use crate::node::{SimNode, Stage};
@@ -32,6 +33,7 @@ pub enum Happening {
     Vm(VmReport),
     Link(NodeIx, LinkEvent),
     Join,
+    TurnOver(Direction),
 }
 
 pub struct Machine {
@@ -39,6 +41,8 @@ pub struct Machine {
     pub cpu: Cpu,
     /// The connections that it dials.
     pub links: BTreeMap<NodeIx, Link>,
+    /// One for each [`Direction`].
+    pub turnstiles: [Turnstile; 2],
     /// In a sparse mesh, gossip waits for the next tick.
     pub gossip: Vec<Event>,
     pub frames_sent: u64,
@@ -69,6 +73,7 @@ impl<'a> Cluster<'a> {
             node: SimNode::new(ix, seed),
             cpu: Cpu::for_cluster_of(nodes),
             links: BTreeMap::new(),
+            turnstiles: Default::default(),
             gossip: Vec::new(),
             frames_sent: 0,
             leads_meta: false,
@@ -140,6 +145,7 @@ impl<'a> Cluster<'a> {
         machine.node.disk.crash();
         machine.node.host.crash();
         machine.links.clear();
+        machine.turnstiles = Default::default();
         machine.gossip.clear();
         machine.cpu.reset();
         machine.leads_meta = false;
@@ -215,6 +221,7 @@ impl<'a> Cluster<'a> {
                 }
             }
             Happening::Link(peer, event) => self.on_link(ix, peer, event),
+            Happening::TurnOver(direction) => self.next_turn(ix, direction),
             Happening::Join => self.try_to_join(ix),
         }
     }

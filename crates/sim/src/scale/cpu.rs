@@ -34,6 +34,11 @@ impl Cpu {
         self.busy_until
     }
 
+    /// Other programs take the processor away.
+    pub fn stall(&mut self, until: Nanos) {
+        self.busy_until = self.busy_until.max(until);
+    }
+
     pub fn backlog(&self, now: Nanos) -> Nanos {
         self.busy_until.saturating_sub(now)
     }

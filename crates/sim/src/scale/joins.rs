@@ -9,6 +9,7 @@ use metadata::{Command, CommandResult};
 
 use super::cluster::{Cluster, Happening};
 use super::cpu::{BACKLOG_MAX, HANDSHAKE};
+use super::turnstile::Handshake;
 use crate::formation::accepted;
 use crate::node::Stage;
 use crate::queue::NodeIx;
@@ -40,8 +41,15 @@ impl Cluster<'_> {
     }
 
     pub fn try_to_join(&mut self, ix: NodeIx) {
+        self.line_up(FOUNDER, Handshake::Join { joiner: ix });
+    }
+
+    pub fn patience_of_joiner(&self, ix: NodeIx) -> Nanos {
+        ms(self.joins.retries[&ix].patience().handshake.0)
+    }
+
+    pub fn answer_joiner(&mut self, ix: NodeIx, given_up: Nanos) {
         let now = self.queue.now;
-        let given_up = now + ms(self.joins.retries[&ix].patience().handshake.0);
         if self.machines[FOUNDER].cpu.backlog(now) >= BACKLOG_MAX {
             return self.join_again(ix, false, given_up);
         }
@@ -56,10 +64,10 @@ impl Cluster<'_> {
         self.joins.pending.insert(id, ix);
     }
 
-    fn join_again(&mut self, ix: NodeIx, was_answered: bool, at: Nanos) {
+    pub fn join_again(&mut self, ix: NodeIx, was_answered: bool, at: Nanos) {
         let elapsed = Millis((at - self.joins.began) / ms(1));
         match self.joins.retries.get_mut(&ix).and_then(|retries| retries.undecided(was_answered, elapsed)) {
-            Some(pause) => self.schedule(at + ms(pause.0), ix, Happening::Join),
+            Some(pause) => self.schedule(self.queue.now.max(at + ms(pause.0)), ix, Happening::Join),
             None => self.fail(super::CONVERGES, format!("n{ix} has given up joining")),
         }
     }

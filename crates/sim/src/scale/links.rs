@@ -1,13 +1,14 @@
 //! Connections as `transport` keeps them: each node sends on those that it has dialled, and the crate `dialling` decides when.
 //! Handshakes and frames take CPU time on both sides, and a connection ends when an answer is too late.
 
-use base::{Incarnation, Mesh, NodeId};
+use base::{Incarnation, Mesh, Millis, NodeId};
 use dialling::{Dialler, Patience, UNUSED_MAX};
 use engine::Event;
 use wire::{Member, PeerMessage};
 
 use super::cluster::{Cluster, Happening};
 use super::cpu::{BACKLOG_MAX, FRAME, HANDSHAKE};
+use super::turnstile::Handshake;
 use crate::queue::NodeIx;
 use crate::time::{Nanos, ms, us};
 
@@ -34,6 +35,7 @@ pub struct Link {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Dormant,
+    AwaitingTurn,
     Dialling {
         since: Nanos,
     },
@@ -76,7 +78,7 @@ pub enum Step {
 }
 
 impl Cluster<'_> {
-    fn mesh(&self, ix: NodeIx) -> Mesh {
+    pub fn mesh(&self, ix: NodeIx) -> Mesh {
         Mesh::of(self.machines[ix].node.members.len())
     }
 
@@ -157,6 +159,11 @@ impl Cluster<'_> {
     }
 
     fn dial(&mut self, ix: NodeIx, peer: NodeIx) {
+        self.link(ix, peer).enter(State::AwaitingTurn);
+        self.line_up(ix, Handshake::Dial { peer });
+    }
+
+    pub fn dial_in_turn(&mut self, ix: NodeIx, peer: NodeIx) {
         let now = self.queue.now;
         let mesh = self.mesh(ix);
         let caller_boot = self.machines[ix].node.boot;
@@ -172,6 +179,13 @@ impl Cluster<'_> {
         }
     }
 
+    pub fn answer_call(&mut self, ix: NodeIx, peer: NodeIx, caller_boot: u64, epoch: u64) {
+        let is_known = self.knows(ix, self.machines[peer].node.id());
+        let step = Step::Answer { boot: self.machines[ix].node.boot, is_known };
+        let arrives = self.spend(ix, HANDSHAKE) + LATENCY;
+        self.queue.at(arrives, (peer, caller_boot, Happening::Link(ix, LinkEvent::Own { epoch, step })));
+    }
+
     /// A machine has lost power. Those that are connected to it notice after their idle timeout.
     pub fn lose_links_to(&mut self, peer: NodeIx) {
         for ix in 0..self.machines.len() {
@@ -184,13 +198,10 @@ impl Cluster<'_> {
     pub fn on_link(&mut self, ix: NodeIx, peer: NodeIx, event: LinkEvent) {
         let now = self.queue.now;
         let is_listening = self.machines[ix].node.core.is_some() && self.machines[ix].cpu.backlog(now) < BACKLOG_MAX;
-        let boot = self.machines[ix].node.boot;
         let from = self.machines[peer].node.id();
         match event {
             LinkEvent::Call { caller_boot, epoch } if is_listening => {
-                let step = Step::Answer { boot, is_known: self.knows(ix, from) };
-                let arrives = self.spend(ix, HANDSHAKE) + LATENCY;
-                self.queue.at(arrives, (peer, caller_boot, Happening::Link(ix, LinkEvent::Own { epoch, step })));
+                self.line_up(ix, Handshake::Call { peer, caller_boot, epoch });
             }
             LinkEvent::Call { .. } => {}
             LinkEvent::Frame { caller_boot, epoch, sent, messages } => {
@@ -220,7 +231,7 @@ impl Cluster<'_> {
                 let done = self.spend(ix, HANDSHAKE - HANDSHAKE / 4);
                 self.step_at(done, (ix, peer), epoch, Step::Connected { boot });
             }
-            Step::Answer { is_known: false, .. } => self.give_up_attempt(ix, peer),
+            Step::Answer { is_known: false, .. } => self.give_up_attempt(ix, peer, Dialler::came_early),
             Step::Connected { boot } if boot == self.machines[peer].node.boot => self.connect(ix, peer, boot),
             Step::Connected { .. } => {}
             Step::TimedOut => {
@@ -229,7 +240,7 @@ impl Cluster<'_> {
                 if link.dialler.starts_afresh(mesh, link.answered_by.is_some_and(|known| known != boot)) {
                     self.lose(peer, ix);
                 }
-                self.give_up_attempt(ix, peer);
+                self.give_up_attempt(ix, peer, Dialler::failed);
             }
             Step::Lost => {
                 self.lose(ix, peer);
@@ -283,7 +294,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn give_up_attempt(&mut self, ix: NodeIx, peer: NodeIx) {
+    fn give_up_attempt(&mut self, ix: NodeIx, peer: NodeIx, pause: fn(&mut Dialler, Mesh) -> Millis) {
         let now = self.queue.now;
         let mesh = self.mesh(ix);
         let link = self.link(ix, peer);
@@ -294,7 +305,7 @@ impl Cluster<'_> {
         }
         let needed_since = if link.waiting.is_empty() { since } else { 0 };
         let epoch = link.enter(State::Pausing { needed_since });
-        let pause = link.dialler.failed(mesh);
+        let pause = pause(&mut link.dialler, mesh);
         self.step_at(now + ms(pause.0), (ix, peer), epoch, Step::PauseOver);
         if mesh == Mesh::Sparse {
             self.tell(ix, Event::PeerDown { node: self.machines[peer].node.id() });
@@ -308,7 +319,7 @@ impl Cluster<'_> {
         let Some(link) = self.machines[ix].links.get_mut(&peer) else { return };
         let State::Up { since } = link.state else { return };
         link.lost_at = Some(now);
-        let pause = link.dialler.lost(mesh, base::Millis((now - since) / ms(1)));
+        let pause = link.dialler.lost(mesh, Millis((now - since) / ms(1)));
         let epoch = link.enter(State::Pausing { needed_since: now.saturating_sub(ms(link.patience.idle.0)) });
         self.step_at(now + ms(pause.0), (ix, peer), epoch, Step::PauseOver);
         self.tell(ix, Event::PeerDown { node: self.machines[peer].node.id() });

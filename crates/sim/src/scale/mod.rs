@@ -8,6 +8,7 @@ mod cluster;
 mod cpu;
 mod joins;
 mod links;
+mod turnstile;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,12 +27,16 @@ use crate::time::{Nanos, ms};
 const CONVERGES: &str = "a large cluster converges";
 const BOUNDED: &str = "an idle node's cost does not grow with the cluster";
 const STEADY: &str = "leaders stay while all disks are equally slow";
+const PATIENT: &str = "the leader stays while joiners stall";
 
 const CONVERGE: Nanos = ms(60_000);
 const OVERLOAD: Nanos = ms(60_000);
 /// An overloaded machine is so much slower.
 const OVERLOAD_FACTOR: u64 = 150;
 const WHOLE_AFTER_OVERLOAD: Nanos = ms(30_000);
+const STALL: Nanos = ms(2_100);
+/// So many nodes give `__meta` a grace that outlasts the stalls.
+const MANY_JOINERS: usize = 30;
 const SLOW_DISKS: Nanos = ms(60_000);
 const SLOW_DISK_DELAY_MAX: Nanos = ms(2_000);
 const META_ELECTIONS_MAX: u64 = 2;
@@ -54,6 +59,7 @@ const LEARNER_CONNECTIONS_MAX: usize = 16;
 pub(crate) fn invariant_against(plant: Plant) -> Option<&'static str> {
     match plant {
         Plant::FullMeshAtAnySize | Plant::LeadersNotRelayed => Some(CONVERGES),
+        Plant::NoGraceWhileJoining => Some(PATIENT),
         Plant::BeatsNotHeld => Some(BOUNDED),
         Plant::HandedToSlowDisks => Some(STEADY),
         _ => None,
@@ -73,6 +79,7 @@ pub fn run(
         Life { cluster: Cluster::new(seed, nodes, stopwatch), report, written: BTreeMap::new(), longest_turn: 0 };
     let stages = [
         Life::form,
+        Life::stall_joiners,
         Life::slow_disks,
         Life::fill,
         Life::idle,
@@ -228,6 +235,26 @@ impl Life<'_> {
         self.cluster.meta_elections = 0;
         self.cluster.join_all(token_id);
         self.await_whole("all join at once", CONVERGE);
+    }
+
+    /// Machines that start together on one host keep each other from its cores.
+    fn stall_joiners(&mut self) {
+        let leader = self.cluster.machines.iter().position(|machine| machine.leads_meta);
+        let Some(leader) = leader.filter(|_| self.cluster.machines.len() >= MANY_JOINERS) else { return };
+        let until = self.cluster.queue.now + STALL;
+        self.cluster.machines.iter_mut().filter(|it| !it.leads_meta).for_each(|it| it.cpu.stall(until));
+        self.cluster.run_for(2 * STALL);
+        if self.cluster.meta_elections > 0 || !self.cluster.machines[leader].leads_meta {
+            return self.cluster.fail(PATIENT, "the leader has not waited for its voters".into());
+        }
+        // To the others, a leader without power looks like one that stalls.
+        self.cluster.cut_power(leader);
+        self.cluster.run_for(STALL);
+        if self.cluster.meta_elections > 0 {
+            return self.cluster.fail(PATIENT, "the voters have not waited for their leader".into());
+        }
+        self.cluster.start(leader);
+        self.await_whole("after a stall and a restart of the leader", CONVERGE);
     }
 
     /// Machines that start together on shared storage find it slow.
