@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use base::Mesh;
 use base::limits::WAL_SEGMENT_BYTES;
 use operations::Finding;
 use operations::limits::{DISK_ALERT_PERCENT, DISK_SYNC_WARNING, DOCTOR_DISK_TIMEOUT};
@@ -12,6 +13,8 @@ use rpc::human;
 use tokio::sync::Mutex;
 
 const SYNCS: usize = 15;
+/// The nodes of a large cluster measure at the same moment, and may share their storage.
+const SYNCS_AMONG_MANY: usize = 5;
 const BLOCK_BYTES: usize = 4 << 10;
 /// A slow disk is not measured for longer.
 const MEASURE_FOR: Duration = Duration::from_secs(1);
@@ -24,14 +27,15 @@ const REMOTE: [u32; 3] = [0x6969, 0xfe53_4d42, 0xff53_4d42];
 static MEASURING: Mutex<()> = Mutex::const_new(());
 
 /// If the directory does not exist yet, this checks the one in which it would be created.
-pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
+pub(super) async fn check(data_dir: &Path, mesh: Mesh) -> Vec<Finding> {
+    let syncs = if mesh == Mesh::Full { SYNCS } else { SYNCS_AMONG_MANY };
     let dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let measure = async move {
         let turn = MEASURING.lock().await;
         let measured = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
-            space(existing).into_iter().chain([sync(existing, sync_times(existing))]).collect()
+            space(existing).into_iter().chain([sync(existing, sync_times(existing, syncs))]).collect()
         });
         measured.await.unwrap_or_default()
     };
@@ -62,13 +66,13 @@ fn space(dir: &Path) -> Option<Finding> {
 }
 
 /// Sorted, and not empty.
-fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
+fn sync_times(dir: &Path, syncs: usize) -> io::Result<Vec<Duration>> {
     let suffix = u64::from_le_bytes(crate::random::bytes().map_err(io::Error::other)?);
     let path: PathBuf = dir.join(format!(".muster-doctor-{suffix:x}"));
     let mut file = File::create_new(&path)?;
     std::fs::remove_file(&path)?;
     let (began, mut times) = (Instant::now(), Vec::new());
-    while times.is_empty() || (times.len() < SYNCS && began.elapsed() < MEASURE_FOR) {
+    while times.is_empty() || (times.len() < syncs && began.elapsed() < MEASURE_FOR) {
         let start = Instant::now();
         file.write_all(&[0x5a; BLOCK_BYTES])?;
         file.sync_data()?;

@@ -19,11 +19,14 @@ pub(super) fn own_addresses(handle: &NodeHandle) -> Option<Finding> {
 
 pub(super) async fn check(handle: &NodeHandle, transport: &Transport) -> Vec<Link> {
     let metadata = handle.metadata();
+    let peers = transport.peers();
+    // In a large cluster, only the nodes that are connected to most others, as voters are, try Kafka addresses.
+    let tries_kafka = 2 * peers.len() >= metadata.nodes.len() || !metadata.is_large();
     let one = |peer: PeerStatus| {
         let address = metadata.nodes.get(&peer.node).map(|record| &record.member.address);
         // Another host's loopback address would lead to this one.
         let kafka = address.filter(|it| !is_loopback(&it.kafka) || it.direct.iter().any(|peer| is_loopback(peer)));
-        let kafka = kafka.map(|address| address.kafka.clone());
+        let kafka = kafka.filter(|_| tries_kafka).map(|address| address.kafka.clone());
         async move {
             let blocked = peer.without_tcp.filter(|why| peer.connected_since.is_some() && why.is_blocked());
             let tcp_error = blocked.map(|why| why.to_string());
@@ -36,8 +39,9 @@ pub(super) async fn check(handle: &NodeHandle, transport: &Transport) -> Vec<Lin
         }
     };
     // Such a refusal has passed all firewalls, and stands until the next dial although the peer has started since.
-    let is_outdated = |peer: &PeerStatus| peer.was_dialled_early && handle.views.is_up(peer.node);
-    join_all(transport.peers().into_iter().filter(|peer| !is_outdated(peer)).map(one)).await
+    let is_outdated =
+        |peer: &PeerStatus| peer.was_dialled_early && (metadata.is_large() || handle.views.is_up(peer.node));
+    join_all(peers.into_iter().filter(|peer| !is_outdated(peer)).map(one)).await
 }
 
 /// Opens a TCP connection, and closes it without sending anything. Returns why that failed, for [`Link`].

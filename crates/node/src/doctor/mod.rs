@@ -8,6 +8,7 @@ mod ports;
 
 use std::sync::Arc;
 
+use base::Mesh;
 use operations::{Examination, Examine, Finding, GetTime};
 use runtime::Clock;
 use rustix::process::{Resource, getrlimit};
@@ -25,8 +26,9 @@ pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transp
     services.answer(move |Examine| {
         let (handle, transport, vmm, config) = parts.clone();
         async move {
+            let mesh = Mesh::of(handle.metadata().nodes.len());
             let (links, disk, hypervisor) =
-                tokio::join!(links::check(&handle, &transport), disk::check(&config.data_dir), vmm.detect());
+                tokio::join!(links::check(&handle, &transport), disk::check(&config.data_dir, mesh), vmm.detect());
             let mut findings = Vec::from_iter(links::own_addresses(&handle));
             findings.extend(disk);
             let host = move || host::check(&config, getrlimit(Resource::Nofile).current, &hypervisor);
@@ -48,7 +50,7 @@ pub fn examine_host(config: &Config) -> Result<Vec<Finding>, NodeError> {
     // A node raises its limit as far as it may.
     findings.extend(host::check(config, getrlimit(Resource::Nofile).maximum, &vmm::find_hypervisor()));
     let runtime = crate::tasks::async_runtime()?;
-    findings.extend(runtime.block_on(disk::check(&config.data_dir)));
+    findings.extend(runtime.block_on(disk::check(&config.data_dir, Mesh::Full)));
     if let Some(token) = &config.join {
         findings.extend(runtime.block_on(dry_run::check(config, token)));
     }

@@ -82,10 +82,10 @@ enum Unreached {
 }
 
 /// The round trip, if `from` measures it, or what is wrong. None if `from` does not tell.
-fn reach(from: &Node, to: &Node) -> Option<Result<Option<u64>, Unreached>> {
+fn reach(from: &Node, to: &Node, mesh: Mesh) -> Option<Result<Option<u64>, Unreached>> {
     let status = from.status.as_ref().filter(|status| status.node != to.record.member.node)?;
     // In a large cluster it has not tried, and only repeats what the voters say.
-    if from.answer.is_ok() && link(from, to).is_none() && Mesh::of(status.peers.len() + 1) == Mesh::Sparse {
+    if from.answer.is_ok() && link(from, to).is_none() && mesh == Mesh::Sparse {
         return None;
     }
     let round_trip_us =
@@ -93,13 +93,16 @@ fn reach(from: &Node, to: &Node) -> Option<Result<Option<u64>, Unreached>> {
     Some(round_trip_us.and_then(|round_trip_us| match status.peers.get(&to.record.member.node) {
         Some(ms) if *ms < NODE_UNREACHABLE_AFTER.0 => Ok(round_trip_us),
         Some(ms) => Err(Unreached::SilentForMs(*ms)),
+        // A joiner has its connections before it has news.
+        None if mesh == Mesh::Sparse && round_trip_us.is_some() => Ok(round_trip_us),
         None => Err(Unreached::NeverHeard),
     }))
 }
 
 fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
     let (check, address) = ("peers", to.record.member.address.direct.join(", "));
-    let views: Vec<_> = nodes.iter().filter_map(|from| Some((name(from), reach(from, to)?))).collect();
+    let views: Vec<_> =
+        nodes.iter().filter_map(|from| Some((name(from), reach(from, to, Mesh::of(nodes.len()))?))).collect();
     let (cut, reasons): (Vec<&str>, Vec<&Unreached>) =
         views.iter().filter_map(|(from, reach)| Some((*from, reach.as_ref().err()?))).unzip();
     if let Some(reason) = reasons.first() {
@@ -174,8 +177,12 @@ mod tests {
 
     /// What is wrong with three healthy nodes after `fault`.
     fn check(fault: impl Fn(&mut Vec<Node>), expect: &[&str]) {
+        check_among(3, fault, expect);
+    }
+
+    fn check_among(size: u64, fault: impl Fn(&mut Vec<Node>), expect: &[&str]) {
         let node = |id: u64| {
-            let others = || (1..=3).filter(|other| *other != id).map(NodeId);
+            let others = || (1..=size).filter(|other| *other != id).map(NodeId);
             let member = wire::Member { node: NodeId(id), name: format!("node{id}"), ..wire::Member::default() };
             let (meta_replica, lifecycle) = (ReplicaId(id), NodeLifecycle::Active);
             let peers = others().map(|other| (other, 10)).collect();
@@ -187,7 +194,7 @@ mod tests {
                 answer: Ok(Examined { clock_lead_ms: 0, examination: Examination { findings: Vec::new(), links } }),
             }
         };
-        let mut nodes = (1..=3).map(node).collect();
+        let mut nodes = (1..=size).map(node).collect();
         fault(&mut nodes);
         let problems = findings(&nodes).into_iter().filter(|finding| finding.severity != Severity::Ok);
         let told: Vec<_> = problems.map(|it| format!("{}: {}", it.node.unwrap(), it.message)).collect();
@@ -201,6 +208,20 @@ mod tests {
             |nodes| nodes[1..].iter_mut().for_each(|node| node.answer.as_mut().unwrap().clock_lead_ms = -90_000),
             &["node1: the clock is 1m30s ahead of that of node3"],
         );
+    }
+
+    #[test]
+    fn a_joiner_without_news_blames_no_firewall() {
+        let joiner = |nodes: &mut Vec<Node>| {
+            nodes[11].status.as_mut().unwrap().peers.clear();
+            nodes[11].answer.as_mut().unwrap().examination.links.truncate(2);
+        };
+        check_among(12, joiner, &[]);
+        let cut_off = |nodes: &mut Vec<Node>| {
+            joiner(nodes);
+            nodes[11].answer.as_mut().unwrap().examination.links[1].round_trip_us = Err("no answer".into());
+        };
+        check_among(12, cut_off, &["node2: it cannot be reached from node12: no answer"]);
     }
 
     #[test]
