@@ -91,6 +91,7 @@ def test_a_large_cluster_shows_its_problems_first(tmp_path, visit):
         for place, node in enumerate(hanging):
             expect(links.nth(place)).to_have_text(node.name)
         console.check("nodes-large")
+        expect(console.open("tasks").get_by_text("The first 25 of")).to_be_visible()
 
 
 @pytest.mark.long

@@ -16,11 +16,11 @@ const figures = (cpu: string): Figure<Output<"node.history">["points"][number]>[
 ];
 
 /** The load of one node over time, or that of all nodes together. */
-export function Load({ node }: { node?: string }) {
+export function Load({ node, waits }: { node?: string; waits?: boolean }) {
   const [period, everyMs] = usePeriod();
   return (
     <History
-      live={useLive("node.history", { node, period, total: true }, everyMs)}
+      live={useLive("node.history", waits ? null : { node, period, total: true }, everyMs)}
       figures={figures(node ? "Of all cores" : "Busiest node")}
     />
   );

@@ -19,7 +19,7 @@ import { Meter } from "../views/shared";
 import { Load } from "./Load";
 import { NodeUse } from "./NodeUse";
 import { Peers } from "./Peers";
-import { isLarge } from "./size";
+import { isLarge, useWaitFor } from "./size";
 
 type Member = Output<"node.list">["nodes"][number];
 
@@ -64,6 +64,7 @@ function problemsFirst(nodes: Member[]): Member[] {
 
 export function Nodes() {
   const live = useLive("node.list", {});
+  const waits = useWaitFor(live);
   const rows = useFilter(
     live.data && problemsFirst(live.data.nodes),
     (node) => `${node.name} ${node.state} ${texts(node.labels)}`,
@@ -81,7 +82,7 @@ export function Nodes() {
       }
     >
       <Loaded live={live}>{() => <Table label="Nodes" rows={rows} columns={COLUMNS} />}</Loaded>
-      <Peers />
+      <Peers waits={waits} />
     </Page>
   );
 }

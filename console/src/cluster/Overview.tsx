@@ -7,6 +7,7 @@ import { RecentEvents } from "./Events";
 import { Health, type Status } from "./Health";
 import { Load } from "./Load";
 import { Peers } from "./Peers";
+import { useWaitFor } from "./size";
 
 function Figures({ status: { nodes, meta, topics, vms, answered_by } }: { status: Status }) {
   const leaders = topics.flatMap((topic) => topic.leaders);
@@ -33,6 +34,7 @@ function Figures({ status: { nodes, meta, topics, vms, answered_by } }: { status
 
 export function Overview() {
   const live = useLive("cluster.status", {}, 2000);
+  const waits = useWaitFor(live);
   const stale = useStale(live);
   return (
     <Page title="Overview" actions={<Doctor />}>
@@ -44,9 +46,9 @@ export function Overview() {
           </>
         )}
       </Loaded>
-      <Load />
+      <Load waits={waits} />
       <div class="columns">
-        <Peers />
+        <Peers waits={waits} />
         {may("topic.consume", "muster.events") && <RecentEvents />}
       </div>
     </Page>

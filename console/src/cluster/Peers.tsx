@@ -52,10 +52,10 @@ function Problems({ views }: { views: View[] }) {
   );
 }
 
-export function Peers() {
+export function Peers({ waits }: { waits: boolean }) {
   return (
     <Card title="How the nodes see each other">
-      <Loaded live={useLive("node.peers", {})}>
+      <Loaded live={useLive("node.peers", waits ? null : {})}>
         {({ nodes }) => (isLarge(nodes) ? <Problems views={nodes} /> : <Matrix views={nodes} />)}
       </Loaded>
     </Card>

@@ -1,7 +1,7 @@
 // How the tab is connected, and what to do if it is not.
 
 import { useEffect, useState } from "preact/hooks";
-import { call, may, type Output } from "../api";
+import { call, may } from "../api";
 import { connection, events } from "../api/connection";
 import { Badge, Text } from "../components";
 import { useStore } from "../store";
@@ -27,12 +27,12 @@ export function ConnectionBadge() {
 
 /** They have to be known before they are needed. */
 function useOtherNodes(connected: boolean) {
-  const [nodes, setNodes] = useState<Output<"node.list">["nodes"]>([]);
+  const [nodes, setNodes] = useState<{ name: string; api: string }[]>([]);
   const lastChange = useStore(events).find(({ event }) => event.startsWith("node."))?.sequence;
   useEffect(() => {
-    if (connected && may("node.list"))
-      call("node.list", {}).then(
-        (list) => setNodes(list.nodes),
+    if (connected && may("node.addresses"))
+      call("node.addresses", {}).then(
+        ({ apis, names }) => setNodes(apis.map((api, place) => ({ api, name: names?.[place] ?? api }))),
         () => {},
       );
   }, [connected, lastChange]);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{ErrorCode, Millis};
 use engine::{Reply, Request, RequestError, Target};
-use operations::{GetCertificate, GetHealth, HealthReport, Hosts};
+use operations::{GetCertificate, GetHealth, GetHostReports, HealthReport, HostReports, Hosts};
 use runtime::Clock;
 use workers::{Attachments, Services};
 
@@ -12,6 +12,8 @@ use crate::handle::NodeHandle;
 
 /// How long the core may take to answer.
 const CORE_WITHIN: Millis = Millis(3_000);
+/// A report that takes longer is left out, so that the others reach `status` in time.
+const REPORT_WITHIN: Millis = Millis(1_000);
 /// How many objects an alert about the disk names.
 const LARGEST_ITEMS: usize = 3;
 
@@ -25,7 +27,13 @@ pub(crate) struct Health {
 
 impl Health {
     pub fn serve(self) {
+        let health = self.clone();
+        self.services.answer(move |GetHostReports| health.clone().all_reports());
         self.services.clone().answer(move |GetHealth| self.clone().report());
+    }
+
+    async fn all_reports(self) -> Result<HostReports, RequestError> {
+        Ok(HostReports::collect(&self.services, self.handle.me(), Clock.now().mono.plus(REPORT_WITHIN)).await)
     }
 
     /// Fails if the core does not answer: such a node is of no more use than one that is down.

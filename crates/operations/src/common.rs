@@ -192,8 +192,13 @@ pub(crate) async fn ask_every_node(call: &Call<Ports>, metadata: &Metadata) -> V
 
 /// The same, but even in a small cluster gives a member that has not been heard of lately only a moment to answer.
 pub(crate) async fn ask_heard_nodes(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeAnswer> {
-    let deadlines = Deadlines::sparing_the_silent(call, metadata.nodes.len()).await;
-    ask_each(call, metadata, &deadlines, &Request::Status, into_status).await
+    ask_heard_among(call, metadata.nodes.values().cloned().collect()).await
+}
+
+/// The same for some of the members.
+pub(crate) async fn ask_heard_among(call: &Call<Ports>, nodes: Vec<NodeRecord>) -> Vec<NodeAnswer> {
+    let deadlines = Deadlines::sparing_the_silent(call, nodes.len()).await;
+    ask_each(call, nodes, &deadlines, &Request::Status, into_status).await
 }
 
 fn into_status(reply: Reply) -> Option<NodeStatus> {
@@ -267,12 +272,13 @@ pub(crate) async fn ask_every<T>(
     request: &Request,
     take: fn(Reply) -> Option<T>,
 ) -> Vec<NodeAnswer<T>> {
-    ask_each(call, metadata, &Deadlines::new(call, metadata.nodes.len()).await, request, take).await
+    let deadlines = Deadlines::new(call, metadata.nodes.len()).await;
+    ask_each(call, metadata.nodes.values().cloned().collect(), &deadlines, request, take).await
 }
 
 async fn ask_each<T>(
     call: &Call<Ports>,
-    metadata: &Metadata,
+    nodes: Vec<NodeRecord>,
     deadlines: &Deadlines,
     request: &Request,
     take: fn(Reply) -> Option<T>,
@@ -284,7 +290,7 @@ async fn ask_each<T>(
         });
         NodeAnswer { record, answer }
     };
-    join_all(metadata.nodes.values().cloned().map(one)).await
+    join_all(nodes.into_iter().map(one)).await
 }
 
 pub(crate) fn is_large(call: &Call<Ports>) -> bool {

@@ -77,6 +77,7 @@ pub use backup::calls::{
 pub use backup::sealed_purpose;
 pub use beam::calls::{AskHolder, BEAM_SECRET, BeamOutcome, BeamRequest, ProbeCluster, TraceOnHolder, known_nodes};
 pub use beam::history::{sample_at, sample_record};
+pub use cluster::status::hosts::{GetHostReports, HostReports};
 pub use doctor::{Diagnosis, Examination, Examine, Finding, GetTime, Link, Severity, clock_lead_ms, is_loopback};
 pub use group::replicas::group_name;
 pub use guest::{GuestCommand, ReadConsole, WriteConsole};

@@ -149,7 +149,8 @@ fn missing_nodes(path: &str, answer: &str) -> anyhow::Result<Option<usize>> {
     Ok(match path {
         "/v1/status" => {
             let status: serde_json::Value = serde_json::from_str(answer)?;
-            status["nodes"].as_array().map(|nodes| nodes.iter().filter(|node| node["state"] != "ready").count())
+            let is_missing = |node: &&serde_json::Value| node["state"] != "ready" || node["usage"].is_null();
+            status["nodes"].as_array().map(|nodes| nodes.iter().filter(is_missing).count())
         }
         "/metrics/summary" => {
             Some(Scrape::parse(answer)?.series("muster_node_up", &[]).filter(|(_, up)| *up == 0.0).count())

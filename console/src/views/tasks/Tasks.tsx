@@ -2,6 +2,7 @@
 
 import { useRef, useState } from "preact/hooks";
 import { call, type Input, type Output, useLive, useLoad } from "../../api";
+import { isLarge } from "../../cluster/size";
 import { type Column, Dialog, Facts, Loaded, Page, Table, Tabs } from "../../components";
 import { bytes, count, duration, plural } from "../../format";
 import { route } from "../../router";
@@ -13,6 +14,8 @@ type Task = Top["processes"][number];
 type Props = { onOpen: (task?: Task | null) => void };
 
 const TASKS_MAX = 1000;
+/** Each node sends as many tasks as are to be shown in all. */
+const TASKS_OF_MANY_NODES_MAX = 25;
 const KINDS = [
   ["", "All kinds"],
   ["thread", "Threads"],
@@ -68,7 +71,10 @@ function useFilters(...names: string[]) {
 function useTop(input: Input<"process.top">) {
   const windowMs = useRef(100);
   const load = async (signal: AbortSignal) => {
-    const top = await call("process.top", { ...input, window_ms: windowMs.current }, { signal, deadlineMs: 8000 });
+    const options = { signal, deadlineMs: 8000 };
+    const asksMany = !input.node && isLarge((await call("node.addresses", {}, options)).apis);
+    const limit = asksMany ? TASKS_OF_MANY_NODES_MAX : TASKS_MAX;
+    const top = await call("process.top", { ...input, limit, window_ms: windowMs.current }, options);
     windowMs.current = 1000;
     return top;
   };
@@ -76,7 +82,7 @@ function useTop(input: Input<"process.top">) {
 }
 
 function Busiest({ onOpen }: Props) {
-  const input: Input<"process.top"> = { by: "load", limit: TASKS_MAX, ...useFilters("name", "node", "kind", "by") };
+  const input: Input<"process.top"> = { by: "load", ...useFilters("name", "node", "kind", "by") };
   return (
     <>
       <QueryForm fields={FIELDS}>

@@ -1,7 +1,10 @@
 //! What only each node knows: its listeners that other hosts reach, and its clients without a login.
 
+use std::collections::BTreeMap;
+
 use auth::{AccessMode, AnonymousClient, Role};
-use base::{ClusterVersion, NodeId};
+use base::NodeId;
+use engine::RequestError;
 use futures::future::join_all;
 use itertools::Itertools;
 use metadata::Metadata;
@@ -12,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::HostCall;
 use crate::Ports;
-use crate::common::{NodeAnswer, statuses};
 use crate::common::{count, fan_out_deadline, node_name};
 
 /// How many clients `status` names.
@@ -65,12 +67,10 @@ pub(crate) struct ClientView {
     connections: u32,
 }
 
-pub(super) async fn survey(call: &Call<Ports>, metadata: &Metadata, nodes: Vec<NodeId>, applied: u64) -> Survey {
-    let deadline = fan_out_deadline(call);
-    let ask = |node: &NodeId| call.context.hosts.call(*node, deadline, GetAccessReport { applied });
-    let answers = join_all(nodes.iter().map(ask)).await;
+fn survey(metadata: &Metadata, answers: impl Iterator<Item = (NodeId, Result<AccessReport, RequestError>)>) -> Survey {
     let mut survey = Survey::default();
-    for (node, answer) in nodes.iter().map(|node| node_name(metadata, *node)).zip(answers) {
+    for (node, answer) in answers {
+        let node = node_name(metadata, node);
         match answer {
             Err(error) => survey.unreachable.push(error.message),
             Ok(_) if metadata.access.mode == AccessMode::Enforced => {}
@@ -90,7 +90,10 @@ pub(super) async fn survey(call: &Call<Ports>, metadata: &Metadata, nodes: Vec<N
 }
 
 pub(super) async fn survey_all(call: &Call<Ports>, metadata: &Metadata, applied: u64) -> Survey {
-    survey(call, metadata, metadata.nodes.keys().copied().collect(), applied).await
+    let deadline = fan_out_deadline(call);
+    let ask = |node: NodeId| call.context.hosts.call(node, deadline, GetAccessReport { applied });
+    let answers = join_all(metadata.nodes.keys().copied().map(ask)).await;
+    survey(metadata, metadata.nodes.keys().copied().zip(answers))
 }
 
 /// What each start and `status` say while such listeners are open.
@@ -102,15 +105,17 @@ pub fn open_listeners_warning(listeners: &[String]) -> Option<String> {
     })
 }
 
-/// For `status`. Only the nodes that have just answered are asked.
-pub(crate) async fn warnings(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<String> {
+/// For `status`.
+pub(crate) fn warnings(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    reports: BTreeMap<NodeId, AccessReport>,
+) -> Vec<String> {
     let mut warnings = crate::api_token::expiring(call, metadata);
     if metadata.access.mode == AccessMode::Enforced || !call.principal.may_everywhere(Role::Viewer) {
         return warnings;
     }
-    let able = statuses(asked)
-        .filter(|status| status.versions.max >= ClusterVersion::V3 || status.node == call.context.core.me());
-    let survey = survey(call, metadata, able.map(|status| status.node).collect(), 0).await;
+    let survey = survey(metadata, reports.into_iter().map(|(node, report)| (node, Ok(report))));
     warnings.extend(open_listeners_warning(&survey.open_listeners));
     if metadata.access.mode == AccessMode::Trial {
         warnings.push(trial_warning(&survey.clients_without_login));

@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use base::simulation::{Plant, planted};
-use base::{ClusterVersion, GroupId, Mono, NodeId, Wall};
+use base::{GroupId, Mono, NodeId, Wall};
 use futures::future::join_all;
 use metadata::{Alert, Metadata};
 use minicbor::{Decode, Encode};
@@ -25,7 +25,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::watch::AlertWatch;
-use crate::common::{NodeAnswer, fan_out_deadline};
+use crate::common::NodeAnswer;
 use crate::limits::ALERTS_OF_A_KIND_MAX;
 use crate::{HostCall, Hosts, Ports, ServedCertificate};
 
@@ -136,15 +136,14 @@ pub(crate) struct AlertView {
 }
 
 /// For `status`, which has found out already which nodes answer.
-pub(crate) async fn views(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<AlertView> {
-    let nodes =
-        |answered| asked.iter().filter(move |one| one.answer.is_ok() == answered).map(|one| one.record.member.node);
-    // Nodes of earlier releases do not answer host calls.
-    let able = |node: &NodeId| metadata.cluster_version >= ClusterVersion::V3 || *node == call.context.core.me();
-    let able: Vec<_> = nodes(true).filter(able).collect();
-    let now = call.clock.now().wall;
-    let reports = ask(&*call.context.hosts, able.into_iter(), fan_out_deadline(call)).await;
-    let facts = Facts { metadata, now, silent: nodes(false).collect(), reports };
+pub(crate) fn views(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    asked: &[NodeAnswer],
+    reports: BTreeMap<NodeId, HealthReport>,
+) -> Vec<AlertView> {
+    let silent = asked.iter().filter(|one| one.answer.is_err()).map(|one| one.record.member.node).collect();
+    let facts = Facts { metadata, now: call.clock.now().wall, silent, reports };
     let view = |Alert { key, severity, summary, remedy, .. }| AlertView {
         raised_ms: metadata.alerts.get(&key).map(|record| record.raised.0),
         alert: key.kind,

@@ -1,6 +1,6 @@
 //! What is announced, as facts change and time passes.
 
-use base::{Millis, ReplicaId};
+use base::{ClusterVersion, Millis, ReplicaId};
 use compute::app::{AppRecord, AppSpec, Revision, Tls};
 use metadata::{AlertChange, AuthorityRecord, Command, CommandEnvelope, NodeLifecycle, NodeRecord};
 use rpc::human;

@@ -1,13 +1,12 @@
 //! `cluster.status`: the cluster in one screen.
 
+pub(crate) mod hosts;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId};
 use engine::Request;
-use futures::future::join4;
-
 use metadata::{Metadata, PartitionRecord};
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
 use schemars::JsonSchema;
@@ -102,17 +101,11 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     if asked.is_empty() {
         return Err(not_a_member_yet(&call).await);
     }
-    let (access_warnings, tls_warnings, alerts, nodes) = join4(
-        crate::access::report::warnings(&call, &metadata, &asked),
-        crate::tls::warnings(&call, &metadata, &asked),
-        crate::alert::views(&call, &metadata, &asked),
-        views_with_usage(&call, &metadata, &asked),
-    )
-    .await;
+    let reports = hosts::ask(&call, &metadata, &asked).await;
 
     let mut warnings = Vec::from_iter(uneven_timing(&asked));
-    warnings.extend(access_warnings);
-    warnings.extend(tls_warnings);
+    warnings.extend(crate::access::report::warnings(&call, &metadata, reports.access));
+    warnings.extend(crate::tls::warnings(&call, &metadata, reports.certificates));
     warnings.extend(crate::turn::warning(&metadata, &asked));
     warnings.extend(lost_records(&call, &metadata, &asked));
 
@@ -121,11 +114,11 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         incarnation: metadata.cluster_incarnation.0,
         answered_by: node_name(&metadata, core.me()),
         fault_tolerance: fault_tolerance(&call, &metadata, &asked),
-        alerts,
+        alerts: crate::alert::views(&call, &metadata, &asked, reports.health),
         warnings,
         version: version::view(&metadata),
         meta: meta_view(&metadata, &asked),
-        nodes,
+        nodes: views_with_usage(&metadata, &asked, &reports.loads),
         vms: vm_views(&call, &metadata, &asked),
         topics: topic_statuses(&call, &metadata, &asked),
     })

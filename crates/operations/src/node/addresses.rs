@@ -12,6 +12,9 @@ pub struct Addresses {
     pub cluster: String,
     /// The API of each member, as `HOST:PORT`.
     pub apis: Vec<String>,
+    /// The names of the members, in the same order; empty for a login without a role.
+    #[serde(default)]
+    pub names: Vec<String>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -24,6 +27,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Addresses, OpError> {
     let metadata = call.context.core.metadata();
-    let apis = metadata.nodes.values().map(|node| node.member.address.api.clone()).collect();
-    Ok(Addresses { cluster: metadata.cluster.to_string(), apis })
+    let (names, apis) =
+        metadata.nodes.values().map(|node| (node.member.name.clone(), node.member.address.api.clone())).unzip();
+    let names = if call.principal.may_somewhere(auth::Role::Viewer) { names } else { Vec::new() };
+    Ok(Addresses { cluster: metadata.cluster.to_string(), apis, names })
 }

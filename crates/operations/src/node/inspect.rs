@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::ByNode;
 use super::list::{NodeView, views};
 use crate::beam::text::paragraphs;
-use crate::common::{ask_heard_nodes, count, find_node, statuses, unexpected};
+use crate::common::{ask_heard_among, count, find_node, is_large, statuses, unexpected};
 use crate::vm::SilentNodes;
 use crate::{DiskItem, GetFiles, GetLoad, Load, Ports, disk_contents, usage};
 
@@ -74,8 +74,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: ByNode) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     let id = find_node(&metadata, &input.node)?;
+    // In a large cluster, this node knows from the voters what the others could tell.
+    let is_witness = |node| node == id || node == call.context.core.me() || !is_large(&call);
+    let witnesses = metadata.nodes.values().filter(|record| is_witness(record.member.node)).cloned().collect();
     let (asked, mut loads, mut files) = futures::join!(
-        ask_heard_nodes(&call, &metadata),
+        ask_heard_among(&call, witnesses),
         usage::ask(&call, &metadata, vec![id], GetLoad),
         usage::ask(&call, &metadata, vec![id], GetFiles { with_journal: true }),
     );

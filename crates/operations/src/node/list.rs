@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::NodeId;
 use engine::NodeStatus;
 use metadata::Metadata;
 use rpc::{Call, Cell, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
@@ -9,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{NodeAnswer, ask_every_node, statuses};
-use crate::{GetLoad, NodeUsage, Ports, usage};
+use crate::{GetLoad, Load, NodeUsage, Ports, usage};
 
 /// A node of the cluster.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -127,7 +128,9 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     let asked = ask_every_node(&call, &metadata).await;
-    Ok(Output { nodes: views_with_usage(&call, &metadata, &asked).await })
+    let answered = statuses(&asked).map(|status| status.node).collect();
+    let loads = usage::ask(&call, &metadata, answered, GetLoad).await;
+    Ok(Output { nodes: views_with_usage(&metadata, &asked, &loads) })
 }
 
 /// The state of all nodes, from their answers.
@@ -138,12 +141,13 @@ pub(crate) fn views(metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<NodeView> 
     asked.iter().map(|one| view(metadata, one, best, heard(one.record.member.node))).collect()
 }
 
-/// The same, after asking the nodes that answered for their use.
-pub(crate) async fn views_with_usage(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<NodeView> {
-    let answered = statuses(asked).map(|status| status.node).collect();
-    let loads = usage::ask(call, metadata, answered, GetLoad).await;
-    let with_usage =
-        |view: NodeView| NodeView { usage: loads.get(&base::NodeId(view.id)).map(usage::Load::usage), ..view };
+/// The same, with the use of their hosts.
+pub(crate) fn views_with_usage(
+    metadata: &Metadata,
+    asked: &[NodeAnswer],
+    loads: &BTreeMap<NodeId, Load>,
+) -> Vec<NodeView> {
+    let with_usage = |view: NodeView| NodeView { usage: loads.get(&NodeId(view.id)).map(Load::usage), ..view };
     views(metadata, asked).into_iter().map(with_usage).collect()
 }
 

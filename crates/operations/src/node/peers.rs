@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use base::limits::NODE_UNREACHABLE_AFTER;
 use base::{ClusterVersion, GroupId, Mesh, NodeId};
-use futures::future::{join, join_all};
+use engine::NodeStatus;
+use futures::FutureExt;
+use futures::future::{join_all, try_join};
 use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
 use minicbor::{Decode, Encode};
@@ -12,7 +14,7 @@ use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Sco
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{NodeAnswer, ask_every_node, count, fan_out_deadline, node_name, some_names};
+use crate::common::{Deadlines, count, fan_out_deadline, node_name, some_names};
 use crate::{HostCall, Ports};
 
 /// Asks a node how it sends bulk data to the nodes that it is connected to.
@@ -120,9 +122,18 @@ fn text(output: Output) -> String {
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
-    let paths = join_all(metadata.nodes.values().map(|record| ask_paths(&call, record)));
-    let (asked, paths) = join(ask_every_node(&call, &metadata), paths).await;
-    Ok(Output { nodes: asked.iter().zip(paths).map(|(one, paths)| view(&metadata, one, paths)).collect() })
+    let deadlines = Deadlines::new(&call, metadata.nodes.len()).await;
+    let views = metadata.nodes.values().map(|record| ask_view(&call, &metadata, &deadlines, record));
+    Ok(Output { nodes: join_all(views).await })
+}
+
+/// A node whose core does not answer is not waited for any longer.
+async fn ask_view(call: &Call<Ports>, metadata: &Metadata, deadlines: &Deadlines, record: &NodeRecord) -> View {
+    let node = record.member.name.clone();
+    match try_join(deadlines.status_of(call, record.member.node), ask_paths(call, record).map(Ok)).await {
+        Ok((status, paths)) => view(metadata, node, &status, paths),
+        Err(error) => View { node, error: Some(error.message), ..View::default() },
+    }
 }
 
 /// Empty if the node does not say.
@@ -134,12 +145,7 @@ async fn ask_paths(call: &Call<Ports>, record: &NodeRecord) -> Paths {
     call.context.hosts.call(record.member.node, fan_out_deadline(call), GetPeerPaths).await.unwrap_or_default()
 }
 
-fn view(metadata: &Metadata, asked: &NodeAnswer, paths: Paths) -> View {
-    let node = asked.record.member.name.clone();
-    let status = match &asked.answer {
-        Ok(status) => status,
-        Err(error) => return View { node, error: Some(error.message.clone()), ..View::default() },
-    };
+fn view(metadata: &Metadata, node: String, status: &NodeStatus, paths: Paths) -> View {
     let leader = status.groups.iter().find(|view| view.group == GroupId::META).and_then(|view| view.leader);
     let heard_ms = status.peers.iter().map(|(peer, ms)| (node_name(metadata, *peer), *ms)).collect();
     let mut view = View { node, leader: leader.map(|leader| node_name(metadata, leader)), heard_ms, ..View::default() };

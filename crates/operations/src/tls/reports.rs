@@ -1,5 +1,7 @@
 //! What nodes say about their certificates, and the warnings that follow from it.
 
+use std::collections::BTreeMap;
+
 use auth::{Principal, Role};
 use base::{ClusterVersion, NodeId, Wall};
 use engine::RequestError;
@@ -10,7 +12,7 @@ use rpc::Call;
 use tls::Description;
 use tls::limits::CERTIFICATE_WARNING;
 
-use crate::common::{NodeAnswer, fan_out_deadline, node_name};
+use crate::common::{fan_out_deadline, node_name};
 use crate::{HostCall, Ports};
 
 /// Asks a node which certificate it presents.
@@ -59,10 +61,13 @@ pub(super) async fn ask(call: &Call<Ports>, metadata: &Metadata, mut nodes: Vec<
     join_all(nodes.into_iter().map(one)).await
 }
 
-/// For `status`, which has found out already which nodes answer.
-pub(crate) async fn warnings(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<String> {
-    let reachable = asked.iter().filter(|one| one.answer.is_ok()).map(|one| one.record.member.node).collect();
-    let answers = ask(call, metadata, reachable).await;
+/// For `status`.
+pub(crate) fn warnings(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    reports: BTreeMap<NodeId, CertificateReport>,
+) -> Vec<String> {
+    let answers: Vec<_> = reports.into_iter().map(|(node, report)| (node, Ok(report))).collect();
     judge(metadata, &answers, &call.principal, call.clock.now().wall)
 }
 

@@ -75,11 +75,8 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
         let learners = status["meta"]["learners"].as_array().context("no learners")?;
         let place = |number: usize| cluster.nodes.iter().position(|node| learners[number] == node.name.as_str());
         let (asked, hanging) = place(0).zip(place(learners.len() - 1)).context("no such nodes")?;
-        wait_until(PATIENCE, "the last joiners have heard of all other nodes", || {
-            let diagnosis = cluster.nodes[asked].api().get("/v1/doctor")?.ok()?;
-            ensure!(diagnosis["errors"] == 0, "{diagnosis}");
-            Ok(())
-        })?;
+        let diagnosis = cluster.nodes[asked].api().get("/v1/doctor")?.ok()?;
+        ensure!(diagnosis["errors"] == 0, "{diagnosis}");
         cluster.nodes[hanging].signal(Signal::Stop)?;
         let asked = &cluster.nodes[asked];
         let name = &cluster.nodes[hanging].name;
@@ -88,11 +85,22 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
             ensure!(nodes.iter().filter(|node| node["state"] == "ready").count() == NODES - 1, "{nodes:?}");
             Ok(())
         })?;
-        for path in ["/v1/status", "/v1/nodes", "/v1/doctor", "/metrics/cluster", "/metrics/summary"] {
+        for path in ["/v1/status", "/v1/nodes", "/v1/peers", "/v1/doctor", "/metrics/cluster", "/metrics/summary"] {
             let began = Instant::now();
             ensure!(asked.api().text(path)?.status == 200, "{path} fails");
             ensure!(began.elapsed() < Duration::from_secs(2), "{path} takes {:?}", began.elapsed());
         }
+        wait_until(PATIENCE, "status has the reports of all other hosts", || {
+            let status = asked.api().get("/v1/status")?.ok()?;
+            let measured = status["nodes"].as_array().into_iter().flatten().filter(|node| node["usage"].is_object());
+            ensure!(measured.count() == NODES - 1, "{status}");
+            Ok(())
+        })?;
+        let inspect = |name: &str| asked.api().get(&format!("/v1/nodes/{name}"))?.ok();
+        let silent = inspect(name)?;
+        ensure!(silent["state"] == "unreachable" && silent["meta_role"] == "learner", "{silent}");
+        let voter = inspect(status["meta"]["voters"][0].as_str().context("no voters")?)?;
+        ensure!(voter["state"] == "ready" && voter["meta_role"] != "learner", "{voter}");
         let text = asked.cli(&["status"])?.text();
         ensure!(text.contains(&format!("nodes: 1 unreachable ({name}), {} ready", NODES - 1)), "{text}");
         let first_row = text.lines().skip_while(|line| !line.starts_with("NODE")).nth(1);
