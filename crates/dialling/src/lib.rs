@@ -9,5 +9,5 @@ mod pace;
 mod peer;
 
 pub use join::JoinRetries;
-pub use pace::{CALL_WAIT_MAX, TURN_MAX, turn};
+pub use pace::{CALL_WAIT_MAX, turn, turn_max};
 pub use peer::{Dialler, Patience, TCP_AFTER_BYTES_PER_SECOND, UNUSED_MAX};

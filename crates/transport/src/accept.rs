@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::{EndpointId, ErrorCode, Mesh, NodeId};
 use dialling::CALL_WAIT_MAX;
-use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
+use iroh::endpoint::{Connection, IncomingAddr, RecvStream, SendStream, VarInt};
 use runtime::{TaskContext, TaskResult};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -62,9 +62,13 @@ pub async fn accept_calls(shared: Arc<Shared>, context: TaskContext) -> TaskResu
 
 /// One call, from its first packet to its end.
 async fn accept_call(shared: Arc<Shared>, incoming: iroh::endpoint::Incoming, handshake: OwnedSemaphorePermit) {
-    let is_paced = shared.gate.roster().mesh() == Mesh::Sparse;
-    if is_paced && timeout(duration(CALL_WAIT_MAX), shared.calls.pass()).await.is_err() {
-        return incoming.ignore();
+    let members = shared.gate.roster().member_count();
+    let is_paced = Mesh::of(members) == Mesh::Sparse;
+    if is_paced && timeout(duration(CALL_WAIT_MAX), shared.calls.pass(members)).await.is_err() {
+        // QUIC repeats a member's call. A joiner is told, because it would take silence for a wrong address.
+        let is_member =
+            matches!(incoming.remote_addr(), IncomingAddr::Ip(from) if shared.gate.roster().has_member_at(from));
+        return if is_member { incoming.ignore() } else { incoming.refuse() };
     }
     let from = format!("{:?}", incoming.remote_addr());
     let deadline = Duration::from_millis(HELLO_DEADLINE.0);

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use base::{EndpointId, ErrorCode, Mesh, Millis};
 use dialling::{Dialler, Patience, UNUSED_MAX};
-use iroh::endpoint::{AckFrequencyConfig, ConnectOptions, Connection, ConnectionError, VarInt};
+use iroh::endpoint::{
+    AckFrequencyConfig, ConnectOptions, ConnectingError, Connection, ConnectionError, TransportErrorCode, VarInt,
+};
 use iroh::{EndpointAddr, RelayUrl};
 use runtime::{TaskContext, TaskResult};
 use tokio::task::JoinSet;
@@ -49,6 +51,9 @@ pub enum DialError {
     /// The handshake failed.
     #[error("cannot connect: {0}")]
     Connect(String),
+    /// It had no time for a handshake.
+    #[error("it is busy with other connections")]
+    Busy,
     /// It hung up during the hello.
     #[error("{0}")]
     Lost(String),
@@ -108,8 +113,15 @@ pub async fn connect(
         .ack_frequency_config(patience.wants_prompt_acks.then(acknowledge_each_packet));
     let options = ConnectOptions::new().with_transport_config(config.build());
     let connect = async {
-        let connecting = endpoint.connect_with_opts(addr, ALPN, options).await.map_err(|error| error.to_string())?;
-        connecting.await.map_err(|error| error.to_string())
+        let connecting = endpoint.connect_with_opts(addr, ALPN, options).await;
+        connecting.map_err(|error| DialError::Connect(error.to_string()))?.await.map_err(|error| match error {
+            ConnectingError::ConnectionError { source: ConnectionError::ConnectionClosed(close), .. }
+                if close.error_code == TransportErrorCode::CONNECTION_REFUSED =>
+            {
+                DialError::Busy
+            }
+            error => DialError::Connect(error.to_string()),
+        })
     };
     let began = Instant::now();
     let limit = duration(patience.handshake);
@@ -117,8 +129,8 @@ pub async fn connect(
     match timeout(limit, connect).await {
         Ok(Ok(conn)) => Ok(conn),
         // QUIC itself gives up on a handshake in which nothing comes back.
-        Ok(Err(_)) if began.elapsed() >= idle => Err(DialError::Timeout(idle)),
-        Ok(Err(reason)) => Err(DialError::Connect(reason)),
+        Ok(Err(DialError::Connect(_))) if began.elapsed() >= idle => Err(DialError::Timeout(idle)),
+        Ok(Err(error)) => Err(error),
         Err(_) => Err(DialError::Timeout(limit)),
     }
 }
@@ -169,7 +181,8 @@ pub async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, context: TaskC
     while context.cancel.run_until_cancelled(peer.until_needed()).await.is_some() {
         let mesh = peer.mesh();
         if mesh == Mesh::Sparse {
-            if context.cancel.run_until_cancelled(shared.dials.pass()).await.is_none() {
+            let members = shared.gate.roster().member_count();
+            if context.cancel.run_until_cancelled(shared.dials.pass(members)).await.is_none() {
                 break;
             }
             // A call that has come meanwhile is older than this attempt, and must not overtake it.
@@ -386,6 +399,21 @@ fn start_writers(shared: &Arc<Shared>, peer: &Arc<Peer>, Welcomed { conn, offer,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_refused_call_means_that_the_peer_is_busy() {
+        let bind = || {
+            let builder = iroh::Endpoint::builder(iroh::endpoint::presets::Minimal).alpns(vec![ALPN.to_vec()]);
+            let builder = builder.portmapper_config(iroh::endpoint::PortmapperConfig::Disabled);
+            builder.relay_mode(iroh::RelayMode::Disabled).clear_ip_transports().bind_addr("127.0.0.1:0").unwrap().bind()
+        };
+        let caller = bind().await.unwrap();
+        let called = bind().await.unwrap();
+        let addr = EndpointAddr::new(called.id()).with_ip_addr(called.bound_sockets()[0]);
+        let refuse = async { called.accept().await.unwrap().refuse() };
+        let (outcome, ()) = tokio::join!(connect(&caller, addr, Dialler::new(1).patience(Mesh::Sparse)), refuse);
+        assert!(matches!(outcome, Err(DialError::Busy)), "{outcome:?}");
+    }
 
     #[test]
     fn the_tables_address_and_hints_take_turns() {

@@ -50,7 +50,7 @@ pub async fn join(
                 }
                 Err(error) => error,
             };
-            was_answered |= matches!(error, DialError::Refused(_) | DialError::Lost(_));
+            was_answered |= matches!(error, DialError::Refused(_) | DialError::Lost(_) | DialError::Busy);
             let addresses = seed.direct.join(", ");
             let reason = error.to_string();
             if shared.log.allow(format!("join {addresses} {reason}")).is_some() {

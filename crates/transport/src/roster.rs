@@ -1,9 +1,10 @@
 //! Who may speak: the members, this node's own place among them, and the judgement of a hello. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{ClusterId, ClusterVersion, EndpointId, ErrorCode, Incarnation, Mesh, NodeId, RecoveryId, VersionRange};
+use base::{ClusterId, ClusterVersion, EndpointId, ErrorCode, Incarnation, NodeId, RecoveryId, VersionRange};
 use wire::{Hello, HelloAck, HelloPurpose, JoinRequest, NodeAddress, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Refusal};
 
 use crate::processes::Process;
@@ -75,8 +76,14 @@ impl Roster {
         self.members.contains_key(endpoint)
     }
 
-    pub fn mesh(&self) -> Mesh {
-        Mesh::of(self.members.len())
+    /// An address proves nothing, so no right may depend on this.
+    pub fn has_member_at(&self, address: SocketAddr) -> bool {
+        let address = address.to_string();
+        self.members.values().any(|(_, known)| known.direct.contains(&address))
+    }
+
+    pub fn member_count(&self) -> usize {
+        self.members.len()
     }
 
     pub fn set_members(&mut self, members: Arc<Members>, departed: Arc<Departed>) {

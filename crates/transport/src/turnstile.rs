@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use dialling::TURN_MAX;
+use dialling::turn_max;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{sleep, sleep_until};
@@ -17,17 +17,17 @@ pub struct Turnstile(Arc<Mutex<()>>);
 
 impl Turnstile {
     /// Waits for a turn, in the order of arrival. The caller must run on the network thread.
-    pub async fn pass(&self) {
-        tokio::spawn(hold(self.0.clone().lock_owned().await, Instant::now()));
+    pub async fn pass(&self, members: usize) {
+        tokio::spawn(hold(self.0.clone().lock_owned().await, Instant::now(), members));
     }
 }
 
 /// Keeps the next handshake out until the turn is over. A runtime parks only when no task has work.
-async fn hold(_turn: OwnedMutexGuard<()>, began: Instant) {
+async fn hold(_turn: OwnedMutexGuard<()>, began: Instant, members: usize) {
     let metrics = Handle::current().metrics();
     let parks = metrics.worker_park_count(0);
     let mut busy = began.elapsed();
-    while busy < duration(TURN_MAX) {
+    while busy < duration(turn_max(members)) {
         sleep(LOOK).await;
         if metrics.worker_park_count(0) != parks {
             break;
@@ -35,7 +35,7 @@ async fn hold(_turn: OwnedMutexGuard<()>, began: Instant) {
         busy = began.elapsed();
     }
     if busy >= LOOK {
-        sleep_until((began + duration(dialling::turn(millis(busy)))).into()).await;
+        sleep_until((began + duration(dialling::turn(millis(busy), members))).into()).await;
     }
 }
 
@@ -43,13 +43,15 @@ async fn hold(_turn: OwnedMutexGuard<()>, began: Instant) {
 mod tests {
     use super::*;
 
+    const MEMBERS: usize = 100;
+
     async fn shortest_turn(turns: usize) -> Duration {
         let mut shortest = Duration::MAX;
         for _ in 0..turns {
             let turnstile = Turnstile::default();
             let began = Instant::now();
-            turnstile.pass().await;
-            turnstile.pass().await;
+            turnstile.pass(MEMBERS).await;
+            turnstile.pass(MEMBERS).await;
             shortest = shortest.min(began.elapsed());
         }
         shortest
@@ -57,12 +59,12 @@ mod tests {
 
     #[tokio::test]
     async fn turns_are_long_only_while_the_thread_has_other_work() {
-        assert!(shortest_turn(20).await < duration(TURN_MAX) / 2);
+        assert!(shortest_turn(20).await < duration(turn_max(MEMBERS)) / 2);
         tokio::spawn(async {
             loop {
                 tokio::task::yield_now().await;
             }
         });
-        assert!(shortest_turn(3).await >= duration(TURN_MAX));
+        assert!(shortest_turn(3).await >= duration(turn_max(MEMBERS)));
     }
 }

@@ -44,12 +44,9 @@ impl Cluster<'_> {
         self.line_up(FOUNDER, Handshake::Join { joiner: ix });
     }
 
-    pub fn patience_of_joiner(&self, ix: NodeIx) -> Nanos {
-        ms(self.joins.retries[&ix].patience().handshake.0)
-    }
-
-    pub fn answer_joiner(&mut self, ix: NodeIx, given_up: Nanos) {
+    pub fn answer_joiner(&mut self, ix: NodeIx, called: Nanos) {
         let now = self.queue.now;
+        let given_up = called + ms(self.joins.retries[&ix].patience().handshake.0);
         if self.machines[FOUNDER].cpu.backlog(now) >= BACKLOG_MAX {
             return self.join_again(ix, false, given_up);
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use base::{Mesh, Millis};
-use dialling::{CALL_WAIT_MAX, Patience};
+use dialling::CALL_WAIT_MAX;
 
 use super::cluster::{Cluster, Happening};
 use crate::queue::NodeIx;
@@ -11,6 +11,8 @@ use crate::time::{Nanos, ms};
 
 /// The resolution of a real timer.
 const TURN_MIN: Nanos = ms(2);
+/// QUIC repeats a call that was dropped for about this long.
+const REPEATED_FOR: Nanos = ms(2_000);
 
 pub enum Handshake {
     Dial { peer: NodeIx },
@@ -51,7 +53,8 @@ impl Cluster<'_> {
         let now = self.queue.now;
         while let Some((arrived, handshake)) = self.machines[ix].turnstiles[direction as usize].waiting.pop_front() {
             if self.begin_handshake(ix, arrived, handshake) {
-                let turn = dialling::turn(Millis(self.machines[ix].cpu.backlog(now) / ms(1)));
+                let machine = &self.machines[ix];
+                let turn = dialling::turn(Millis(machine.cpu.backlog(now) / ms(1)), machine.node.members.len());
                 return self.schedule(now + ms(turn.0).max(TURN_MIN), ix, Happening::TurnOver(direction));
             }
         }
@@ -60,21 +63,16 @@ impl Cluster<'_> {
 
     /// Returns whether it has taken a turn.
     fn begin_handshake(&mut self, ix: NodeIx, arrived: Nanos, handshake: Handshake) -> bool {
-        // A dropped call comes again, during the first half of the time that its caller waits.
-        let is_dropped = |patience: Nanos| self.queue.now > arrived + patience / 2 + ms(CALL_WAIT_MAX.0);
-        let patience_max = ms(Patience::IDLE_MAX.0);
+        let turned_away = arrived + ms(CALL_WAIT_MAX.0);
         match handshake {
             Handshake::Dial { peer } => self.dial_in_turn(ix, peer),
-            Handshake::Call { .. } if is_dropped(patience_max) => return false,
+            Handshake::Call { .. } if self.queue.now > turned_away + REPEATED_FOR => return false,
             Handshake::Call { peer, caller_boot, epoch } => self.answer_call(ix, peer, caller_boot, epoch),
-            Handshake::Join { joiner } => {
-                let patience = self.patience_of_joiner(joiner).min(patience_max);
-                if is_dropped(patience) {
-                    self.join_again(joiner, false, self.queue.now.max(arrived + patience));
-                    return false;
-                }
-                self.answer_joiner(joiner, arrived + patience);
+            Handshake::Join { joiner } if self.queue.now > turned_away => {
+                self.join_again(joiner, true, turned_away);
+                return false;
             }
+            Handshake::Join { joiner } => self.answer_joiner(joiner, arrived),
         }
         true
     }
