@@ -95,6 +95,29 @@ def test_a_large_cluster_shows_its_problems_first(tmp_path, visit):
 
 
 @pytest.mark.long
+def test_a_large_cluster_shows_messages_before_all_have_answered(tmp_path, visit):
+    with contextlib.closing(Cluster(tmp_path, 10)) as cluster:
+        cluster.start()
+        cluster.call("topic.create", name="wide", partitions=20, replication_factor=1)
+        cluster.call("topic.produce", name="wide", partition=0, value="first")
+        holders = [it["replicas"][0] for it in cluster.call("topic.describe", name="wide")["partitions"]]
+        learners = set(cluster.call("cluster.status")["meta"]["learners"]) - {holders[0]}
+        console = visit(cluster.nodes[0].url)
+        page = console.open()
+        # The notice is shown too briefly to poll for it.
+        page.evaluate("""() => new MutationObserver(() => {
+          window.previewed ||= document.body.textContent.includes("Showing only partition 0");
+        }).observe(document.body, { childList: true, subtree: true })""")
+        hanging = next(node for node in cluster.nodes[1:] if node.name in learners)
+        hanging.process.send_signal(signal.SIGSTOP)
+        page.evaluate("location.hash = '#/topics/wide'")
+        expect(page.get_by_text("no leader answered in time").first).to_be_visible()
+        expect(rows(page, "Messages")).to_have_count(1)
+        expect(page.get_by_text("Showing only")).to_have_count(0)
+        assert page.evaluate("window.previewed")
+
+
+@pytest.mark.long
 def test_throughput_nodes_and_events(cluster, console):
     cluster.call("topic.create", name="rate")
     page = console.open()

@@ -1,10 +1,12 @@
 // A large cluster shows its problems first, and counts the rest.
 
+import { useEffect, useState } from "preact/hooks";
 import { type Live, useLive } from "../api";
 
 /** As `Mesh` in the node. */
 const SMALL_NODES_MAX = 9;
 const NAMED_MAX = 8;
+const PREVIEW_AFTER_MS = 500;
 
 export const isLarge = (nodes: unknown[]) => nodes.length > SMALL_NODES_MAX;
 
@@ -13,6 +15,19 @@ export function useWaitFor(main: Live<unknown>): boolean {
   const isPending = !main.data && !main.error;
   const members = useLive("node.addresses", isPending ? {} : null).data;
   return isPending && (!members || isLarge(members.apis));
+}
+
+/** While a large cluster is slow to answer `main`, a page shows a part of the answer. Returns the nodes for that time. */
+export function usePreview(main: Live<unknown> | null) {
+  const isPending = !!main && !main.data && !main.error;
+  const members = useLive("node.addresses", isPending ? {} : null).data;
+  const [isLate, setLate] = useState(false);
+  useEffect(() => {
+    setLate(false);
+    const timer = setTimeout(() => setLate(isPending), PREVIEW_AFTER_MS);
+    return () => clearTimeout(timer);
+  }, [isPending]);
+  return isLate && members && isLarge(members.apis) ? members : undefined;
 }
 
 /** The first few names, and how many more there are. */

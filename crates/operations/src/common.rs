@@ -63,7 +63,7 @@ const STATUS_WAIT: Millis = Millis(2_000);
 /// The same in a large cluster, where some node is nearly always slow. Most answers take a second round.
 const LARGE_STATUS_WAIT: Millis = Millis(1_500);
 /// The same for its last few nodes, once no more answers come. It leaves time for the second round.
-const STRAGGLER_WAIT: Millis = Millis(900);
+pub(crate) const STRAGGLER_WAIT: Millis = Millis(900);
 /// The same while most nodes of a large cluster have not answered.
 const SLOW_ROUND_WAIT: Millis = Millis(6_000);
 /// How many nodes a message names.

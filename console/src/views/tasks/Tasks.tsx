@@ -2,7 +2,7 @@
 
 import { useRef, useState } from "preact/hooks";
 import { call, type Input, type Output, useLive, useLoad } from "../../api";
-import { isLarge } from "../../cluster/size";
+import { isLarge, usePreview } from "../../cluster/size";
 import { type Column, Dialog, Facts, Loaded, Page, Table, Tabs } from "../../components";
 import { bytes, count, duration, plural } from "../../format";
 import { route } from "../../router";
@@ -16,6 +16,8 @@ type Props = { onOpen: (task?: Task | null) => void };
 const TASKS_MAX = 1000;
 /** Each node sends as many tasks as are to be shown in all. */
 const TASKS_OF_MANY_NODES_MAX = 25;
+/** The first measurement is short, so that the view opens at once. */
+const FIRST_WINDOW_MS = 100;
 const KINDS = [
   ["", "All kinds"],
   ["thread", "Threads"],
@@ -67,9 +69,8 @@ function useFilters(...names: string[]) {
   return Object.fromEntries([...useStore(route).query].filter(([name]) => names.includes(name)));
 }
 
-/** The first measurement is short, so that the view opens at once. */
 function useTop(input: Input<"process.top">) {
-  const windowMs = useRef(100);
+  const windowMs = useRef(FIRST_WINDOW_MS);
   const load = async (signal: AbortSignal) => {
     const options = { signal, deadlineMs: 8000 };
     const asksMany = !input.node && isLarge((await call("node.addresses", {}, options)).apis);
@@ -83,13 +84,22 @@ function useTop(input: Input<"process.top">) {
 
 function Busiest({ onOpen }: Props) {
   const input: Input<"process.top"> = { by: "load", ...useFilters("name", "node", "kind", "by") };
+  const top = useTop(input);
+  const members = usePreview(input.node ? null : top);
+  const node = members?.names?.[Math.max(members.apis.indexOf(location.host), 0)];
+  const preview = useLive("process.top", node ? { ...input, node, window_ms: FIRST_WINDOW_MS } : null);
   return (
     <>
       <QueryForm fields={FIELDS}>
         <Select label="Kind" name="kind" options={KINDS} />
         <Select label="Ranking" name="by" options={RANKS} />
       </QueryForm>
-      <Loaded live={useTop(input)}>
+      {preview.data && (
+        <p class="notice" role="status">
+          Showing only {node} until the other nodes have answered…
+        </p>
+      )}
+      <Loaded live={preview.data ? preview : top}>
         {({ nodes, processes, total, silent }) => (
           <>
             <Missing reasons={silent} />

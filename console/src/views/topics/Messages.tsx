@@ -1,5 +1,6 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { type Input, toJson, useLive } from "../../api";
+import { usePreview } from "../../cluster/size";
 import { Age, Badge, type Column, Empty, Problem, Prose, Stale, Table } from "../../components";
 import { bytes, count, plural, time } from "../../format";
 import { route, setQuery } from "../../router";
@@ -65,12 +66,15 @@ function Results({ input }: { input: Input<"topic.search"> }) {
   const held = useStore(search);
   const following = newest && !held.found;
   const live = useLive("topic.search", following ? { ...input, ...PAGE, search_ms: 3000 } : null, LIVE_MS);
+  const isSlow = usePreview(following && input.partition == null ? live : null);
+  const preview = useLive("topic.search", isSlow ? { ...input, ...PAGE, partition: 0 } : null).data;
   useLayoutEffect(() => {
     if (!newest) search.more(PAGE.limit);
     return () => search.stop();
   }, []);
   const progress: Progress = following ? { found: live.data, loadedAt: live.loadedAt } : held;
   const { found, running, loadedAt } = progress;
+  const shown = found ?? (preview?.records.length ? preview : undefined);
   const error = held.error ?? (found ? undefined : live.error);
   const button = (title: string, onClick: () => void) => (
     <button type="button" class="small" onClick={onClick}>
@@ -105,17 +109,22 @@ function Results({ input }: { input: Input<"topic.search"> }) {
           <Prose text={it} />
         </p>
       ))}
-      {!found && !error && (following || running) && (
+      {shown && !found && (
+        <p class="notice" role="status">
+          Showing only partition 0 until the others have answered…
+        </p>
+      )}
+      {!shown && !error && (following || running) && (
         <div class="loading" role="status">
           Loading…
         </div>
       )}
-      {found && (
+      {shown && (
         <div class="messages">
           <Table
             label="Messages"
-            rows={found.records}
-            columns={columns(found.words ?? input.text ?? undefined)}
+            rows={shown.records}
+            columns={columns(shown.words ?? input.text ?? undefined)}
             rowKey={place}
             empty={<Nothing {...progress} unfiltered={newest} />}
             onOpen={(it) => setQuery({ message: place(it) })}

@@ -211,14 +211,19 @@ impl GetActivity {
             let Reverse(least) = *weights.select_nth_unstable((self.limit as usize).saturating_sub(1)).1;
             processes.retain(|it| it.weight(by) >= least);
         }
-        processes.sort_by(|a, b| match self.by {
+        let order = |a: &Process, b: &Process| match self.by {
             None => place(a, b).then_with(|| by_path(&a.name, &b.name)),
             Some(by) => Reverse(a.weight(by))
                 .cmp(&Reverse(b.weight(by)))
                 .then_with(|| by_path(&a.name, &b.name))
                 .then_with(|| place(a, b)),
-        });
-        processes.truncate(self.limit as usize);
+        };
+        // Idle processes all weigh the same, so many may be left.
+        if processes.len() > self.limit as usize {
+            processes.select_nth_unstable_by(self.limit as usize, order);
+            processes.truncate(self.limit as usize);
+        }
+        processes.sort_by(order);
     }
 }
 

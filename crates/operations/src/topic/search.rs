@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use base::Millis;
-use futures::future::join_all;
+use base::{ErrorCode, Millis, Mono};
 use query_protocol::parts::Kind;
 use rpc::{Call, Example, Limits, Method, OpError, Operation, Role, human};
 use schemars::JsonSchema;
@@ -11,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::position::Position;
 use super::ranked;
-use super::scan::{Filter, Leaders, Match, Order, Query, Ranges, scan};
-use crate::common::{count, time_text};
+use super::scan::{Filter, Leaders, Match, Order, Query, locate_and_scan};
+use crate::common::{STRAGGLER_WAIT, count, is_large, time_text};
 use crate::limits::{SEARCH_MS_MAX, SEARCH_PREVIEW_BYTES_MAX, SEARCH_RECORDS_MAX, SEARCHES_MAX};
 use crate::sql::{dispatch, wanted_kinds};
-use crate::{Ports, rights};
+use crate::{Ports, Stragglers, rights};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -145,34 +144,25 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     }
     let partitions: Vec<_> = super::chosen(topic, input.partition)?.into_iter().map(|(number, _)| number).collect();
     let mut cursor = Cursor::parse(input.cursor.as_deref(), partitions.len())?;
-    let leaders = Leaders::new(&call, &topic.partitions, Millis(input.search_ms.unwrap_or(10_000)));
-    let leaders = leaders.decoding((!input.raw).then_some(&input.name));
-    let located: Vec<_> = partitions
-        .iter()
-        .zip(&cursor.0)
-        .map(|(partition, at)| offsets(&leaders, *partition, order, from, *at))
-        .collect();
-    let (mut ranges, mut failed) = (Ranges::new(), Vec::new());
-    for (range, partition) in join_all(located).await.into_iter().zip(&partitions) {
-        match range {
-            Ok(range) => _ = ranges.insert(*partition, range),
-            Err(error) => failed.push((*partition, error)),
-        }
-    }
-    let total = |ranges: &Ranges| ranges.values().map(|range| range.end - range.start).sum::<i64>();
-    let before = total(&ranges);
-    let mut page = scan(&leaders, &query, ranges).await;
+    let time = Millis(input.search_ms.unwrap_or(10_000));
+    let leaders = &Leaders::new(&call, &topic.partitions, time).decoding((!input.raw).then_some(&input.name));
+    let patience = &Patience::new(&call, partitions.len(), time);
+    let locate = |(partition, at)| async move {
+        (partition, patience.wait_for(offsets(leaders, partition, order, from, at)).await)
+    };
+    let located = partitions.clone().into_iter().zip(cursor.0.clone()).map(locate).collect();
+    let mut page = locate_and_scan(leaders, &query, located).await;
     for (partition, at) in partitions.iter().zip(&mut cursor.0) {
         let range = page.remaining.get(partition);
         *at = range.map(|range| if order == Order::Newest { range.end } else { range.start }).or(*at);
     }
-    let searched = before - total(&page.remaining);
+    let searched = page.searched;
     page.remaining.retain(|partition, _| !page.failed.contains_key(partition));
-    failed.extend(page.failed);
+    let mut failed = Vec::from_iter(page.failed);
     if searched == 0 && failed.len() == partitions.len() {
         return Err(failed.swap_remove(0).1);
     }
-    let remaining = total(&page.remaining);
+    let remaining = page.remaining.values().map(|range| range.end - range.start).sum();
     Ok(Output {
         records: page.matches,
         words: None,
@@ -185,6 +175,30 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             .map(|(partition, error)| format!("partition {partition}: {}", error.message))
             .collect(),
     })
+}
+
+/// A wide topic of a large cluster nearly always has a partition whose leader hangs. Once most partitions have answered, the
+/// others get only a third of the search's time. The cursor remembers them.
+struct Patience<'a> {
+    call: &'a Call<Ports>,
+    stragglers: Option<Stragglers>,
+    until: Mono,
+}
+
+impl<'a> Patience<'a> {
+    const WIDE_FROM_PARTITIONS: usize = 10;
+
+    fn new(call: &'a Call<Ports>, partitions: usize, time: Millis) -> Self {
+        let is_wide = is_large(call) && partitions >= Self::WIDE_FROM_PARTITIONS;
+        let until = call.clock.now().mono.plus(Millis(time.0 / 3).max(STRAGGLER_WAIT));
+        Patience { call, stragglers: is_wide.then(|| Stragglers::among(partitions)), until }
+    }
+
+    async fn wait_for<T>(&self, answer: impl Future<Output = Result<T, OpError>>) -> Result<T, OpError> {
+        let Some(stragglers) = &self.stragglers else { return answer.await };
+        let answer = stragglers.wait_for(&self.call.clock, self.until, answer).await;
+        answer.unwrap_or_else(|| Err(OpError::new(ErrorCode::Unreachable, "no leader answered in time")))
+    }
 }
 
 /// What has to be searched in one partition. `from` is included in both directions.

@@ -12,7 +12,8 @@ use std::ops::Range;
 
 use base::{ErrorCode, GroupId, Millis, Mono};
 use engine::{PartitionBatches, ReadPartition};
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
 use rpc::{Call, OpError};
 use stream::record::Record;
 
@@ -25,7 +26,7 @@ use crate::Ports;
 use crate::limits::SEARCH_PAGE_BYTES_MAX;
 
 const READ_BYTES: u32 = 1 << 20;
-const READS_AT_ONCE: usize = 16;
+const READS_AT_ONCE: usize = 32;
 /// A partition that takes longer is left out, so that the others can be shown.
 const READ_WITHIN: Millis = Millis(5_000);
 
@@ -48,6 +49,8 @@ pub(crate) type Ranges = BTreeMap<usize, Range<i64>>;
 #[derive(Default)]
 pub(crate) struct Page {
     pub matches: Vec<Match>,
+    /// How many offsets this page has passed.
+    pub searched: i64,
     pub remaining: Ranges,
     pub failed: BTreeMap<usize, OpError>,
 }
@@ -121,16 +124,38 @@ impl Source for Leaders<'_> {
 }
 
 pub(crate) async fn scan(source: &dyn Source, query: &Query, ranges: Ranges) -> Page {
-    let partitions = ranges.len();
-    let mut scans: Vec<_> = ranges
-        .into_iter()
-        .map(|(partition, unread)| PartitionScan::new(query, partition, unread, partitions))
-        .collect();
-    let (mut page, mut bytes) = (Page::default(), 0);
-    for some in scans.chunks_mut(READS_AT_ONCE) {
-        let reads: Vec<_> = some.iter_mut().map(|scan| advance(source, scan)).collect();
-        page.failed.extend(join_all(reads).await.into_iter().filter_map(Result::err));
+    let located = ranges.into_iter().map(|(partition, range)| std::future::ready((partition, Ok(range))));
+    locate_and_scan(source, query, located.collect()).await
+}
+
+/// Reads each partition as soon as its offsets are known, so that one which does not answer delays no other.
+pub(crate) async fn locate_and_scan(
+    source: &dyn Source,
+    query: &Query,
+    located: FuturesUnordered<impl Future<Output = (usize, Result<Range<i64>, OpError>)>>,
+) -> Page {
+    let partitions = located.len();
+    let begin = |(partition, unread): (usize, Result<Range<i64>, OpError>)| async move {
+        let unread = unread.map_err(|error| (partition, error))?;
+        let mut scan = PartitionScan::new(query, partition, unread, partitions);
+        let failure = advance(source, &mut scan).await.err();
+        Ok((scan, failure))
+    };
+    let mut page = Page::default();
+    let mut scans = Vec::new();
+    let mut begun = located.map(begin).buffer_unordered(READS_AT_ONCE);
+    while let Some(outcome) = begun.next().await {
+        match outcome {
+            Ok((scan, failure)) => {
+                scans.push(scan);
+                page.failed.extend(failure);
+            }
+            Err((partition, error)) => _ = page.failed.insert(partition, error),
+        }
     }
+    // Records of the same time are shown in the order of their partitions, whichever answered first.
+    scans.sort_by_key(|scan| scan.partition);
+    let mut bytes = 0;
     while page.matches.len() < query.limit && bytes < SEARCH_PAGE_BYTES_MAX {
         let Some(scan) = next_in_turn(&mut scans, &page) else { break };
         if let Some(found) = scan.found.pop_front() {
@@ -142,6 +167,7 @@ pub(crate) async fn scan(source: &dyn Source, query: &Query, ranges: Ranges) -> 
             break;
         }
     }
+    page.searched = scans.iter().map(PartitionScan::searched).sum();
     Page { remaining: scans.iter().map(|scan| (scan.partition, scan.remaining())).collect(), ..page }
 }
 

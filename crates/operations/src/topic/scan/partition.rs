@@ -18,6 +18,8 @@ pub(super) struct PartitionScan<'a> {
     query: &'a Query,
     pub partition: usize,
     unread: Range<i64>,
+    /// How many offsets there were to search at first.
+    offsets: i64,
     window: i64,
     /// In the order of the search.
     pub found: VecDeque<Match>,
@@ -34,7 +36,8 @@ impl<'a> PartitionScan<'a> {
         let found_bytes_max = crate::limits::SEARCH_PAGE_BYTES_MAX / partitions;
         let at_once = decoded_at_once(partitions).min(if query.filter.is_empty() { query.limit } else { usize::MAX });
         let (window, found) = (query.limit as i64, VecDeque::new());
-        PartitionScan { query, partition, unread, window, found, found_bytes_max, reached_ms: None, at_once }
+        let offsets = unread.end - unread.start;
+        PartitionScan { query, partition, unread, offsets, window, found, found_bytes_max, reached_ms: None, at_once }
     }
 
     /// The offsets that a later call has to search.
@@ -44,6 +47,11 @@ impl<'a> PartitionScan<'a> {
             (Some(next), Order::Newest) => self.unread.start..next.record.offset + 1,
             (Some(next), Order::Oldest) => next.record.offset..self.unread.end,
         }
+    }
+
+    pub fn searched(&self) -> i64 {
+        let remaining = self.remaining();
+        self.offsets - (remaining.end - remaining.start)
     }
 
     /// Of several partitions, the one with the lowest rank goes on.

@@ -84,6 +84,28 @@ fn without_time_each_partition_is_read_once() {
 }
 
 #[test]
+fn a_late_partition_delays_no_other_read() {
+    use futures::FutureExt;
+
+    let logs = Logs::new(1);
+    let query = query("absent", Order::Oldest);
+    let (answer, late) = futures::channel::oneshot::channel();
+    let located = FuturesUnordered::new();
+    located.push(late.map(|range| (0, range.unwrap())).boxed());
+    for partition in [1, 2] {
+        located.push(std::future::ready((partition, Ok(logs.ranges[&partition].clone()))).boxed());
+    }
+    let mut page = Box::pin(locate_and_scan(&logs, &query, located));
+    assert!((&mut page).now_or_never().is_none());
+    assert_eq!(logs.reads.load(Ordering::Relaxed), 2);
+
+    answer.send(Err(OpError::new(ErrorCode::NoLeader, "no leader"))).unwrap();
+    let page = block_on(page);
+    assert_eq!(Vec::from_iter(page.failed.into_keys()), [0]);
+    assert_eq!(page.searched, page.remaining[&1].start + page.remaining[&2].start);
+}
+
+#[test]
 fn a_silent_partition_is_named_and_keeps_its_place() {
     let logs = Logs { has_time: true, silent: Some(1), ..Logs::new(1) };
     let page = block_on(scan(&logs, &query("", Order::Newest), logs.ranges.clone()));
