@@ -280,9 +280,7 @@ impl NodeCore {
         self.replicas.drive_coordinators(self.now);
         self.replicas.drive_checkpoints(&self.peers, self.now.mono);
         self.replicas.drive_retention(self.config.retention_check, self.now);
-        self.replicas.drive_cleaner(&self.peers, self.config.retention_check, self.now);
-        self.replicas.drive_erasure(self.config.retention_check, self.now.mono);
-        self.replicas.drive_archiver(self.now.mono);
+        self.replicas.drive_upkeep(&self.peers, self.config.retention_check, self.now);
         self.take_news();
         for (origin, outcome) in self.replicas.take_delayed(self.now) {
             self.answer(origin, outcome);

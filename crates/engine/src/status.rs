@@ -7,7 +7,7 @@ use multiraft::{GroupStatus, Role};
 
 use crate::core::{NodeCore, Stage};
 use crate::node::directory::node_of;
-use crate::replicas::{Group, GroupStage, Machine};
+use crate::replicas::{Group, GroupStage};
 use crate::{ConsensusStats, GroupConsensus, GroupTotals, GroupView, NodeStatus, Queues, Ticks};
 
 impl NodeCore {
@@ -149,10 +149,7 @@ impl NodeCore {
     #[must_use]
     pub fn partition_digest(&self, group: GroupId) -> Option<(u64, u64)> {
         let group = self.replicas.groups.get(&group).filter(|group| group.running())?;
-        match &group.machine {
-            Machine::Partition(partition) => Some((group.applied, partition.digest())),
-            Machine::Meta => None,
-        }
+        Some((group.applied, group.as_partition()?.state.digest()))
     }
 
     /// Whether this node gives no leaderships back to another one yet, because that was lost again soon after it got
@@ -252,10 +249,7 @@ impl NodeCore {
             (_, Role::Follower) if learner => "learner",
             (_, Role::Follower) => "follower",
         };
-        let partition = match &group.machine {
-            Machine::Partition(partition) => Some(partition),
-            Machine::Meta => None,
-        };
+        let partition = group.as_partition();
         GroupView {
             group: id,
             replica: group.replica,
@@ -265,10 +259,10 @@ impl NodeCore {
             commit: raft.as_ref().map_or(0, |s| s.commit),
             applied: group.applied,
             last_index: raft.as_ref().map_or(group.applied, |s| s.last_index),
-            high_watermark: partition.map(|it| it.next_offset()),
-            log_start_offset: partition.map(|it| it.log_start_offset()),
-            bytes: partition.map(|_| self.replicas.kept_bytes(id, group)),
-            lost: (!group.lost.is_empty()).then(|| group.lost.values().copied().collect()),
+            high_watermark: partition.map(|it| it.state.next_offset()),
+            log_start_offset: partition.map(|it| it.start_offset()),
+            bytes: self.replicas.retained_bytes(id),
+            lost: partition.filter(|it| !it.lost.is_empty()).map(|it| it.lost.values().copied().collect()),
         }
     }
 }

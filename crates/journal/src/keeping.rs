@@ -55,7 +55,7 @@ impl Journal {
 
     /// Whether the disk is too full even for the second name of a segment.
     #[must_use]
-    pub fn lacks_room_for_names(&self) -> bool {
+    pub fn link_failed_on_full_disk(&self) -> bool {
         self.io.starved().any(|purpose| matches!(purpose, Purpose::SegmentLink(_)))
     }
 

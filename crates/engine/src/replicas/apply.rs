@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use base::simulation::{Mark, Plant, mark, planted};
-use base::{ClusterVersion, ErrorCode, GroupId, Now};
-use metadata::{CommandEnvelope, CommandResult};
+use base::{ErrorCode, GroupId, Now};
+use metadata::CommandResult;
 use multiraft::Role;
 use wire::{Entry, EntryKind, MembershipChange};
 
-use super::group::{Awaited, Machine, PendingProduce, Waiter};
+use super::group::{Awaited, PendingProduce, Waiter};
 use super::{Answer, Applied, AppliedCommand, News, Replicas};
-use crate::errors::{EntryError, error};
+use crate::errors::error;
 use crate::{Outcome, Reply};
 
 impl Replicas {
@@ -28,59 +28,13 @@ impl Replicas {
                 Err(error) => return self.fatal(format!("group {group}: membership entry unreadable: {error}")),
             }
         }
-        let mut command = None;
-        match &mut replica.machine {
-            Machine::Partition(partition) => {
-                match partition.apply(entry.index, entry.term, entry.kind, &entry.data) {
-                    Ok(Some(batch)) => replica.committed(batch),
-                    Ok(None) if entry.kind == EntryKind::Command => {
-                        self.archiver.deleted(group);
-                        self.erasure.wanted |= replica.start_offset() > replica.swept_below;
-                    }
-                    Ok(None) => {}
-                    Err(error) => return self.fatal(format!("group {group}: {error}")),
-                }
-                self.cache.add(group, entry.index, entry.data.len());
-                if self.metadata.cluster_version >= ClusterVersion::V4 {
-                    replica.outlines.push(&entry, self.config.density.outlined_bytes);
-                }
-                self.unpublished.insert(group);
-            }
-            Machine::Meta => match self.apply_meta(&entry, now) {
-                Ok(applied) => command = applied,
-                Err(_) if planted(Plant::UnappliableSkipped) => self.metadata.skip(entry.index),
-                Err(reason) => return self.fatal(format!("__meta entry {}: {reason}", entry.index)),
-            },
-        }
+        let command = match replica.machine.kind().apply(self, group, &entry, now) {
+            Ok(command) => command,
+            Err(reason) => return self.fatal(reason),
+        };
         let index = entry.index;
         self.applied(group, entry, command);
         self.coordinator_applied(group, index, now);
-    }
-
-    fn apply_meta(&mut self, entry: &Entry, now: Now) -> Result<Option<AppliedCommand>, EntryError> {
-        match entry.kind {
-            EntryKind::Noop | EntryKind::Membership => {
-                self.metadata.skip(entry.index);
-                self.budget.applied(entry.index, None);
-                Ok(None)
-            }
-            EntryKind::Command => {
-                let mut envelope = CommandEnvelope::read(&entry.data, self.config.me.versions)?;
-                if planted(Plant::LocalClockInApply) {
-                    envelope.wall = now.wall;
-                }
-                let members_before = self.metadata.nodes.clone();
-                let result = self.metadata.apply(entry.index, &envelope);
-                self.budget.applied(entry.index, Some((&envelope.command, entry.data.len())));
-                self.erasure.wanted |= envelope.command.erases(&result);
-                let keys_only = envelope.command.changes_keys_only();
-                match self.outdated(self.metadata.cluster_version) {
-                    Some(reason) => Err(EntryError::Outdated(reason)),
-                    None => Ok(Some(AppliedCommand { result, keys_only, members_before })),
-                }
-            }
-            EntryKind::Batch => Err(EntryError::BatchInMeta),
-        }
     }
 
     /// Advances the applied index, and answers the requests whose outcome this entry decides.
@@ -89,7 +43,7 @@ impl Replicas {
         replica.applied = entry.index;
         replica.applied_term = entry.term;
         let result = command.as_ref().map(|command| &command.result);
-        let log_start_offset = replica.start_offset();
+        let log_start_offset = replica.as_partition().map_or(0, |partition| partition.start_offset());
         let mut answers: Vec<Answer> = Vec::new();
         if let Some(waiter) = replica.waiters.remove(&entry.index) {
             answers.push(settle(entry.index, &entry, &waiter, result, log_start_offset));
@@ -103,9 +57,6 @@ impl Replicas {
             answers.extend(lost.iter().map(|(index, waiter)| settle(*index, &entry, waiter, result, log_start_offset)));
         }
         let begins_term = entry.kind == EntryKind::Noop && replica.role == Role::Leader && replica.term == entry.term;
-        if group == GroupId::META {
-            self.checkpoints.count(entry.data.len(), self.config.checkpoint_keep_entries);
-        }
         self.tell(News::Applied(Applied { group, entry, command, answers, begins_term }));
     }
 }
@@ -134,11 +85,10 @@ fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandRes
 mod tests {
     use base::ReplicaId;
     use bytes::Bytes;
-    use stream::Partition;
 
     use super::*;
     use crate::core::NodeCore;
-    use crate::replicas::{Group, GroupStage};
+    use crate::replicas::{Group, GroupStage, Machine, PartitionReplica};
     use crate::requests::tests::{at, core};
 
     const PARTITION: GroupId = GroupId(7);
@@ -147,7 +97,7 @@ mod tests {
     fn core_at_4() -> NodeCore {
         let mut core = core();
         core.replicas.metadata.skip(4);
-        let partition = Machine::Partition(Box::new(Partition::new(0)));
+        let partition = Machine::Partition(Box::new(PartitionReplica::new(0, Default::default())));
         for (group, machine) in [(GroupId::META, Machine::Meta), (PARTITION, partition)] {
             let mut replica = Group::new(ReplicaId(1), machine, GroupStage::Running);
             replica.applied = 4;

@@ -72,6 +72,24 @@ impl Checkpoints {
         self.installing.is_some()
     }
 
+    /// The work that decodes this node's own checkpoint at the start.
+    pub fn decode_own(&mut self, index: u64, bytes: Bytes) -> Work {
+        self.loading = Some((index, bytes.len() as u64));
+        Work::Decode { index, bytes }
+    }
+
+    /// The same for a durable checkpoint from another node.
+    pub fn decode_installed(&mut self, meta: SnapshotMeta, bytes: Bytes) -> Work {
+        let index = meta.index;
+        self.installing = Some((meta, bytes.len() as u64));
+        Work::Decode { index, bytes }
+    }
+
+    /// The checkpoint that was being written at `index`, and the first entry that stays behind it.
+    pub fn take_written(&mut self, index: u64) -> Option<(SnapshotMeta, u64)> {
+        self.writing.take_if(|(meta, _)| meta.index == index)
+    }
+
     /// Somebody pulls the last one.
     pub fn served(&mut self, now: Mono) {
         self.served = Some(now);
@@ -130,7 +148,8 @@ impl Replicas {
     /// usually kept, only what a reachable follower lacks. `None` if that frees nothing, or less than the checkpoint takes.
     /// A sweep of deleted data needs the checkpoint whatever it takes.
     fn keep_from_to_free_space(&self, peers: &Peers, now: Mono) -> Option<u64> {
-        let swept = self.erasure.meta_through().filter(|last| self.journal.first_index(GroupId::META) <= Some(*last));
+        let swept =
+            self.upkeep.sweep.meta_through().filter(|last| self.journal.first_index(GroupId::META) <= Some(*last));
         let needed = swept.map(|last| last + 1).or_else(|| self.journal.wants_checkpoint(GroupId::META))?;
         let is_worth =
             swept.is_some() || self.journal.is_renewing() || self.journal.log_bytes() >= self.checkpoints.size;
@@ -160,7 +179,9 @@ impl Replicas {
     pub fn worked(&mut self, worked: Worked, now: Now) {
         match worked {
             Worked::Encoded { index, bytes } => self.encoded(index, bytes),
-            Worked::Cleaned { token, piece } => self.piece_was_cleaned(token, piece),
+            Worked::Cleaned { token, piece } => {
+                self.with_cleaner(|cleaner, cx| cleaner.on_piece_cleaned(cx, token, piece))
+            }
             Worked::Decoded { index, state } => self.decoded(index, state, now),
         }
     }
@@ -209,18 +230,10 @@ impl Replicas {
             }
             return;
         }
-        if group != GroupId::META {
-            return match self.installed(group, index) {
-                Some((meta, state)) => self.partition_installed(group, meta, &state),
-                None => self.partition_checkpointed(group, index),
-            };
-        }
-        if let Some((meta, bytes)) = self.installed(group, index) {
-            self.checkpoints.installing = Some((meta, bytes.len() as u64));
-            return self.tell(News::Effect(Effect::Work(Work::Decode { index, bytes })));
-        }
-        if let Some((meta, keep_from)) = self.checkpoints.writing.take_if(|(meta, _)| meta.index == index) {
-            self.raft.checkpointed(group, meta, keep_from);
+        let machine = entry.machine.kind();
+        match self.installed(group, index) {
+            Some((meta, snapshot)) => machine.finish_install(self, group, meta, snapshot),
+            None => machine.on_checkpoint_durable(self, group, index),
         }
     }
 
@@ -243,7 +256,9 @@ impl Replicas {
         }
         mark(Mark::CheckpointInstalled);
         // The deletions that this replica has missed are not known. One that joins has nothing to erase.
-        self.erasure.wanted |= self.groups.get(&group).is_some_and(|entry| entry.applied > 0);
+        if self.groups.get(&group).is_some_and(|entry| entry.applied > 0) {
+            self.upkeep.sweep.request();
+        }
         self.checkpoints.size = bytes;
         self.budget.replaced(bytes);
         self.checkpoints.entries = 0;
@@ -275,14 +290,8 @@ impl Replicas {
         if (loaded.len() as u64) < part.total && !part.data.is_empty() {
             return self.load_next(group, loaded);
         }
-        if group != GroupId::META {
-            return match self.partition_checkpoint_loaded(group, &loaded.into()) {
-                Ok(()) => self.replay_next(group, now),
-                Err(reason) => self.fatal(format!("group {group} cannot be recovered: {reason}")),
-            };
+        if let Some(machine) = self.machine(group) {
+            machine.load(self, group, loaded.into(), now);
         }
-        let Some(index) = self.groups.get(&group).map(|entry| entry.applied) else { return };
-        self.checkpoints.loading = Some((index, loaded.len() as u64));
-        self.tell(News::Effect(Effect::Work(Work::Decode { index, bytes: loaded.into() })));
     }
 }

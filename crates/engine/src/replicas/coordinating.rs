@@ -14,7 +14,6 @@ use coordinator::{
 };
 use stream::PartitionCommand;
 
-use super::group::Machine;
 use super::{News, Replicas};
 use crate::errors::error;
 use crate::machines::coordinators::{
@@ -56,7 +55,7 @@ impl Replicas {
         let seed = hash64(&[group.0, term, now.wall.0.cast_unsigned()]);
         let Some(view) = self.coordinator_view(group, now) else { return };
         let coordinator = ActiveCoordinator::begin(kind, &view, seed);
-        let Some(entry) = self.groups.get_mut(&group) else { return };
+        let Some(entry) = self.partition_mut(group) else { return };
         entry.coordinating = Some(Box::new(Coordinating {
             coordinator,
             next_ticket: 0,
@@ -70,7 +69,7 @@ impl Replicas {
     /// Ends the coordinator after a step-down. Waiting clients are told to ask another node.
     pub(super) fn stop_coordinating(&mut self, group: GroupId) {
         self.coordinated.remove(&group);
-        let Some(coordinating) = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.take()) else {
+        let Some(coordinating) = self.partition_mut(group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };
         let Coordinating { coordinator, waiting, .. } = *coordinating;
@@ -93,7 +92,7 @@ impl Replicas {
         now: Now,
     ) -> Result<(), RequestError> {
         let entry = self.groups.get_mut(&group).filter(|entry| entry.active);
-        let Some(coordinating) = entry.and_then(|entry| entry.coordinating.as_mut()) else {
+        let Some(coordinating) = entry.and_then(|entry| entry.as_partition_mut()?.coordinating.as_mut()) else {
             return Err(error(ErrorCode::NotLeader, "another node is the coordinator"));
         };
         coordinating.next_ticket += 1;
@@ -105,7 +104,7 @@ impl Replicas {
 
     /// Tells the coordinator that the entry at `index` is applied, if the coordinator proposed it.
     pub(super) fn coordinator_applied(&mut self, group: GroupId, index: u64, now: Now) {
-        let coordinating = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.as_mut());
+        let coordinating = self.partition_mut(group).and_then(|entry| entry.coordinating.as_mut());
         if let Some(coordinating) = coordinating
             && let Some((token, ticket)) = coordinating.proposed.remove(&index)
         {
@@ -117,7 +116,7 @@ impl Replicas {
     /// Ticks the coordinators that have a timer due, such as a session, join or transaction timeout.
     pub fn drive_coordinators(&mut self, now: Now) {
         let due = |group: &GroupId| {
-            let coordinating = self.groups.get(group).and_then(|entry| entry.coordinating.as_ref());
+            let coordinating = self.partition(*group).and_then(|entry| entry.coordinating.as_ref());
             coordinating.and_then(|it| it.coordinator.wake_at()).is_some_and(|at| at <= now.mono)
         };
         for group in self.coordinated.iter().copied().filter(due).collect::<Vec<_>>() {
@@ -127,7 +126,7 @@ impl Replicas {
 
     /// Passes an event to the coordinator, and carries out the resulting actions.
     pub fn coordinate(&mut self, group: GroupId, now: Now, event: CoordinatorEvent) {
-        let Some(mut coordinating) = self.groups.get_mut(&group).and_then(|entry| entry.coordinating.take()) else {
+        let Some(mut coordinating) = self.partition_mut(group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };
         let may_delete = !matches!(event, CoordinatorEvent::Tick) || self.clocks.confirms(now);
@@ -161,13 +160,13 @@ impl Replicas {
                 }
             }
         }
-        if let Some(entry) = self.groups.get_mut(&group) {
+        if let Some(entry) = self.partition_mut(group) {
             entry.coordinating = Some(coordinating);
         }
     }
 
     fn coordinator_view(&self, group: GroupId, now: Now) -> Option<CoordinatorView<'_>> {
-        let Machine::Partition(partition) = &self.groups.get(&group)?.machine else { return None };
+        let partition = &self.partition(group)?.state;
         Some(CoordinatorView {
             groups: partition.groups(),
             share_groups: partition.share_groups(),

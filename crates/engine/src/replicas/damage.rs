@@ -13,6 +13,7 @@ use stream::BatchHeader;
 use wire::{Entry, EntryKind};
 
 use super::journal_io::ReadFor;
+use super::partition::Health;
 use super::{News, Replicas};
 use crate::Effect;
 use crate::errors::{EntryError, error};
@@ -47,7 +48,8 @@ impl Replicas {
         let shared = self.other_voters(group) > 0;
         let Some(entry) = self.groups.get_mut(&group) else { return false };
         let replica = entry.replica;
-        let warning = if shared && !std::mem::replace(&mut entry.damaged, true) {
+        let Some(entry) = entry.as_partition_mut() else { return false };
+        let warning = if shared && std::mem::replace(&mut entry.health, Health::Retired) != Health::Retired {
             mark(Mark::ReplicaDamaged);
             let waits = self.metadata.cluster_version < Command::ReplaceReplica { group, replica }.since();
             let when = if waits { " once the cluster version has risen (see `muster cluster version`)" } else { "" };
@@ -79,7 +81,7 @@ impl Replicas {
         }
         match self.reads.end(token) {
             Some(ReadFor::Raft { group, token }) => self.raft.entries_fetched(group, token, None),
-            Some(ReadFor::Cleaner(_)) => self.piece_was_read(token, None),
+            Some(ReadFor::Cleaner(_)) => self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, None)),
             Some(ReadFor::Consumer(origin, _)) => {
                 let message = "these records are damaged on this node: another one is about to lead the partition";
                 self.answer(origin, Err(error(ErrorCode::NotLeader, message)));
@@ -109,7 +111,7 @@ impl Replicas {
     /// Whether a replica goes on with this entry at a start. If not, it stays out of its group until the others have replaced it.
     pub(super) fn may_replay(&mut self, group: GroupId, entry: &Entry, committed: bool) -> bool {
         let Some(damaged) = DamagedBatch::of(entry) else { return true };
-        if let Some(replica) = self.groups.get_mut(&group) {
+        if let Some(replica) = self.partition_mut(group) {
             // Only what comes from the disk is verified.
             replica.evict(entry.index);
         }

@@ -1,28 +1,17 @@
-//! One replica of a group.
+//! What a replica of any Raft group keeps in memory: its role, its progress, and the requests that wait for it.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use archive::LostRecords;
 use base::{Mono, ReplicaId};
 use journal::Checkpoint;
 use multiraft::Role;
-use stream::{ArchivedRange, CommittedBatch, Partition, Update};
+use stream::Partition;
 use wire::{Entry, Membership, SnapshotMeta};
 
-use super::archived::Archived;
-use super::cleaner::Delays;
-use super::outlines::Outlines;
-use super::spans::{Span, Spans};
+use super::machine::Machine;
+use super::partition::PartitionReplica;
 use super::stats::GroupStats;
-use crate::machines::coordinators::Coordinating;
 use crate::origin::Origin;
-
-/// The state machine to which a replica's entries are applied.
-pub(crate) enum Machine {
-    /// The tables of `__meta`, which everything reads: [`super::Replicas::metadata`].
-    Meta,
-    Partition(Box<Partition>),
-}
 
 /// How far a replica has come in this process.
 pub(crate) enum GroupStage {
@@ -101,26 +90,6 @@ pub(crate) struct Group {
     pub rounds: VecDeque<InFlightRound>,
     pub repeats: Vec<Retry>,
     pub stats: GroupStats,
-    /// The partition as of its last archived entry.
-    pub archived: Option<Box<Archived>>,
-    /// The records in the log.
-    pub spans: Spans,
-    pub outlines: Outlines,
-    /// The scrubber has verified the indexed records below this offset.
-    pub scrubbed_below: i64,
-    /// The records below this offset are in no file of the log once the last sweep has ended.
-    pub swept_below: i64,
-    /// The delays of the partition's compaction.
-    pub delays: Delays,
-    /// Some of its records cannot be read, and others have them.
-    pub damaged: bool,
-    /// Records that cannot be read, and that nobody else has, by the offset of the first.
-    pub lost: BTreeMap<i64, LostRecords>,
-    /// On the leader: the time of the last search for idle producers, and the partition's end at that time.
-    pub looked: Option<(Mono, i64)>,
-    /// On the leader of a coordinating partition: the coordinator.
-    pub coordinating: Option<Box<Coordinating>>,
-    update: Update,
 }
 
 impl Group {
@@ -142,27 +111,11 @@ impl Group {
             rounds: VecDeque::new(),
             repeats: Vec::new(),
             stats: GroupStats::default(),
-            archived: None,
-            spans: Spans::default(),
-            outlines: Outlines::default(),
-            scrubbed_below: 0,
-            swept_below: 0,
-            delays: Delays::default(),
-            damaged: false,
-            lost: BTreeMap::new(),
-            looked: None,
-            coordinating: None,
-            update: Update { reset: Some(0), ..Update::default() },
         }
     }
 
     pub fn running(&self) -> bool {
         matches!(self.stage, GroupStage::Running)
-    }
-
-    /// The last entry that has left the log.
-    pub fn archived_through(&self) -> u64 {
-        self.archived.as_ref().map_or(0, |archived| archived.meta.index)
     }
 
     /// The replica's state is now that of a checkpoint.
@@ -172,42 +125,16 @@ impl Group {
         self.membership = checkpoint.membership.clone();
     }
 
+    pub fn as_partition(&self) -> Option<&PartitionReplica> {
+        if let Machine::Partition(partition) = &self.machine { Some(partition) } else { None }
+    }
+
+    pub fn as_partition_mut(&mut self) -> Option<&mut PartitionReplica> {
+        if let Machine::Partition(partition) = &mut self.machine { Some(partition) } else { None }
+    }
+
+    /// The replicated state of a partition.
     pub fn partition(&mut self) -> Option<&mut Partition> {
-        match &mut self.machine {
-            Machine::Partition(partition) => Some(partition),
-            Machine::Meta => None,
-        }
-    }
-
-    /// The partition begins anew.
-    pub fn replace_partition(&mut self, partition: Partition) {
-        self.update = Update { reset: Some(partition.next_offset()), ..Update::default() };
-        self.machine = Machine::Partition(Box::new(partition));
-    }
-
-    pub fn committed(&mut self, batch: CommittedBatch) {
-        self.spans.add(Span::of_batch(batch.base_offset, batch.last_offset, batch.max_timestamp, batch.data.len()));
-        self.update.committed.push(batch);
-    }
-
-    /// Readers get batches up to this index from the disk.
-    pub fn evict(&mut self, index: u64) {
-        self.update.evict_through = self.update.evict_through.max(index);
-    }
-
-    /// These entries are in the archive from now on.
-    pub fn archived(&mut self, ranges: Vec<ArchivedRange>) {
-        self.update.archived = Some(ranges);
-    }
-
-    /// News for the readers, if this is a partition.
-    pub fn take_update(&mut self) -> Option<Update> {
-        let Machine::Partition(partition) = &self.machine else { return None };
-        let mut update = std::mem::take(&mut self.update);
-        update.leader_epoch = partition.leading().and_then(|term| partition.leader_epoch(term));
-        update.high_watermark = partition.next_offset();
-        update.log_start_offset = partition.log_start_offset();
-        update.transactions = partition.transaction_index();
-        Some(update)
+        Some(&mut self.as_partition_mut()?.state)
     }
 }

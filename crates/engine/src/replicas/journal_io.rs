@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base::simulation::{Mark, mark};
 use base::{GroupId, NodeId, Now};
 use journal::{CheckpointPart, Output, ReadError};
+use stream::Seek;
 use wire::{Entry, RecordsPull};
 
 use super::raft_io::Step;
@@ -117,7 +118,9 @@ impl Replicas {
             Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
             Output::Recovered(groups) => {
                 // The process before may have ended between a deletion and its sweep.
-                self.erasure.wanted |= !groups.is_empty();
+                if !groups.is_empty() {
+                    self.upkeep.sweep.request();
+                }
                 self.recovered = groups.into_iter().map(|group| (group.group, group)).collect();
                 let files = self.journal.take_archive_files();
                 let replica = |group: GroupId| self.recovered.get(&group).map(|found| found.replica);
@@ -168,6 +171,24 @@ impl Replicas {
         }
     }
 
+    /// Reads entries from the WAL or, if they have left it, from the archive.
+    pub(super) fn read_entries(
+        &mut self,
+        token: u64,
+        group: GroupId,
+        (low, high): (u64, u64),
+        seek: Option<Seek>,
+        bytes_max: usize,
+    ) {
+        let first = self.journal.first_index(group).unwrap_or(0);
+        if low < first && !self.archive.segments(group).is_empty() {
+            mark(Mark::ArchiveRead);
+            let high = high.min(first - 1);
+            return self.archive.read(token, archive::Range { group, low, high, seek, bytes_max });
+        }
+        self.journal.read(token, group, low, high, bytes_max);
+    }
+
     pub(super) fn log_was_read(&mut self, token: u64, mut result: Result<Vec<Entry>, ReadError>, verified: bool) {
         if let Some(
             &(ReadFor::Consumer(_, group)
@@ -189,9 +210,11 @@ impl Replicas {
             (Some(ReadFor::Raft { group, token }), result) => {
                 self.raft.entries_fetched(group, token, result.ok());
             }
-            (Some(ReadFor::Archive), Ok(entries)) => self.archive_entries(token, entries, verified),
-            (Some(ReadFor::Scrubber(group)), Ok(entries)) => self.scrubbed(group, &entries),
-            (Some(ReadFor::Cleaner(_)), result) => self.piece_was_read(token, result.ok()),
+            (Some(ReadFor::Archive), Ok(entries)) => self.on_read_for_archiver(token, entries, verified),
+            (Some(ReadFor::Scrubber(group)), Ok(entries)) => self.upkeep.scrubber.on_read(group, &entries),
+            (Some(ReadFor::Cleaner(_)), result) => {
+                self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, result.ok()))
+            }
             (Some(ReadFor::ServeRecords { to, pull }), Ok(batches)) => self.serve_records(to, pull, batches),
             (Some(ReadFor::Consumer(origin, _)), result) => self.consumer_read(origin, result),
             _ => {}

@@ -6,12 +6,10 @@ use bytes::Bytes;
 use journal::{Checkpoint, RecoveredGroup};
 use metadata::Metadata;
 use multiraft::GroupInit;
-use stream::Partition;
 use wire::{HardState, Membership, SnapshotMeta};
 
-use super::group::{Group, GroupStage, Machine};
-use super::{News, Replicas};
-use crate::Effect;
+use super::group::{Group, GroupStage};
+use super::{Machine, News, PartitionReplica, Replicas};
 
 /// Index and term of the checkpoint that every group is born with.
 const BIRTH: u64 = 1;
@@ -44,8 +42,7 @@ impl Replicas {
 
     fn write_birth(&mut self, checkpoint: Checkpoint, machine: Machine) {
         let stage = GroupStage::Birth(Box::new(checkpoint.clone()));
-        let mut entry = Group::new(checkpoint.replica, machine, stage);
-        entry.spans = self.spans_of(checkpoint.group);
+        let entry = Group::new(checkpoint.replica, machine, stage);
         self.groups.insert(checkpoint.group, entry);
         self.journal.checkpoint(checkpoint);
     }
@@ -54,6 +51,7 @@ impl Replicas {
     pub(super) fn on_first_checkpoint_durable(&mut self, group: GroupId, now: Now) {
         let Some(entry) = self.groups.get_mut(&group) else { return };
         let GroupStage::Birth(checkpoint) = std::mem::replace(&mut entry.stage, GroupStage::Running) else { return };
+        let machine = entry.machine.kind();
         entry.set_applied(&checkpoint.meta);
         let hard_state = checkpoint.hard_state.unwrap_or_default();
         entry.stats.begins_in(hard_state.term);
@@ -74,23 +72,7 @@ impl Replicas {
         self.raft.create(init);
         self.answer_early_vote(group, now);
         self.unpublished.insert(group);
-        if group == GroupId::META {
-            self.meta_born(&checkpoint.state);
-        }
-    }
-
-    fn meta_born(&mut self, state: &Bytes) {
-        if !state.is_empty() {
-            match Metadata::decode(state) {
-                Ok(metadata) => {
-                    self.budget.replaced(state.len() as u64);
-                    self.replace_metadata(metadata);
-                }
-                Err(error) => return self.fatal(format!("the first state of __meta cannot be read: {error}")),
-            }
-            self.tell(News::Effect(Effect::Formed));
-        }
-        self.tell(News::MetaRuns { replayed: false });
+        machine.on_born(self, &checkpoint.state);
     }
 
     /// Takes a whole new state of the cluster; whether this node can live with it.
@@ -166,7 +148,7 @@ impl Replicas {
             return; // Its predecessor's removal is under way; then the table is looked at again.
         }
         let Some(record) = self.metadata.partitions.get(&group) else { return };
-        let machine = Machine::Partition(Box::new(Partition::new(record.epoch_base)));
+        let machine = Machine::Partition(Box::new(PartitionReplica::new(record.epoch_base, self.spans_of(group))));
         let born = record.born.clone();
         match self.recovered.remove(&group) {
             Some(recovered) if recovered.replica == replica => self.recover_group(recovered, machine, now),
@@ -184,8 +166,7 @@ impl Replicas {
         let parked = self.recovered.remove(&group);
         mark_if(Mark::ParkedReplicaRemoved, || parked.is_some());
         self.early_votes.remove(&group);
-        self.stop_archiving(group);
-        self.stop_cleaning(group);
+        self.stop_upkeep(group);
         self.stop_pulling(group);
         self.stop_coordinating(group);
         if let Some(entry) = self.groups.remove(&group) {
@@ -194,7 +175,6 @@ impl Replicas {
             self.raft.remove(group);
         }
         self.unpublished.remove(&group);
-        self.erasure.wanted = true;
         if self.removing.insert(group) {
             self.journal.remove(group);
         }
@@ -215,7 +195,6 @@ impl Replicas {
             recovered: Box::new(recovered.clone()),
         };
         let mut entry = Group::new(recovered.replica, machine, stage);
-        entry.spans = self.spans_of(group);
         entry.set_applied(&recovered.checkpoint);
         self.groups.insert(group, entry);
         if recovered.checkpoint_bytes > 0 {

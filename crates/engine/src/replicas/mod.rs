@@ -5,28 +5,26 @@
 
 mod apply;
 mod archived;
-mod archiver;
 mod cache;
 mod checkpoints;
-mod cleaner;
 mod compacted;
 mod coordinating;
 mod damage;
-mod density;
-mod erasure;
 mod group;
 mod journal_io;
 mod lifecycle;
+mod machine;
 mod outlines;
 mod pacing;
+mod partition;
 mod produce;
 mod pulls;
 mod raft_io;
 mod replay;
 mod retention;
-mod scrubber;
 mod spans;
 mod stats;
+mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -39,22 +37,22 @@ use multiraft::{MultiRaft, MultiRaftConfig, Outgoing, ReadState, RoleChange};
 use wire::{Entry, PeerMessage, RaftMessage};
 
 pub(crate) use self::archived::{Archived, checkpoint_from, partition_from};
-use self::archiver::Archiver;
 use self::cache::CacheBudget;
 use self::checkpoints::Checkpoints;
-use self::cleaner::Cleaner;
 pub(crate) use self::damage::DamagedBatch;
-pub use self::density::Density;
-use self::erasure::Erasure;
-pub(crate) use self::group::{Group, GroupStage, Machine};
+pub(crate) use self::group::{Group, GroupStage};
 use self::journal_io::Reads;
+pub(crate) use self::machine::Machine;
+use self::machine::StateMachine;
 use self::pacing::{LogState, Pacing};
+use self::partition::PartitionReplica;
 pub(crate) use self::produce::NotTaken;
 use self::pulls::Pulls;
 use self::raft_io::Step;
 use self::retention::RetentionClock;
-use self::scrubber::Scrubber;
 pub(crate) use self::stats::Stats;
+pub use self::upkeep::Density;
+use self::upkeep::Upkeep;
 use crate::limits::CACHE_SHARE;
 pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
 use crate::machines::{StateBudget, Subset, Tables};
@@ -62,7 +60,7 @@ use crate::node::clocks::Clocks;
 use crate::origin::Origin;
 use crate::{CoreConfig, Effect, Outcome, Reply};
 
-/// Somebody who waited, and what he is told.
+/// A waiting request and its outcome.
 pub(crate) type Answer = (Origin, Outcome);
 
 /// What the rest of the node has to know or to do.
@@ -158,10 +156,7 @@ pub(crate) struct Replicas {
     config: CoreConfig,
     pub journal: Journal,
     pub archive: Archive,
-    archiver: Archiver,
-    cleaner: Cleaner,
-    erasure: Erasure,
-    scrubber: Scrubber,
+    upkeep: Upkeep,
     pub raft: MultiRaft,
     next_round: u64,
     /// Groups with entries that are not durable yet.
@@ -213,10 +208,7 @@ impl Replicas {
         Replicas {
             journal: Journal::new(JournalConfig { segment_bytes: config.segment_bytes }),
             archive: Archive::default(),
-            archiver: Archiver::default(),
-            cleaner: Cleaner::default(),
-            erasure: Erasure::default(),
-            scrubber: Scrubber::default(),
+            upkeep: Upkeep::default(),
             raft,
             next_round: 1,
             appending: BTreeSet::new(),
@@ -262,7 +254,7 @@ impl Replicas {
             bytes: self.journal.log_bytes(),
             segment_bytes: self.config.segment_bytes,
             groups: self.groups.len(),
-            archiving: self.archiver.is_busy(),
+            archiving: self.upkeep.archiver.archiving().is_some(),
         };
         self.pacing.release(&log, now.mono)
     }
@@ -298,29 +290,40 @@ impl Replicas {
     /// The bytes of record batches in each replica, in archive and log together.
     pub fn sizes(&self) -> BTreeMap<GroupId, u64> {
         let size = |(id, group): (&GroupId, &Group)| {
-            let archived = self.archive.segments(*id).iter().filter(|it| it.last <= group.archived_through());
-            (*id, archived.map(|it| it.batch_bytes).chain(group.spans.iter().map(|it| it.bytes)).sum())
+            let stored = group.as_partition().into_iter().flat_map(|it| it.stored(self.archive.segments(*id)));
+            (*id, stored.map(|span| span.bytes).sum())
         };
         self.groups.iter().map(size).collect()
     }
 
     /// The same for one replica, without the records that are deleted and still wait to leave the disk.
-    pub fn kept_bytes(&self, id: GroupId, group: &Group) -> u64 {
-        let archived = self.archive.segments(id).iter().filter(|it| it.last <= group.archived_through());
-        let spans = archived.map(spans::Span::of).chain(group.spans.iter().copied());
-        spans.map(|span| span.bytes_from(group.start_offset())).sum()
+    pub fn retained_bytes(&self, id: GroupId) -> Option<u64> {
+        let partition = self.partition(id)?;
+        Some(partition.stored(self.archive.segments(id)).map(|span| span.bytes_from(partition.start_offset())).sum())
     }
 
     /// What the readers of partitions have to learn.
     pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
         for (group, index) in self.cache.evict(self.config.segment_bytes / CACHE_SHARE) {
-            let Some(entry) = self.groups.get_mut(&group) else { continue };
-            entry.evict(index);
+            let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { continue };
+            partition.evict(index);
             self.raft.evict(group, index);
             self.unpublished.insert(group);
         }
         std::iter::from_fn(|| self.unpublished.pop_first())
-            .filter_map(|id| Some((id, self.groups.get_mut(&id)?.take_update()?)))
+            .filter_map(|id| Some((id, self.groups.get_mut(&id)?.as_partition_mut()?.take_update())))
+    }
+
+    fn partition(&self, group: GroupId) -> Option<&PartitionReplica> {
+        self.groups.get(&group)?.as_partition()
+    }
+
+    fn partition_mut(&mut self, group: GroupId) -> Option<&mut PartitionReplica> {
+        self.groups.get_mut(&group)?.as_partition_mut()
+    }
+
+    fn machine(&self, group: GroupId) -> Option<&'static dyn StateMachine> {
+        Some(self.groups.get(&group)?.machine.kind())
     }
 
     fn tell(&mut self, news: News) {

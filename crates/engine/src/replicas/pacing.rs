@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 
-use archive::Outline;
 use base::Mono;
 use base::limits::ARCHIVE_AFTER_SEGMENTS;
 use wire::{Entry, EntryKind};
@@ -37,7 +36,7 @@ pub(super) struct LogState {
     pub archiving: bool,
 }
 
-fn batch_bytes(entries: &[Entry]) -> u64 {
+pub(super) fn batch_bytes(entries: &[Entry]) -> u64 {
     entries.iter().filter(|entry| entry.kind == EntryKind::Batch).map(|entry| entry.data.len() as u64).sum()
 }
 
@@ -46,13 +45,7 @@ impl Pacing {
         self.backlog += batch_bytes(entries);
     }
 
-    pub(super) fn archived(&mut self, entries: &[Entry]) {
-        self.backlog = self.backlog.saturating_sub(batch_bytes(entries));
-    }
-
-    /// These entries leave the log without being copied.
-    pub(super) fn passed(&mut self, outlines: &[Outline]) {
-        let bytes = outlines.iter().filter_map(Outline::header).map(|header| header.bytes as u64).sum();
+    pub(super) fn archived(&mut self, bytes: u64) {
         self.backlog = self.backlog.saturating_sub(bytes);
     }
 
@@ -104,7 +97,7 @@ mod tests {
         assert_eq!(pacing.release(&LONG, Mono(1)).len(), 0);
         assert_eq!(pacing.release(&LONG, Mono(0).plus(PRODUCE_DELAY_MAX)).len(), 1, "nobody waits for ever");
         assert!(is_delayed(&mut pacing, &LONG));
-        pacing.archived(&segments(1));
+        pacing.archived(batch_bytes(&segments(1)));
         assert_eq!(pacing.release(&LONG, Mono(1)).len(), 1);
     }
 }

@@ -88,7 +88,7 @@ impl Replicas {
             let proposal = Proposal { group, term, kind: EntryKind::Batch, data: batch.data.clone() };
             let proposed = self.propose(proposal, now);
             if (proposed.is_ok() || planted(Plant::SpeculateThoughRefused))
-                && let Some(partition) = self.partition(group)
+                && let Some(partition) = self.partition_state(group)
             {
                 partition.staged(batch);
             }
@@ -108,7 +108,7 @@ impl Replicas {
     }
 
     /// The state of this node's replica of a partition.
-    pub fn partition(&mut self, group: GroupId) -> Option<&mut Partition> {
+    pub fn partition_state(&mut self, group: GroupId) -> Option<&mut Partition> {
         self.groups.get_mut(&group)?.partition()
     }
 
@@ -143,7 +143,7 @@ impl Replicas {
             ProposeError::Busy => error(ErrorCode::Busy, format!("group {group} has too many unfinished writes")),
             _ => not_leader(),
         })?;
-        if let Some(partition) = self.partition(group) {
+        if let Some(partition) = self.partition_state(group) {
             partition.staged(&staged);
         }
         self.await_produced(PendingProduce { origin, base_offset: staged.base_offset }, group, Acks::All, proposed);
@@ -160,7 +160,7 @@ impl Replicas {
 
     /// Makes later batches of the same idempotent producers wait until these are sent again.
     pub fn expect_retry(&mut self, produce: &Produce, wall: Wall) {
-        if let Some(partition) = self.partition(produce.group) {
+        if let Some(partition) = self.partition_state(produce.group) {
             partition.expect_retry(&produce.batches, wall);
         }
     }

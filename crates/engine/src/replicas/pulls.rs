@@ -13,8 +13,6 @@ use multiraft::{Install, Role};
 use wire::{CheckpointChunk, CheckpointPull, PeerMessage, RaftMessage, SnapshotMeta};
 
 use self::records::Records;
-use super::archived::{Origin, checkpoint_from, compacted_in};
-use super::journal_io::ReadFor;
 use super::{News, Replicas};
 use crate::node::directory::replica_on;
 
@@ -26,7 +24,7 @@ const PULL_GIVE_UP: Millis = Millis(10_000);
 const DAMAGED_MAX: u32 = 3;
 
 /// A checkpoint that is being pulled from a leader.
-struct Pull {
+pub(super) struct Pull {
     from: NodeId,
     message: RaftMessage,
     meta: SnapshotMeta,
@@ -49,6 +47,23 @@ pub(crate) struct Pulls {
     pulled: BTreeMap<GroupId, (SnapshotMeta, Bytes)>,
     /// Being installed: written, and then put into force.
     installing: BTreeMap<GroupId, (SnapshotMeta, Bytes)>,
+}
+
+impl Pull {
+    pub fn snapshot(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+impl Pulls {
+    pub fn is_installing(&self, group: GroupId) -> bool {
+        self.installing.contains_key(&group)
+    }
+
+    /// The same, or Raft is about to ask for that.
+    pub fn is_replacing(&self, group: GroupId) -> bool {
+        self.is_installing(group) || self.pulled.contains_key(&group)
+    }
 }
 
 impl Replicas {
@@ -155,20 +170,19 @@ impl Replicas {
         if !sound && !planted(Plant::DamagedCheckpointTaken) {
             return self.pull_anew(group, pull);
         }
-        match (group != GroupId::META).then(|| compacted_in(&pull.data)).flatten() {
-            Some(compacted) => self.pull_records(group, pull, compacted, now),
-            None => drop(self.offer_to_raft(group, pull)),
+        if let Some(machine) = self.machine(group) {
+            machine.on_snapshot_pulled(self, group, pull, now);
         }
     }
 
     /// All of a checkpoint is here; whether it is going to be installed.
-    fn offer_to_raft(&mut self, group: GroupId, pull: Pull) -> bool {
+    pub(super) fn offer_to_raft(&mut self, group: GroupId, pull: Pull) -> bool {
         // Raft may refuse the snapshot, or ignore it without a word, because its term is over by now. The leader offers
         // one again.
         let _ = self.raft.step(group, pull.message);
         let accepted = self.raft.accepted_snapshot(group) == Some(pull.meta.index);
         if accepted {
-            self.stop_cleaning(group);
+            self.with_cleaner(|cleaner, cx| cleaner.stop(cx, group));
             self.pulls.pulled.insert(group, (pull.meta, Bytes::from(pull.data)));
         } else {
             mark(Mark::PulledCheckpointRefused);
@@ -197,36 +211,20 @@ impl Replicas {
         let Some((_, pulled)) = self.pulls.pulled.remove(&group).filter(|(pulled, _)| *pulled == meta) else {
             return self.fatal(format!("a checkpoint of group {group} is to be installed that was not fetched"));
         };
-        let Some(replica) = self.groups.get(&group).map(|entry| entry.replica) else { return };
-        if group != GroupId::META && compacted_in(&pulled).is_none() {
-            // Of another checkpoint, which this one has overtaken.
-            self.archive.abandon_draft(group);
-        }
-        let state = match group {
-            GroupId::META => pulled.clone(),
-            _ => match checkpoint_from(&pulled, self.archive.draft(group)) {
-                Ok(state) => state,
-                Err(reason) => return self.fatal(format!("the checkpoint of group {group} cannot be read: {reason}")),
-            },
+        let Some(entry) = self.groups.get(&group) else { return };
+        let replica = entry.replica;
+        let state = match entry.machine.kind().begin_install(self, group, &pulled) {
+            Ok(state) => state,
+            Err(reason) => return self.fatal(format!("the checkpoint of group {group} cannot be read: {reason}")),
         };
         mark(Mark::InstallBegun);
-        if group == GroupId::META {
-            self.checkpoints.superseded();
-        } else {
-            self.stop_archiving(group);
-        }
         self.pulls.installing.insert(group, (meta.clone(), pulled));
         self.journal.checkpoint(Checkpoint::install(group, replica, meta, state, hard_state));
     }
 
     /// Whether a checkpoint from another node is being installed.
     pub(super) fn installs(&self, group: GroupId) -> bool {
-        self.pulls.installing.contains_key(&group) || group == GroupId::META && self.checkpoints.decodes()
-    }
-
-    /// The same, or Raft is about to ask for that.
-    pub(super) fn is_being_replaced(&self, group: GroupId) -> bool {
-        self.installs(group) || self.pulls.pulled.contains_key(&group)
+        self.pulls.is_installing(group) || group == GroupId::META && self.checkpoints.decodes()
     }
 
     /// Takes the checkpoint from another node that is durable at `index`.
@@ -236,28 +234,10 @@ impl Replicas {
     }
 
     pub fn on_pull(&mut self, from: NodeId, pull: &CheckpointPull, now: Mono) {
-        if pull.group != GroupId::META {
-            return self.serve_partition(from, pull);
+        match self.machine(pull.group) {
+            Some(machine) => machine.serve_snapshot(self, from, pull, now),
+            None => self.serve_part(from, pull.group, pull.index, None),
         }
-        // Without room for another read it is not answered, and asks again.
-        let serve = ReadFor::Serve { to: from, group: pull.group, index: pull.index };
-        let Some(token) = self.reads.begin_for_others(serve) else { return };
-        self.checkpoints.served(now);
-        self.journal.read_checkpoint(token, pull.group, pull.offset, self.config.checkpoint_part_bytes);
-    }
-
-    /// What a partition's log stands on is in memory.
-    fn serve_partition(&mut self, to: NodeId, pull: &CheckpointPull) {
-        let CheckpointPull { group, index, offset } = *pull;
-        let archived = self.groups.get(&group).and_then(|entry| entry.archived.as_ref());
-        let part = archived.and_then(|archived| {
-            let Origin { meta, state, .. } = &archived.origin;
-            let rest = state.get(usize::try_from(offset).ok()?..).filter(|rest| !rest.is_empty())?;
-            let data = state.slice_ref(&rest[..rest.len().min(self.config.checkpoint_part_bytes)]);
-            let (total, crc) = (state.len() as u64, crc32c::crc32c(state));
-            Some(CheckpointPart { meta: meta.clone(), offset, total, crc, data })
-        });
-        self.serve_part(to, group, index, part);
     }
 
     pub(super) fn serve_part(&mut self, to: NodeId, group: GroupId, index: u64, part: Option<CheckpointPart>) {

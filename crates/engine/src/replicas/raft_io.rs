@@ -8,7 +8,7 @@ use journal::{GroupAppend, Round};
 use multiraft::{Committed, Install, LogRead, Output, Proposal, ProposeError, Proposed, Refused, Role, RoleChange};
 use wire::{Entry, Membership, RaftMessage, RaftMessageKind};
 
-use super::group::{Group, InFlightRound, Machine};
+use super::group::{Group, InFlightRound};
 use super::journal_io::ReadFor;
 use super::{News, Replicas, RoleNews};
 use crate::limits::EARLY_VOTES_MAX;
@@ -140,7 +140,7 @@ impl Replicas {
             Step::AppliedThrough(group, index) => self.raft.applied(group, index),
             Step::Install(install) => self.install(install),
             // Compaction has changed these entries since Raft asked for them, so Raft must not get them.
-            Step::ReadLog(read) if self.is_compacted(read.group, read.low) => {
+            Step::ReadLog(read) if self.partition(read.group).is_some_and(|it| it.is_compacted(read.low)) => {
                 self.raft.entries_fetched(read.group, read.token, None);
             }
             Step::ReadLog(read) => {
@@ -182,9 +182,9 @@ impl Replicas {
     }
 
     fn role_changed(&mut self, change: RoleChange) {
-        let follows = |entry: &super::Group| change.role != Role::Leader || change.term != entry.term;
-        if self.groups.get(&change.group).is_some_and(follows) {
-            self.stop_coordinating(change.group);
+        let follows = |entry: &&Group| change.role != Role::Leader || change.term != entry.term;
+        if let Some(entry) = self.groups.get(&change.group).filter(follows) {
+            entry.machine.kind().step_down(self, change.group);
         }
         let Some(group) = self.groups.get_mut(&change.group) else { return };
         let led = group.role == Role::Leader;
@@ -193,9 +193,6 @@ impl Replicas {
         if ended {
             mark_if(Mark::StepDownWithRound, || !group.rounds.is_empty());
             group.active = false;
-            if let Some(partition) = group.partition() {
-                partition.step_down();
-            }
         }
         group.role = change.role;
         group.term = change.term;
@@ -215,15 +212,7 @@ impl Replicas {
         );
         entry.active = true;
         entry.led_since = Some(now.mono);
-        entry.looked = None;
-        match &mut entry.machine {
-            Machine::Partition(partition) => partition.lead(term),
-            Machine::Meta => {
-                self.budget.forget_proposed();
-                mark_if(Mark::OutboxInherited, || !self.metadata.outbox.is_empty());
-            }
-        }
+        entry.machine.kind().lead(self, group, term, now);
         self.unpublished.insert(group);
-        self.begin_coordinating(group, term, now);
     }
 }

@@ -10,10 +10,10 @@ use metadata::Metadata;
 use multiraft::GroupInit;
 use wire::{Entry, EntryKind, MembershipChange};
 
+use super::Replicas;
 use super::group::GroupStage;
 use super::journal_io::ReadFor;
 use super::raft_io::Step;
-use super::{News, Replicas};
 use crate::work::UnreadableState;
 
 impl Replicas {
@@ -94,13 +94,9 @@ impl Replicas {
             unapplied,
             campaign: single,
         });
-        let applied = entry.applied;
+        let machine = entry.machine.kind();
         self.answer_early_vote(group, now);
         self.unpublished.insert(group);
-        // What was deleted before it stopped may still be there.
-        self.archiver.deleted(group);
-        if group == GroupId::META {
-            self.tell(News::MetaRuns { replayed: applied > 0 });
-        }
+        machine.on_replayed(self, group);
     }
 }

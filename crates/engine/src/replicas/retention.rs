@@ -1,5 +1,5 @@
 //! Which records are deleted. The leader of a partition decides, by its settings or because somebody asks, and says so in the
-//! log: all replicas delete the same. The space comes back when the archiver gets there ([`super::archiver`]).
+//! log: all replicas delete the same. The space comes back when the archiver gets there.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use stream::topic::{Compaction, Retention};
 use wire::EntryKind;
 
 use super::Replicas;
-use super::group::{Awaited, Group, Machine, Waiter};
+use super::group::{Awaited, Waiter};
+use super::partition::PartitionReplica;
 use super::spans::{Span, Spans};
 use crate::RequestError;
 use crate::errors::{error, too_many_writes};
@@ -55,10 +56,11 @@ impl Replicas {
         self.retention.next_by_age.retain(|group, _| self.groups.contains_key(group));
         self.limit_spans();
         self.forget_producers(now);
-        let led = self.groups.iter().filter(|(group, entry)| entry.active && **group != GroupId::META);
+        let led = self.groups.iter().filter(|(_, entry)| entry.active);
         let mut due = Vec::new();
         let mut undated = Vec::new();
         for (group, entry) in led {
+            let Some(entry) = entry.as_partition() else { continue };
             let Some(config) = self.metadata.partition_config(*group) else { continue };
             let retention = self.retention.due(*group, Retention::of(&config), now.mono);
             let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
@@ -81,7 +83,7 @@ impl Replicas {
 
     fn forget_producers(&mut self, now: Now) {
         let led = self.groups.iter_mut().filter(|(_, entry)| entry.active);
-        let due = led.filter_map(|(group, entry)| Some((*group, silent_below(entry, now.mono)?)));
+        let due = led.filter_map(|(group, entry)| Some((*group, silent_below(entry.as_partition_mut()?, now.mono)?)));
         for (group, offset) in due.collect::<Vec<_>>() {
             // Refused, they are forgotten the next time.
             let _ = self.propose_command(group, &PartitionCommand::ForgetProducers(offset), now);
@@ -98,6 +100,7 @@ impl Replicas {
     /// The settings of topics may have changed since the partitions were opened.
     fn limit_spans(&mut self) {
         for (group, entry) in &mut self.groups {
+            let Some(entry) = entry.as_partition_mut() else { continue };
             entry.spans.limit(self.config.segment_bytes / 64, span_time(&self.metadata, *group));
         }
     }
@@ -152,8 +155,8 @@ impl Replicas {
 
 /// If idempotent producers have been silent for long: they wrote nothing from this offset on. The leader counts from when it last
 /// looked: no clock has to be agreed on, and after a change of leaders the time begins anew.
-fn silent_below(entry: &mut Group, now: Mono) -> Option<i64> {
-    let Machine::Partition(partition) = &entry.machine else { return None };
+fn silent_below(entry: &mut PartitionReplica, now: Mono) -> Option<i64> {
+    let partition = &entry.state;
     let before = entry.looked.replace((now, partition.next_offset()));
     let (at, offset) = before?;
     if now.since(at) < PRODUCER_IDLE_MAX {
@@ -172,8 +175,9 @@ fn span_time(metadata: &Metadata, group: GroupId) -> Option<u64> {
 }
 
 /// Whether records without a timestamp have come since the partition was last dated, an eighth of the retention ago or more.
-fn needs_date(entry: &Group, retention: &Retention, wall: Wall, segments: &[archive::Segment]) -> bool {
-    let (Machine::Partition(partition), Some(ms)) = (&entry.machine, retention.ms) else { return false };
+fn needs_date(entry: &PartitionReplica, retention: &Retention, wall: Wall, segments: &[archive::Segment]) -> bool {
+    let Some(ms) = retention.ms else { return false };
+    let partition = &entry.state;
     let last = partition.dates().last_key_value();
     let dated_below = last.map_or(partition.log_start_offset(), |(offset, _)| *offset);
     let is_undated = |span: Span| span.max_timestamp < 0 && span.next_offset > span.base_offset.max(dated_below);
@@ -182,12 +186,15 @@ fn needs_date(entry: &Group, retention: &Retention, wall: Wall, segments: &[arch
 }
 
 /// Offset of the first record that is kept, if older ones are to go.
-fn first_kept(entry: &Group, retention: &Retention, wall: Wall, segments: &[archive::Segment]) -> Option<i64> {
-    let Machine::Partition(partition) = &entry.machine else { return None };
+fn first_kept(
+    entry: &PartitionReplica,
+    retention: &Retention,
+    wall: Wall,
+    segments: &[archive::Segment],
+) -> Option<i64> {
+    let partition = &entry.state;
     let start = partition.log_start_offset();
-    // One that was just written is in the log still.
-    let archived = segments.iter().filter(|segment| segment.last <= entry.archived_through()).map(Span::of);
-    let spans = || archived.clone().chain(entry.spans.iter().copied()).filter(|span| span.next_offset > start);
+    let spans = || entry.stored(segments).filter(|span| span.next_offset > start);
     let mut bytes: u64 = spans().map(|span| span.bytes).sum();
     let mut kept = None;
     let is_old = |time: i64| retention.ms.is_some_and(|ms| time.saturating_add_unsigned(ms) < wall.0);
@@ -214,14 +221,12 @@ fn first_kept(entry: &Group, retention: &Retention, wall: Wall, segments: &[arch
 
 #[cfg(test)]
 mod tests {
-    use base::ReplicaId;
     use stream::{Partition, ProducerStamp, Record, encode_batch};
 
     use super::*;
-    use crate::replicas::GroupStage;
 
-    fn write(entry: &mut Group, producer_id: i64, sequence: i32) {
-        let partition = entry.partition().expect("it is one");
+    fn write(entry: &mut PartitionReplica, producer_id: i64, sequence: i32) {
+        let partition = &mut entry.state;
         let stamp = ProducerStamp { id: producer_id, epoch: 0, base_sequence: sequence };
         let record = Record { key: None, value: None, headers: Vec::new(), timestamp: 0 };
         let batch = encode_batch(&[record], Some(stamp)).expect("a small batch");
@@ -234,7 +239,7 @@ mod tests {
 
     #[test]
     fn records_without_a_timestamp_expire_by_the_time_at_which_the_leader_saw_them() {
-        let mut entry = Group::new(ReplicaId(1), Machine::Partition(Box::new(Partition::new(0))), GroupStage::Running);
+        let mut entry = PartitionReplica::new(0, Spans::default());
         let retention = Retention { ms: Some(800), ..Retention::of(&[]) };
         // The last date is of a clock that was behind.
         for (offset, time) in [(0, 1_000), (1, 1_100), (2, 0)] {
@@ -242,7 +247,7 @@ mod tests {
             write(&mut entry, 7, offset);
             entry.spans.add(Span::of_batch(offset.into(), offset.into(), -1, 100));
             assert!(needs_date(&entry, &retention, Wall(time), &[]));
-            let partition = entry.partition().expect("it is one");
+            let partition = &mut entry.state;
             partition.apply(9, 1, EntryKind::Command, &PartitionCommand::Date(time).encode()).expect("known");
             *partition = Partition::restore(partition.snapshot(), 0);
         }
@@ -263,8 +268,7 @@ mod tests {
 
     #[test]
     fn producers_are_forgotten_when_they_wrote_nothing_for_a_day() {
-        let partition = Machine::Partition(Box::new(Partition::new(0)));
-        let mut entry = Group::new(ReplicaId(1), partition, GroupStage::Running);
+        let mut entry = PartitionReplica::new(0, Spans::default());
         let day = |days: u64| Mono(0).plus(Millis(PRODUCER_IDLE_MAX.0 * days));
         write(&mut entry, 7, 0);
         write(&mut entry, 8, 0);
@@ -273,10 +277,10 @@ mod tests {
         assert_eq!(silent_below(&mut entry, Mono(day(1).0 - 1)), None, "not yet");
         assert_eq!(silent_below(&mut entry, day(1)), Some(2), "producer 7");
         let forget = PartitionCommand::ForgetProducers(2).encode();
-        entry.partition().expect("it is one").apply(5, 1, EntryKind::Command, &forget).expect("known");
+        entry.state.apply(5, 1, EntryKind::Command, &forget).expect("known");
         assert_eq!(silent_below(&mut entry, day(2)), Some(3), "producer 8");
         let forget = PartitionCommand::ForgetProducers(3).encode();
-        entry.partition().expect("it is one").apply(6, 1, EntryKind::Command, &forget).expect("known");
+        entry.state.apply(6, 1, EntryKind::Command, &forget).expect("known");
         assert_eq!(silent_below(&mut entry, day(3)), None, "nobody is left");
     }
 }

@@ -59,7 +59,8 @@ impl NodeCore {
             return None;
         };
         let running = tables.vm(vm).filter(|vm| vm.phase == VmPhase::Running).map(|vm| vm.epoch);
-        let written = self.replicas.partition(produce.group).and_then(|it| it.highest_producer(CONSOLE_PRODUCER_EPOCH));
+        let written =
+            self.replicas.partition_state(produce.group).and_then(|it| it.highest_producer(CONSOLE_PRODUCER_EPOCH));
         let newest = running.max(written.map(console_epoch))?;
         let epoch = console_epoch(header.producer_id);
         if epoch >= newest {

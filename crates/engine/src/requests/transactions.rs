@@ -100,7 +100,7 @@ impl NodeCore {
         let waiting = self.requests.unverified.0.remove(&(group, producer_id)).unwrap_or_default();
         let refusal = match outcome {
             Ok(Reply::Transactions(TransactionsReply::Belongs { number })) => {
-                if let Some(partition) = self.replicas.partition(group) {
+                if let Some(partition) = self.replicas.partition_state(group) {
                     partition.verified(producer_id, epoch, number);
                 }
                 for write in waiting {

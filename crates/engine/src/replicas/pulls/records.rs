@@ -23,14 +23,21 @@ pub(super) struct Records {
 
 impl Replicas {
     /// The state has come, and stands on compacted records.
-    pub(super) fn pull_records(&mut self, group: GroupId, mut pull: Pull, compacted: Compacted, now: Mono) {
+    pub(in crate::replicas) fn pull_records(
+        &mut self,
+        group: GroupId,
+        mut pull: Pull,
+        compacted: Compacted,
+        now: Mono,
+    ) {
         let Some(replica) = self.groups.get(&group).map(|entry| entry.replica) else { return };
         // The leader offers it again.
-        if self.disk_full || self.is_being_replaced(group) {
+        if self.disk_full || self.pulls.is_replacing(group) {
             return;
         }
-        self.stop_cleaning(group);
-        self.archive.begin_draft(group, replica, compacted.first_offset, self.cuts_of(group));
+        self.with_cleaner(|cleaner, cx| cleaner.stop(cx, group));
+        let (_, cx) = self.split();
+        cx.archive.begin_draft(group, replica, compacted.first_offset, cx.cuts(group));
         let next = RecordsPull { group, index: pull.meta.index, round: compacted.round, from: 0 };
         pull.records = Some(Records { compacted, next, writing: false, complete: false });
         self.pulls.under_way.insert(group, pull);
@@ -85,7 +92,7 @@ impl Replicas {
     /// What is asked for, if this replica still has it. Parts of two rounds do not fit together: the first may have a value
     /// whose tombstone the second has removed.
     fn compacted_for(&self, pull: &RecordsPull) -> Option<&Compacted> {
-        let origin = &self.groups.get(&pull.group)?.archived.as_ref()?.origin;
+        let origin = &self.partition(pull.group)?.archived.as_ref()?.origin;
         origin.compacted.as_ref().filter(|it| (origin.meta.index, it.round) == (pull.index, pull.round))
     }
 
@@ -98,9 +105,7 @@ impl Replicas {
         let Some(token) = self.reads.begin_for_others(ReadFor::ServeRecords { to, pull }) else { return };
         let (low, bytes_max) = (from.max(first.first), self.config.checkpoint_part_bytes);
         self.archive.read(token, archive::Range { group, low, high: index, seek: None, bytes_max });
-        if let Some(entry) = self.groups.get_mut(&group) {
-            entry.delays.serves(from);
-        }
+        self.upkeep.cleaner.on_records_served(group, from);
     }
 
     pub(in crate::replicas) fn serve_records(&mut self, to: NodeId, pull: RecordsPull, batches: Vec<Entry>) {

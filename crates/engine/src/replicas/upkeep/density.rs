@@ -1,20 +1,20 @@
-//! Decides whether entries that leave the log are copied, or stay where they are and get an index.
+//! Decides whether entries that leave the WAL are copied, or stay where they are and get an index.
 //!
-//! A partition is *dense* in a segment if its entries lie together, so that they can be read from there as fast as from a copy.
-//! A segment is kept if it is mostly filled, and mostly by dense partitions.
+//! A partition is *dense* in a WAL segment if its entries lie together, so that they can be read from there as fast as from a copy.
+//! A segment is pinned if it is mostly filled, and mostly by dense partitions.
 
 use base::GroupId;
 use journal::{Extent, Occupancy};
 use stream::topic::Compaction;
 
-use super::Replicas;
+use super::Context;
 
 /// The thresholds, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Density {
-    /// The dense partitions of a kept segment have so much in it together, ...
+    /// The dense partitions of a pinned segment have so much in it together, ...
     pub dense_bytes: u64,
-    /// ... and all groups so much. The rest is mostly padding, which a kept segment never gives back.
+    /// ... and all groups so much. The rest is mostly padding, which a pinned segment never gives back.
     pub filled_bytes: u64,
     /// The average run of a dense partition. A quarter will do for one that has `dense_bytes` alone.
     pub run_bytes: u64,
@@ -39,7 +39,7 @@ impl Density {
     }
 }
 
-/// The form of a partition's next segment in the archive.
+/// The form of a partition's next archive file.
 pub(super) enum Form {
     /// It holds copies of the entries up to this one, at most.
     Copied(u64),
@@ -47,13 +47,13 @@ pub(super) enum Form {
     Indexed(Vec<Extent>),
 }
 
-impl Replicas {
-    /// The form of the segment that begins with entry `first`, ends at `last` or earlier, and has about `bytes_max` at most.
+impl Context<'_> {
+    /// The form of the archive file that begins with entry `first`, ends at `last` or earlier, and has about `bytes_max` at most.
     pub(super) fn choose_form(&self, group: GroupId, (first, last): (u64, u64), bytes_max: u64) -> Form {
         let (mut extents, mut bytes, mut next) = (Vec::new(), 0, first);
         while let Some((segment, end)) = self.journal.segment_of(group, next)
             && next <= last
-            && let Some(share) = self.dense_share(group, segment).filter(|_| self.is_worth_keeping(segment))
+            && let Some(share) = self.dense_share(group, segment).filter(|_| self.is_worth_pinning(segment))
             && (next == first || bytes + share <= bytes_max)
         {
             while next <= end.min(last) && bytes < bytes_max.max(1) {
@@ -66,12 +66,12 @@ impl Replicas {
         if extents.is_empty() { Form::Copied(self.last_copied(group, first).min(last)) } else { Form::Indexed(extents) }
     }
 
-    /// Copying ends before the first segment that is likely to be kept, but takes one entry at least.
+    /// Copying ends before the first segment that is likely to be pinned, but takes one entry at least.
     fn last_copied(&self, group: GroupId, first: u64) -> u64 {
         let mut next = first;
         while let Some((segment, end)) = self.journal.segment_of(group, next) {
             if self.dense_share(group, segment).is_some()
-                && (!self.journal.is_sealed(segment) || self.is_worth_keeping(segment))
+                && (!self.journal.is_sealed(segment) || self.is_worth_pinning(segment))
             {
                 return first.max(next - 1);
             }
@@ -87,7 +87,7 @@ impl Replicas {
         (has_records && Compaction::of(&self.metadata.partition_config(group)?).is_none()).then_some(occupancy.bytes)
     }
 
-    fn is_worth_keeping(&self, segment: u64) -> bool {
+    fn is_worth_pinning(&self, segment: u64) -> bool {
         let Some(groups) = self.journal.occupancy(segment).filter(|_| self.journal.is_sealed(segment)) else {
             return false;
         };

@@ -1,0 +1,228 @@
+//! The background work on stored records, and the only place where its parts meet.
+//!
+//! | part | problem |
+//! |---|---|
+//! | [`archiver`] | The shared WAL can only be reused once old entries have left it. |
+//! | [`cleaner`] | A compacted topic needs only the last record of each key. |
+//! | [`sweep`] | Deleted bytes would stay in idle and recycled WAL segments. |
+//! | [`scrubber`] | Damage in records that nobody reads would go unnoticed. |
+//!
+//! Each part owns its state. It reads the replicas and queues disk work through a [`Context`]. What it needs to know of another
+//! part is in its input, and what it wants from another part or a replica is among the effects that it returns.
+
+mod archiver;
+mod cleaner;
+mod context;
+mod density;
+mod scrubber;
+mod sweep;
+
+use base::simulation::{Plant, planted};
+use base::{ClusterVersion, GroupId, Millis, Mono, Now};
+use bytes::Bytes;
+use journal::ReadError;
+use multiraft::ReplicaProgress;
+use wire::Entry;
+
+use self::archiver::{Archiver, ArchiverEffect};
+use self::cleaner::{Cleaner, CleanerEffect, CleanerInput};
+use self::context::Context;
+pub use self::density::Density;
+use self::scrubber::Scrubber;
+use self::sweep::{Sweep, SweepEffect, SweepInput};
+use super::archived::Archived;
+use super::journal_io::ReadFor;
+use super::{Group, News, Replicas};
+use crate::Effect;
+use crate::limits::ERASURE_DELAY_CHECKS;
+use crate::node::directory::{Peers, node_of};
+
+#[derive(Default)]
+pub(super) struct Upkeep {
+    pub archiver: Archiver,
+    pub cleaner: Cleaner,
+    pub sweep: Sweep,
+    pub scrubber: Scrubber,
+}
+
+impl Replicas {
+    pub(super) fn split(&mut self) -> (&mut Upkeep, Context<'_>) {
+        let Replicas { upkeep, journal, archive, reads, config, metadata, groups, pulls, .. } = self;
+        (upkeep, Context { journal, archive, reads, config, metadata, groups, pulls })
+    }
+
+    /// Lets each part take its next step. Their delays are multiples of `check`, the interval of retention.
+    pub fn drive_upkeep(&mut self, peers: &Peers, check: Millis, now: Now) {
+        self.drive_cleaner(peers, check, now);
+        self.archive.tend_kept(now.mono, Millis(check.0 * ERASURE_DELAY_CHECKS), self.journal.is_short_of_space());
+        // Release 0.1.0 knows no checkpoints of partitions.
+        if self.metadata.cluster_version < ClusterVersion::V3 {
+            return;
+        }
+        self.drive_sweep(check, now.mono);
+        let (upkeep, mut cx) = self.split();
+        upkeep.scrubber.drive(&mut cx, now.mono);
+        let compacting = upkeep.cleaner.compacting();
+        self.with_archiver(|archiver, cx| archiver.drive(cx, compacting, now.mono));
+    }
+
+    fn drive_cleaner(&mut self, peers: &Peers, check: Millis, now: Now) {
+        let input = CleanerInput {
+            now,
+            check,
+            is_clock_confirmed: self.clocks.confirms(now),
+            archiving: self.upkeep.archiver.archiving(),
+            is_archiver_paused: self.upkeep.archiver.is_paused(now.mono),
+            replicated_through: self
+                .upkeep
+                .cleaner
+                .upcoming()
+                .and_then(|it| self.replicated_through(it, peers, now.mono)),
+        };
+        self.with_cleaner(|cleaner, cx| cleaner.drive(cx, &input));
+    }
+
+    /// The last entry that every reachable follower has.
+    fn replicated_through(&self, group: GroupId, peers: &Peers, now: Mono) -> Option<u64> {
+        let reachable = |of: &&ReplicaProgress| {
+            node_of(&self.metadata, peers, group, of.replica).is_some_and(|node| peers.reachable(node, now))
+        };
+        Some(self.raft.status(group)?.progress.iter().filter(reachable).map(|of| of.matched).min().unwrap_or(u64::MAX))
+    }
+
+    fn drive_sweep(&mut self, check: Millis, now: Mono) {
+        let input = SweepInput {
+            now,
+            check,
+            turn: self.metadata.is_large().then_some(self.config.me.node),
+            is_disk_full: self.disk_full,
+            meta_first: self.journal.first_index(GroupId::META),
+            meta_applied: self.groups.get(&GroupId::META).map(|meta| meta.applied),
+            is_archiver_dropping: self.upkeep.archiver.is_dropping(),
+            is_wal_renewing: self.journal.is_renewing(),
+        };
+        let partitions = self.groups.iter().filter_map(|(id, group)| Some((*id, group.as_partition()?)));
+        match self.upkeep.sweep.drive(&input, partitions) {
+            Some(SweepEffect::DropDeletedEntries(groups)) => self.upkeep.archiver.drop_deleted(groups),
+            Some(SweepEffect::RenewWal) => self.journal.renew_files(),
+            None => {}
+        }
+    }
+
+    pub(super) fn with_archiver(&mut self, call: impl FnOnce(&mut Archiver, &mut Context<'_>) -> Vec<ArchiverEffect>) {
+        let (upkeep, mut cx) = self.split();
+        for effect in call(&mut upkeep.archiver, &mut cx) {
+            match effect {
+                ArchiverEffect::Begun(group) => {
+                    if let Some(partition) = self.partition_mut(group) {
+                        partition.spans.close();
+                    }
+                }
+                ArchiverEffect::Progress { batch_bytes } => self.pacing.archived(batch_bytes),
+                ArchiverEffect::RunAgain => self.stirred = true,
+                ArchiverEffect::Finished(group, archived) => self.shorten_log(group, *archived),
+                ArchiverEffect::Warn(warning) => self.warn(warning),
+                ArchiverEffect::Fail(reason) => self.fatal(reason),
+            }
+        }
+    }
+
+    pub(super) fn with_cleaner(&mut self, call: impl FnOnce(&mut Cleaner, &mut Context<'_>) -> Vec<CleanerEffect>) {
+        let (upkeep, mut cx) = self.split();
+        for effect in call(&mut upkeep.cleaner, &mut cx) {
+            match effect {
+                CleanerEffect::Archive(group) => self.upkeep.archiver.request(group),
+                CleanerEffect::Work(work) => self.tell(News::Effect(Effect::Work(work))),
+                CleanerEffect::AppendEntry(group) => self.tell(News::EntryWanted(group)),
+                CleanerEffect::Finished { group, archived, expired_below } => {
+                    if let Some(partition) = self.partition_mut(group).filter(|_| !planted(Plant::AbortsOutliveMarkers))
+                    {
+                        partition.state.forget_aborted_below(expired_below);
+                    }
+                    self.upkeep.sweep.request();
+                    self.shorten_log(group, *archived);
+                }
+                CleanerEffect::Abandoned(group) => self.upkeep.archiver.on_records_deleted(group),
+                CleanerEffect::Warn(warning) => self.warn(warning),
+                CleanerEffect::Fail(reason) => self.fatal(reason),
+            }
+        }
+    }
+
+    /// Lets Raft's log begin behind the origin. A follower that lacks older entries gets the snapshot.
+    fn shorten_log(&mut self, group: GroupId, archived: Archived) {
+        let origin = archived.origin.meta.clone();
+        let first = origin.index + 1;
+        self.set_archived(group, archived);
+        self.raft.checkpointed(group, origin, first);
+    }
+
+    pub(super) fn set_archived(&mut self, group: GroupId, archived: Archived) {
+        let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { return };
+        let files = self.archive.segments(group);
+        self.upkeep.scrubber.on_archived(group, files);
+        partition.on_archived(archived, files);
+        self.unpublished.insert(group);
+    }
+
+    /// Ends all work on a replica that is being removed.
+    pub(super) fn stop_upkeep(&mut self, group: GroupId) {
+        self.upkeep.archiver.stop(&mut self.archive, group);
+        self.with_cleaner(|cleaner, cx| cleaner.forget(cx, group));
+        self.upkeep.scrubber.forget(group);
+        self.upkeep.sweep.on_replica_removed(group);
+    }
+
+    /// Handles the archive's next output, and returns whether there was one.
+    pub fn next_from_archive(&mut self, now: Mono) -> bool {
+        let Some(output) = self.archive.poll() else { return false };
+        self.stirred = true;
+        match output {
+            archive::Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
+            archive::Output::Written => self.with_archiver(Archiver::on_piece_written),
+            archive::Output::Stored(_) => self.with_archiver(Archiver::on_file_durable),
+            archive::Output::NoRoom => {
+                self.upkeep.archiver.on_disk_full(now);
+                self.upkeep.sweep.request();
+            }
+            archive::Output::Unused(segment) => {
+                // The WAL segment may become a spare with all its old bytes.
+                self.upkeep.sweep.request();
+                self.journal.free_kept(segment);
+            }
+            archive::Output::IndexDamaged { group, reason } => {
+                if !self.found_damage(group, &reason, None) {
+                    self.warn(reason);
+                }
+            }
+            archive::Output::Drafted(group) => self.drafted(group, now),
+            archive::Output::Read { token, entries, verified } => self.log_was_read(token, Ok(entries), verified),
+            archive::Output::Deleted { token, low } => self.log_was_read(token, Err(ReadError::Compacted(low)), false),
+            archive::Output::State { token, state } => self.on_state_read(token, state),
+            archive::Output::Removed(group) => self.removed(group),
+            archive::Output::Unreadable { token, reason, .. } if self.upkeep.archiver.awaits(token).is_some() => {
+                self.reads.end(token);
+                self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, token, Err(reason)));
+            }
+            archive::Output::Unreadable { token, group, reason, lost } => self.read_failed(token, group, reason, lost),
+            archive::Output::Failed(reason) => self.fatal(format!("the archive cannot be written: {reason}")),
+        }
+        true
+    }
+
+    fn on_state_read(&mut self, token: u64, state: Bytes) {
+        match self.reads.end(token) {
+            Some(ReadFor::Cleaner(_)) => self.with_cleaner(|cleaner, cx| cleaner.on_state_read(cx, token, state)),
+            _ => self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, token, Ok(state))),
+        }
+    }
+
+    pub(super) fn on_read_for_archiver(&mut self, token: u64, entries: Vec<Entry>, verified: bool) {
+        let Some(group) = self.upkeep.archiver.awaits(token) else { return };
+        if verified || self.may_archive(group, &entries) {
+            self.with_archiver(|archiver, cx| archiver.on_entries_read(cx, entries));
+        } else {
+            self.upkeep.archiver.stop(&mut self.archive, group);
+        }
+    }
+}

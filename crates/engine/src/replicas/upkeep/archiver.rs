@@ -1,0 +1,275 @@
+//! Takes old entries out of the WAL, so that its segments can be reused.
+//!
+//! All groups share the WAL, and a segment is free only when no group needs it. So the archiver drops a partition's deleted
+//! entries, and moves its other old entries to archive files. This file chooses the next partition, and a [`Job`] does the work.
+//! One job runs at a time.
+//!
+//! Raft still sees one log, from the oldest retained entry on. A replica that lacks older entries begins with the partition's
+//! state before that entry, which every archive file has at its end.
+
+mod job;
+
+use std::collections::BTreeSet;
+
+use archive::Archive;
+use base::simulation::{Mark, mark, mark_if};
+use base::version::{SEGMENT_FORMAT, SEGMENT_FORMAT_ARCHIVED};
+use base::{ClusterVersion, GroupId, Millis, Mono};
+use bytes::Bytes;
+use wire::Entry;
+
+use self::job::{Goal, Job, Step, Stop, Written, is_deleted};
+use super::Context;
+use crate::replicas::archived::Archived;
+use crate::replicas::partition::Health;
+
+/// The pause after the disk was full.
+const RETRY: Millis = Millis(10_000);
+const HALVINGS_MAX: u32 = 4;
+/// So many bytes of deleted records are worth a job of their own. Fewer wait for the next job or sweep.
+const DELETED_BYTES_MIN: u64 = 1 << 20;
+
+#[derive(Debug)]
+pub(crate) enum ArchiverEffect {
+    /// The entries that a partition has applied so far are about to leave the WAL.
+    Begun(GroupId),
+    /// Producers that wait for the archiver may write so much more.
+    Progress {
+        batch_bytes: u64,
+    },
+    /// The archiver waits for something that brings no event, so the next flush has to drive it again.
+    RunAgain,
+    /// The checkpoint is durable, and the WAL has forgotten the entries.
+    Finished(GroupId, Box<Archived>),
+    Warn(String),
+    /// The node must stop.
+    Fail(String),
+}
+
+#[derive(Default)]
+pub(crate) struct Archiver {
+    running: Option<(Job, Step)>,
+    paused_until: Mono,
+    /// Each full disk halves the size of the next archive file, because small steps free space too.
+    halvings: u32,
+    /// The partitions that may have enough deleted records for a job.
+    with_deletions: BTreeSet<GroupId>,
+    /// The last of them that was checked.
+    checked: Option<GroupId>,
+    /// The partitions whose deleted entries have to go, however few they are.
+    to_drop: BTreeSet<GroupId>,
+    requested: BTreeSet<GroupId>,
+}
+
+impl Archiver {
+    /// The partition of the running job.
+    pub fn archiving(&self) -> Option<GroupId> {
+        self.running.as_ref().map(|(job, _)| job.group)
+    }
+
+    /// The same, if the job waits for this read.
+    pub fn awaits(&self, token: u64) -> Option<GroupId> {
+        self.running.as_ref().filter(|(_, step)| step.read() == Some(token)).map(|(job, _)| job.group)
+    }
+
+    /// Whether deleted entries are still on their way out of the WAL.
+    pub fn is_dropping(&self) -> bool {
+        !self.to_drop.is_empty() || self.running.as_ref().is_some_and(|(job, _)| job.goal == Goal::FreeSpace)
+    }
+
+    pub fn is_paused(&self, now: Mono) -> bool {
+        now < self.paused_until
+    }
+
+    pub fn on_records_deleted(&mut self, group: GroupId) {
+        self.with_deletions.insert(group);
+    }
+
+    pub fn drop_deleted(&mut self, groups: Vec<GroupId>) {
+        self.to_drop.extend(groups);
+    }
+
+    /// Asks for one job for a partition, even if the WAL is short.
+    pub fn request(&mut self, group: GroupId) {
+        self.requested.insert(group);
+    }
+
+    /// Starts a job if one is due. The files of the partition that is `compacting` must stay.
+    pub fn drive(&mut self, cx: &mut Context<'_>, compacting: Option<GroupId>, now: Mono) -> Vec<ArchiverEffect> {
+        if let Some((_, Step::Linking)) = self.running {
+            let mut effects = vec![ArchiverEffect::RunAgain];
+            if !cx.journal.is_linking() {
+                effects.extend(self.advance(|job, _| job.begin_file(cx)));
+            }
+            return effects;
+        }
+        let is_long = cx.journal.is_long() || cx.journal.is_renewing();
+        let is_urgent = is_long || !self.requested.is_empty() || !self.to_drop.is_empty();
+        if !upgrade_wal(cx, is_urgent) || self.is_paused(now) || self.running.is_some() {
+            return Vec::new();
+        }
+        if let Some(group) = self.next_with_deletions(cx, compacting).or_else(|| self.next_to_drop(cx, compacting)) {
+            return self.start(cx, group, Goal::FreeSpace, compacting);
+        }
+        if let Some(group) = self.requested.pop_first() {
+            let goal = if cx.archive.has_replaced(group) { Goal::FreeSpace } else { Goal::ShortenWal };
+            return self.start(cx, group, goal, compacting);
+        }
+        let Some(group) = cx.journal.large_log().filter(|_| is_long) else { return Vec::new() };
+        let effects = self.start(cx, group, Goal::ShortenWal, compacting);
+        if self.running.is_none() {
+            cx.journal.move_log();
+        }
+        effects
+    }
+
+    /// The partitions take turns, so that one for which the disk has no room keeps no other from freeing some.
+    fn next_with_deletions(&mut self, cx: &Context<'_>, compacting: Option<GroupId>) -> Option<GroupId> {
+        loop {
+            let later = self.checked.and_then(|last| self.with_deletions.range(GroupId(last.0 + 1)..).next());
+            let id = *later.or(self.with_deletions.first())?;
+            self.with_deletions.remove(&id);
+            self.checked = Some(id);
+            let is_worth = cx.partition(id).is_some_and(|(group, partition)| {
+                let start = partition.start_offset();
+                let frees_file = cx.archive.segments(id).first().is_some_and(|file| is_deleted(file, start));
+                let frees_wal =
+                    partition.spans.bytes_below(start) >= DELETED_BYTES_MIN.min(cx.config.segment_bytes / 16);
+                group.running() && (frees_file || frees_wal)
+            });
+            if is_worth && compacting != Some(id) {
+                return Some(id);
+            }
+        }
+    }
+
+    fn next_to_drop(&mut self, cx: &Context<'_>, compacting: Option<GroupId>) -> Option<GroupId> {
+        let is_ready = |id: &GroupId| {
+            compacting != Some(*id)
+                && cx.partition(*id).is_none_or(|(group, it)| group.running() || it.health != Health::Sound)
+        };
+        let id = self.to_drop.extract_if(.., is_ready).next()?;
+        cx.partition(id)?.1.has_deleted_entries_in_wal().then_some(id)
+    }
+
+    fn start(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: GroupId,
+        goal: Goal,
+        compacting: Option<GroupId>,
+    ) -> Vec<ArchiverEffect> {
+        assert!(self.running.is_none(), "one job runs at a time");
+        self.requested.remove(&group);
+        let Some(mut job) = Job::plan(cx, group, goal, compacting != Some(group), self.halvings) else {
+            return Vec::new();
+        };
+        mark(Mark::ArchivingBegun);
+        let step = job.begin(cx);
+        self.settle(job, step)
+    }
+
+    fn advance(&mut self, next: impl FnOnce(&mut Job, Step) -> Result<Step, Stop>) -> Vec<ArchiverEffect> {
+        let Some((mut job, step)) = self.running.take() else { return Vec::new() };
+        let step = next(&mut job, step);
+        self.settle(job, step)
+    }
+
+    fn settle(&mut self, mut job: Job, step: Result<Step, Stop>) -> Vec<ArchiverEffect> {
+        let mut effects = job.take_effects();
+        match step {
+            Ok(step) => self.running = Some((job, step)),
+            Err(Stop::NothingToDo) => {}
+            Err(Stop::NameTaken) => self.on_records_deleted(job.group),
+            Err(Stop::Unreadable(reason)) => {
+                effects.push(ArchiverEffect::Fail(format!("group {} cannot be archived: {reason}", job.group)));
+            }
+        }
+        effects
+    }
+
+    pub fn on_base_state_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: u64,
+        state: Result<Bytes, String>,
+    ) -> Vec<ArchiverEffect> {
+        if self.awaits(token).is_none() {
+            return Vec::new();
+        }
+        self.advance(|job, step| {
+            assert_eq!(step, Step::ReadingBaseState { read: token });
+            job.on_base_state_read(cx, state)
+        })
+    }
+
+    /// Takes the entries of the read that the job [awaits](Self::awaits).
+    pub fn on_entries_read(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) -> Vec<ArchiverEffect> {
+        self.advance(|job, step| job.on_entries_read(cx, step, entries))
+    }
+
+    pub fn on_piece_written(&mut self, cx: &mut Context<'_>) -> Vec<ArchiverEffect> {
+        match self.writing() {
+            Some(written) => self.advance(|job, _| job.next_piece(cx, written)),
+            None => {
+                cx.archive.abandon();
+                Vec::new()
+            }
+        }
+    }
+
+    pub fn on_file_durable(&mut self, cx: &mut Context<'_>) -> Vec<ArchiverEffect> {
+        let Some(written) = self.writing() else { return Vec::new() };
+        self.advance(|job, _| Ok(job.checkpoint(cx, Some(written))))
+    }
+
+    /// The archive has given up a file.
+    pub fn on_disk_full(&mut self, now: Mono) {
+        mark(Mark::ArchivingWithoutRoom);
+        if let Some((job, _)) = self.running.take_if(|(_, step)| matches!(step, Step::Writing(_))) {
+            self.on_records_deleted(job.group);
+        }
+        self.paused_until = now.plus(RETRY);
+        self.halvings = (self.halvings + 1).min(HALVINGS_MAX);
+    }
+
+    /// The archive may still report on the file of a job that was stopped. No job is writing then.
+    fn writing(&self) -> Option<Written> {
+        if let Some((_, Step::Writing(written))) = self.running { Some(written) } else { None }
+    }
+
+    pub fn on_checkpoint_durable(&mut self, cx: &mut Context<'_>, group: GroupId, durable: u64) -> Vec<ArchiverEffect> {
+        match self.running.take() {
+            Some((job, Step::Checkpointing { index, written })) if (job.group, index) == (group, durable) => {
+                mark_if(Mark::EntriesArchived, || written == Some(Written::Copy));
+                mark_if(Mark::EntriesIndexed, || written == Some(Written::Index));
+                self.halvings = self.halvings.saturating_sub(1);
+                vec![job.finish(cx)]
+            }
+            other => {
+                self.running = other;
+                Vec::new()
+            }
+        }
+    }
+
+    /// Gives up the job of a partition, if it has one.
+    pub fn stop(&mut self, archive: &mut Archive, group: GroupId) {
+        if self.running.take_if(|(job, _)| job.group == group).is_some() {
+            mark(Mark::ArchivingReplicaRemoved);
+            archive.abandon();
+        }
+    }
+}
+
+/// Moves the WAL to the newest format that the cluster allows, and returns whether the archive may be used. Until a segment of
+/// such a format is open, an older release could be started again, and would overlook the archive.
+fn upgrade_wal(cx: &mut Context<'_>, is_urgent: bool) -> bool {
+    let format =
+        if cx.metadata.cluster_version >= ClusterVersion::V4 { SEGMENT_FORMAT } else { SEGMENT_FORMAT_ARCHIVED };
+    cx.journal.use_format(format);
+    if is_urgent && cx.journal.format() < format {
+        cx.journal.close_outdated_segment();
+    }
+    cx.journal.format() >= SEGMENT_FORMAT_ARCHIVED
+}

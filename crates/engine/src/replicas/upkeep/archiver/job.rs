@@ -1,0 +1,345 @@
+//! Takes the oldest entries of one partition out of the WAL, so that a crash at any moment loses none.
+//!
+//! The job applies the entries to its own copy of the partition's state. It skips deleted entries, and writes one archive file
+//! for those that follow. Then it writes a checkpoint with that state and the list of files. Only the checkpoint makes the
+//! file count, and lets the WAL forget the entries. Every step but the last may be left out:
+//!
+//! ```text
+//! ReadingBaseState -> SkippingDeleted -> Linking -> Writing <-> Reading
+//!                                                      '-> Checkpointing
+//! ```
+
+use archive::{Outline, Segment};
+use base::limits::LOG_READ_BYTES_MAX;
+use base::simulation::{Mark, Plant, mark, planted};
+use base::version::SEGMENT_FORMAT;
+use base::{GroupId, ReplicaId};
+use bytes::Bytes;
+use journal::{Checkpoint, Extent};
+use stream::topic::Retention;
+use wire::Entry;
+
+use super::ArchiverEffect;
+use crate::errors::EntryError;
+use crate::replicas::archived::Archived;
+use crate::replicas::journal_io::ReadFor;
+use crate::replicas::pacing::batch_bytes;
+use crate::replicas::upkeep::Context;
+use crate::replicas::upkeep::density::Form;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Goal {
+    /// Deleted entries or files have to go. Others move only because a checkpoint needs a new index.
+    FreeSpace,
+    ShortenWal,
+}
+
+/// What an archive file has of its entries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Written {
+    Copy,
+    Index,
+}
+
+/// What a job waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// The partition's state at the start of the oldest archive file that survives retention.
+    ReadingBaseState {
+        read: u64,
+    },
+    SkippingDeleted {
+        read: u64,
+    },
+    /// The hard links that pin the WAL segments which the archive file will index.
+    Linking,
+    Writing(Written),
+    /// The entries for the next piece of the file.
+    Reading {
+        read: u64,
+        written: Written,
+    },
+    Checkpointing {
+        index: u64,
+        written: Option<Written>,
+    },
+}
+
+impl Step {
+    pub fn read(self) -> Option<u64> {
+        match self {
+            Step::ReadingBaseState { read } | Step::SkippingDeleted { read } | Step::Reading { read, .. } => Some(read),
+            Step::Linking | Step::Writing(_) | Step::Checkpointing { .. } => None,
+        }
+    }
+}
+
+/// Why a job ends without a checkpoint.
+pub(super) enum Stop {
+    NothingToDo,
+    /// The file of an earlier attempt has yet to be removed.
+    NameTaken,
+    Unreadable(EntryError),
+}
+
+impl<E: Into<EntryError>> From<E> for Stop {
+    fn from(error: E) -> Stop {
+        Stop::Unreadable(error.into())
+    }
+}
+
+pub(super) struct Job {
+    pub group: GroupId,
+    pub goal: Goal,
+    replica: ReplicaId,
+    /// The last entry that may leave the WAL.
+    target: u64,
+    /// The records below this offset are deleted.
+    start_offset: i64,
+    /// The archive files that end before this entry are deleted.
+    retain_from: u64,
+    /// The partition as of the last entry that the job has passed.
+    archived: Archived,
+    /// The archive file exceeds this by one read at most.
+    file_bytes_max: u64,
+    halvings: u32,
+    /// No release that would overlook pinned segments can open the WAL.
+    may_index: bool,
+    effects: Vec<ArchiverEffect>,
+}
+
+/// A file without records is retained until some are deleted, because the log begins with it.
+pub(super) fn is_deleted(file: &Segment, start_offset: i64) -> bool {
+    start_offset > 0 && file.next_offset <= start_offset
+}
+
+impl Job {
+    /// `None` if nothing of the partition can leave the WAL now.
+    pub fn plan(cx: &Context<'_>, id: GroupId, goal: Goal, may_delete: bool, halvings: u32) -> Option<Job> {
+        let record = cx.metadata.partitions.get(&id)?;
+        let (group, partition) = cx.sound_partition(id)?;
+        let archived = match &partition.archived {
+            Some(archived) => (**archived).clone(),
+            None => Archived::nothing(cx.journal.checkpoint_of(id)?, record.epoch_base),
+        };
+        // There is only one checkpoint for each index, so at least one entry has to leave the WAL.
+        if archived.meta.index >= group.applied || cx.pulls.is_installing(id) {
+            return None;
+        }
+        let limit = cx.journal.archive_limit(id).filter(|last| goal == Goal::ShortenWal && *last > archived.meta.index);
+        Some(Job {
+            group: id,
+            goal,
+            replica: group.replica,
+            target: limit.unwrap_or(u64::MAX).min(group.applied),
+            start_offset: if may_delete { partition.start_offset() } else { 0 },
+            retain_from: archived.meta.index + 1,
+            archived,
+            file_bytes_max: Retention::of(&cx.settings(id))
+                .segment_bytes
+                .unwrap_or(u64::MAX)
+                .min(cx.config.segment_bytes),
+            halvings,
+            may_index: cx.journal.format() >= SEGMENT_FORMAT,
+            effects: vec![ArchiverEffect::Begun(id)],
+        })
+    }
+
+    pub fn take_effects(&mut self) -> Vec<ArchiverEffect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    fn next_index(&self) -> u64 {
+        self.archived.meta.index + 1
+    }
+
+    /// Lets the log begin with the oldest archive file that is retained.
+    pub fn begin(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+        let files = cx.archive.segments(self.group);
+        let deleted = files.partition_point(|file| is_deleted(file, self.start_offset));
+        if let Some(oldest) = files.get(deleted) {
+            self.retain_from = oldest.first;
+            if deleted > 0 && oldest.is_compacted() {
+                self.archived.delete_compacted_below(oldest.base_offset)?;
+            } else if deleted > 0 {
+                let read = cx.reads.begin(ReadFor::Archive);
+                cx.archive.read_state(read, self.group, self.retain_from);
+                return Ok(Step::ReadingBaseState { read });
+            }
+        }
+        let is_all_deleted =
+            deleted == files.len() && self.start_offset >= self.archived.partition.next_offset().max(1);
+        // A coordinator's partition has no records, so its state is all that it needs.
+        let has_no_records = cx.metadata.partitions.get(&self.group).is_some_and(|it| it.coordinates.is_some());
+        if is_all_deleted || has_no_records { self.skip_next(cx) } else { self.begin_file(cx) }
+    }
+
+    pub fn on_base_state_read(&mut self, cx: &mut Context<'_>, state: Result<Bytes, String>) -> Result<Step, Stop> {
+        match state {
+            Ok(state) => self.archived.begin_with(state)?,
+            Err(reason) => {
+                // No replica could begin at that file, so the older ones stay until it is deleted too.
+                self.retain_from = 0;
+                let warning = format!("deleted records of group {} keep their space for now: {reason}", self.group);
+                self.effects.push(ArchiverEffect::Warn(warning));
+                if self.goal == Goal::FreeSpace {
+                    return Err(Stop::NothingToDo);
+                }
+            }
+        }
+        self.begin_file(cx)
+    }
+
+    pub fn on_entries_read(&mut self, cx: &mut Context<'_>, step: Step, entries: Vec<Entry>) -> Result<Step, Stop> {
+        let outlines = || entries.iter().map(Outline::of).collect::<Vec<_>>();
+        match step {
+            Step::SkippingDeleted { .. } => self.skip(cx, &outlines()),
+            Step::Reading { written: Written::Index, .. } => self.index(cx, &outlines()),
+            Step::Reading { written: Written::Copy, .. } => self.copy(cx, entries),
+            _ => unreachable!("no entries are read in {step:?}"),
+        }
+    }
+
+    /// The next outlines, if the replica still has them in memory.
+    fn outlines(&self, cx: &Context<'_>) -> Option<Vec<Outline>> {
+        let (_, partition) = cx.partition(self.group)?;
+        Some(partition.outlines.range(self.next_index(), self.target)).filter(|outlines| !outlines.is_empty())
+    }
+
+    fn read(&self, cx: &mut Context<'_>) -> u64 {
+        assert!(self.next_index() <= self.target, "a job reads only up to its target");
+        let token = cx.reads.begin(ReadFor::Archive);
+        cx.journal.read(token, self.group, self.next_index(), self.target, LOG_READ_BYTES_MAX);
+        token
+    }
+
+    fn apply(&mut self, outlines: &[Outline]) -> Result<(), EntryError> {
+        outlines.iter().try_for_each(|outline| self.archived.apply_outline(outline))?;
+        let batch_bytes = outlines.iter().filter_map(Outline::header).map(|header| header.bytes as u64).sum();
+        self.effects.push(ArchiverEffect::Progress { batch_bytes });
+        Ok(())
+    }
+
+    fn skip_next(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+        match self.outlines(cx) {
+            Some(outlines) => self.skip(cx, &outlines),
+            None => Ok(Step::SkippingDeleted { read: self.read(cx) }),
+        }
+    }
+
+    fn skip(&mut self, cx: &mut Context<'_>, outlines: &[Outline]) -> Result<Step, Stop> {
+        let is_deleted = |it: &&Outline| it.header().is_none_or(|header| header.last_offset() < self.start_offset);
+        let deleted = outlines.iter().take_while(is_deleted).count();
+        self.apply(&outlines[..deleted])?;
+        let is_at_target = self.next_index() > self.target;
+        if deleted == outlines.len() && !is_at_target {
+            return self.skip_next(cx);
+        }
+        self.retain_from = self.next_index();
+        self.archived.begin_with(self.archived.snapshot())?;
+        mark(Mark::EntriesDeleted);
+        let has_skipped = self.retain_from > cx.journal.first_index(self.group).unwrap_or(0);
+        if is_at_target || self.goal == Goal::FreeSpace && has_skipped {
+            return Ok(self.checkpoint(cx, None));
+        }
+        self.begin_file(cx)
+    }
+
+    pub fn begin_file(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+        let first = self.next_index();
+        if !cx.archive.can_begin(self.group, self.replica, first) {
+            return Err(Stop::NameTaken);
+        }
+        let begins = (first, self.archived.partition.next_offset());
+        Ok(match self.form(cx) {
+            Form::Indexed(extents) if pin(cx, &extents) => {
+                self.target = first + extents.len() as u64 - 1;
+                cx.archive.begin_indexed(self.group, self.replica, begins, self.archived.snapshot(), extents);
+                Step::Writing(Written::Index)
+            }
+            Form::Indexed(_) => {
+                self.effects.push(ArchiverEffect::RunAgain);
+                Step::Linking
+            }
+            Form::Copied(last) => {
+                self.target = last;
+                cx.archive.begin(self.group, self.replica, begins, self.archived.snapshot());
+                Step::Writing(Written::Copy)
+            }
+        })
+    }
+
+    fn form(&self, cx: &Context<'_>) -> Form {
+        if self.goal == Goal::FreeSpace && self.halvings > 0 {
+            // The disk is full, and one entry is enough for a checkpoint.
+            Form::Copied(self.next_index())
+        } else if self.may_index && !cx.journal.link_failed_on_full_disk() {
+            cx.choose_form(self.group, (self.next_index(), self.target), self.file_bytes_max)
+        } else {
+            Form::Copied(self.target)
+        }
+    }
+
+    pub fn next_piece(&mut self, cx: &mut Context<'_>, written: Written) -> Result<Step, Stop> {
+        if written == Written::Index
+            && let Some(outlines) = self.outlines(cx)
+        {
+            return self.index(cx, &outlines);
+        }
+        Ok(Step::Reading { read: self.read(cx), written })
+    }
+
+    fn index(&mut self, cx: &mut Context<'_>, outlines: &[Outline]) -> Result<Step, Stop> {
+        self.apply(outlines)?;
+        cx.archive.add_outlines(outlines);
+        Ok(Step::Writing(Written::Index))
+    }
+
+    fn copy(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) -> Result<Step, Stop> {
+        entries.iter().try_for_each(|entry| self.archived.apply(entry))?;
+        self.effects.push(ArchiverEffect::Progress { batch_bytes: batch_bytes(&entries) });
+        if planted(Plant::ArchiveLosesEntry) && entries.len() > 1 {
+            entries.pop();
+        }
+        let bytes = cx.archive.written() + entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
+        let is_full = bytes >= self.file_bytes_max.min(cx.config.segment_bytes >> self.halvings);
+        cx.archive.add(&entries, is_full || self.next_index() > self.target);
+        Ok(Step::Writing(Written::Copy))
+    }
+
+    /// The entries are deleted or durable elsewhere, so the WAL may forget them.
+    pub fn checkpoint(&self, cx: &mut Context<'_>, written: Option<Written>) -> Step {
+        assert!(self.archived.meta.index <= self.target, "only applied entries leave the WAL");
+        let retained = cx.archive.segments(self.group).iter().filter(|file| file.last >= self.retain_from);
+        let mut files: Vec<_> = retained.cloned().collect();
+        if planted(Plant::ArchiveForgetsSegment) {
+            files.pop();
+        }
+        cx.journal.checkpoint(Checkpoint {
+            group: self.group,
+            replica: self.replica,
+            meta: self.archived.meta.clone(),
+            state: self.archived.checkpoint(files),
+            install: false,
+            keep_from: self.next_index(),
+            hard_state: None,
+        });
+        Step::Checkpointing { index: self.archived.meta.index, written }
+    }
+
+    /// Removes the files that the durable checkpoint no longer names.
+    pub fn finish(self, cx: &mut Context<'_>) -> ArchiverEffect {
+        cx.archive.remove_before(self.group, self.retain_from);
+        cx.archive.remove_replaced(self.group);
+        ArchiverEffect::Finished(self.group, Box::new(self.archived))
+    }
+}
+
+/// Asks the WAL to pin the segments of these extents, and returns whether all are pinned by now.
+fn pin(cx: &mut Context<'_>, extents: &[Extent]) -> bool {
+    let mut are_pinned = true;
+    for extents in extents.chunk_by(|one, next| one.segment == next.segment) {
+        are_pinned &= cx.journal.keep(extents[0].segment);
+    }
+    are_pinned || planted(Plant::IndexedBeforeLinked)
+}

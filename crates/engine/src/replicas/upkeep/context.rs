@@ -1,0 +1,51 @@
+//! What the parts of the upkeep can reach. They queue work in the journal and the archive, and only read everything else.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use archive::{Archive, Cuts};
+use base::GroupId;
+use journal::Journal;
+use metadata::Metadata;
+use stream::topic::Retention;
+
+use crate::CoreConfig;
+use crate::replicas::Group;
+use crate::replicas::journal_io::Reads;
+use crate::replicas::partition::{Health, PartitionReplica};
+use crate::replicas::pulls::Pulls;
+
+pub(crate) struct Context<'a> {
+    pub journal: &'a mut Journal,
+    pub archive: &'a mut Archive,
+    pub reads: &'a mut Reads,
+    pub config: &'a CoreConfig,
+    pub metadata: &'a Metadata,
+    pub groups: &'a BTreeMap<GroupId, Group>,
+    pub pulls: &'a Pulls,
+}
+
+impl<'a> Context<'a> {
+    pub fn partition(&self, id: GroupId) -> Option<(&'a Group, &'a PartitionReplica)> {
+        let group = self.groups.get(&id)?;
+        Some((group, group.as_partition()?))
+    }
+
+    /// The same, if the replica has been replayed and its records can be read.
+    pub fn sound_partition(&self, id: GroupId) -> Option<(&'a Group, &'a PartitionReplica)> {
+        self.partition(id).filter(|(group, partition)| group.running() && partition.health == Health::Sound)
+    }
+
+    /// The settings of a partition's topic.
+    pub fn settings(&self, id: GroupId) -> Cow<'a, [(String, String)]> {
+        self.metadata.partition_config(id).unwrap_or_default()
+    }
+
+    /// Where the compacted files of a partition end, so that retention can delete them one by one.
+    pub fn cuts(&self, id: GroupId) -> Cuts {
+        let retention = Retention::of(&self.settings(id));
+        let most = self.config.segment_bytes;
+        let bytes = retention.segment_bytes.filter(|_| retention.bytes.is_some()).unwrap_or(most);
+        Cuts { bytes: bytes.clamp(most / 64, most), time: retention.ms.map(|ms| ms / 8) }
+    }
+}
