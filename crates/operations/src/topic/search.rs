@@ -146,7 +146,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let mut cursor = Cursor::parse(input.cursor.as_deref(), partitions.len())?;
     let time = Millis(input.search_ms.unwrap_or(10_000));
     let leaders = &Leaders::new(&call, &topic.partitions, time).decoding((!input.raw).then_some(&input.name));
-    let patience = &Patience::new(&call, partitions.len(), time);
+    let patience = &Patience::new(&call, partitions.len(), time, input.cursor.is_none());
     let locate = |(partition, at)| async move {
         (partition, patience.wait_for(offsets(leaders, partition, order, from, at)).await)
     };
@@ -178,7 +178,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 /// A wide topic of a large cluster nearly always has a partition whose leader hangs. Once most partitions have answered, the
-/// others get only a third of the search's time. The cursor remembers them.
+/// others get only a third of the search's time. The cursor remembers them, and later pages wait as usual.
 struct Patience<'a> {
     call: &'a Call<Ports>,
     stragglers: Option<Stragglers>,
@@ -188,10 +188,10 @@ struct Patience<'a> {
 impl<'a> Patience<'a> {
     const WIDE_FROM_PARTITIONS: usize = 10;
 
-    fn new(call: &'a Call<Ports>, partitions: usize, time: Millis) -> Self {
-        let is_wide = is_large(call) && partitions >= Self::WIDE_FROM_PARTITIONS;
+    fn new(call: &'a Call<Ports>, partitions: usize, time: Millis, is_first_page: bool) -> Self {
+        let hurries = is_first_page && is_large(call) && partitions >= Self::WIDE_FROM_PARTITIONS;
         let until = call.clock.now().mono.plus(Millis(time.0 / 3).max(STRAGGLER_WAIT));
-        Patience { call, stragglers: is_wide.then(|| Stragglers::among(partitions)), until }
+        Patience { call, stragglers: hurries.then(|| Stragglers::among(partitions)), until }
     }
 
     async fn wait_for<T>(&self, answer: impl Future<Output = Result<T, OpError>>) -> Result<T, OpError> {
