@@ -1,4 +1,4 @@
-//! The bounds of commands in guests. docs/guides/vm-programs.md states them for users.
+//! The bounds of commands in guests. docs/reference/virtual-machines.md states them for users.
 
 /// Commands in one guest at a time.
 pub const COMMANDS_MAX: usize = 64;

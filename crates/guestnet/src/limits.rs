@@ -1,4 +1,4 @@
-//! What one guest's network may use. docs/guides/vm-networks.md lists those that users meet.
+//! What one guest's network may use. docs/reference/virtual-machines.md lists those that users meet.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The control API of a lab: its requests and its answer. docs/guides/erlang-tests.md lists the routes.
+//! The control API of a lab: its requests and its answer. docs/reference/erlang.md lists the routes.
 
 pub(crate) mod server;
 

@@ -38,7 +38,7 @@ pub struct Finding {
     pub message: String,
 }
 
-/// docs/guides/erlang-tests.md explains each.
+/// docs/reference/erlang.md explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {

@@ -53,7 +53,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("api-token", "Create and revoke tokens for CI, Prometheus and scripts"),
     ("token", "Make join tokens for new nodes"),
     ("sso", "Set up single sign-on, and give groups their roles"),
-    ("cluster", "Show and control the cluster version during an upgrade"),
+    ("cluster", "Change the cluster's settings, and control its version"),
     ("replica", "Show the replicas of Raft groups"),
     ("tls", "Show, issue and replace certificates"),
     ("task", "Show the tasks inside the nodes"),

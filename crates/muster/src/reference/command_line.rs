@@ -91,7 +91,8 @@ fn table<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
         } else {
             format!(": {}", values.join(", "))
         };
-        let _ = writeln!(text, "| {short}`{arg}` | {}{values} | {default} |", help.replace('|', "\\|"));
+        let _ =
+            writeln!(text, "| {short}`{arg}` | {}{values} | {default} |", help.replace('\n', " ").replace('|', "\\|"));
     }
     text
 }

@@ -1,7 +1,7 @@
 //! The kinds of alerts.
 //!
 //! To add one, write a function that returns the alerts that hold now, and list it in [`CHECKS`]. `status`, the console,
-//! webhooks and the metric `muster_alert_raised` follow from that. Give it a row in docs/operate/monitoring.md, and a rule in
+//! webhooks and the metric `muster_alert_raised` follow from that. Give it a row in docs/reference/monitoring.md, and a rule in
 //! packaging/monitoring/rules.yml.
 
 use metadata::AlertSeverity::{Critical, Warning};
