@@ -251,6 +251,7 @@ soak-sim: simulator
 	failed=0; for nodes in 3 5; do \
 		$(call simulate,2,--seconds 60 --locks --marks); \
 		$(call simulate,10,--seconds 60 --compaction --transactions); \
+		$(call simulate,10,--seconds 20 --rot --faults transfer); \
 		$(call simulate,10,--seconds 60 --compaction --transactions --engines 3); \
 		$(call simulate,10,--seconds 90 --clients 1 --failover); \
 		$(call simulate,20,--seconds 30 --background --batch); \

@@ -112,7 +112,7 @@ impl Archive {
         self.reads.release(file);
         let under_way = self.drafts.get_mut(&group).and_then(|draft| draft.under_way.take_if(|it| *it == file));
         match failure {
-            Some(error @ DiskError::Io(_)) => {
+            Some(error @ (DiskError::Io(_) | DiskError::Exhausted(_) | DiskError::BadSector(_))) => {
                 self.abandon_draft(group);
                 self.outputs.push_back(Output::Failed(error.to_string()));
             }

@@ -58,6 +58,14 @@ impl Kept {
             .insert(file, Owner { seed: seed(group, replica, segment.first), index: segment.index_range(), shares });
     }
 
+    pub(crate) fn is_retired(&self, segment: u64) -> bool {
+        self.files.get(&segment).is_some_and(|file| file.retired.is_some())
+    }
+
+    pub(crate) fn look_again(&mut self, shares: &[Share]) {
+        self.changed.extend(shares.iter().map(|share| share.segment));
+    }
+
     /// A file of the archive is gone.
     pub(crate) fn release(&mut self, file: FileId) {
         for share in self.owners.remove(&file).into_iter().flat_map(|owner| owner.shares) {
@@ -77,6 +85,7 @@ impl Archive {
     pub fn retired(&mut self, segment: u64, bytes: u64) {
         self.kept.files.entry(segment).or_default().retired = Some(bytes);
         self.kept.changed.insert(segment);
+        self.resume_mendings();
     }
 
     /// Gives back the kept segments that nobody owns, and trims those that changed `delay` ago. Until then the rest of

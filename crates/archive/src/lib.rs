@@ -14,10 +14,12 @@
 //! One segment is written at a time, in pieces, each of which is synced: the log's own writes come in between. Besides, each
 //! partition may have a draft of compacted segments under way ([`Archive::begin_draft`]).
 
+mod bookmark;
 mod draft;
 #[doc(hidden)]
 pub mod fuzzing;
 mod kept;
+mod mend;
 mod outline;
 mod read;
 mod segment;
@@ -30,8 +32,10 @@ use bytes::Bytes;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, Extent, FileId, OpId};
 use wire::Entry;
 
+pub use bookmark::Bookmark;
 pub use draft::Cuts;
 use draft::Draft;
+pub use mend::Flaw;
 pub use outline::Outline;
 use read::{Damage, Reading, Reads};
 pub use read::{LostRecords, Range};
@@ -60,7 +64,11 @@ pub enum Output {
     /// A kept segment goes back to the log: see [`journal::Journal::free_kept`].
     Unused(u64),
     /// A kept segment cannot be trimmed.
-    IndexDamaged { group: GroupId, reason: String },
+    IndexDamaged { group: GroupId, first: u64, reason: String },
+    /// Answer to [`Archive::mend_entry`] and [`Archive::mend_index`].
+    Mended { token: u64, group: GroupId, result: Result<(), String> },
+    /// A mending waits for [`journal::Journal::renew_files`].
+    RenewalWanted,
     /// Answer to [`Archive::read_state`].
     State { token: u64, state: Bytes },
     /// The same, of entries that are deleted.
@@ -68,7 +76,7 @@ pub enum Output {
     /// All files of a group are gone.
     Removed(GroupId),
     /// A read gave nothing: the segment is damaged, or the disk failed.
-    Unreadable { token: u64, group: GroupId, reason: String, lost: Option<LostRecords> },
+    Unreadable { token: u64, group: GroupId, reason: String, lost: Option<LostRecords>, flaw: Option<Flaw> },
     /// The disk failed.
     Failed(String),
 }
@@ -82,6 +90,8 @@ pub(crate) enum Purpose {
     Remove(FileId),
     /// A step of trimming a kept segment.
     Trim,
+    Mend(Box<mend::Mending>, mend::Step),
+    Bookmark,
     Read(Box<Reading>),
     ReadState {
         token: u64,
@@ -142,6 +152,9 @@ pub struct Archive {
     doomed: BTreeMap<FileId, bool>,
     /// Groups whose end is to be reported when the last of their files is gone.
     removing: BTreeSet<GroupId>,
+    postponed: Vec<(Box<mend::Mending>, mend::Next)>,
+    bookmark: Bookmark,
+    bookmark_file: bookmark::BookmarkFile,
     next_op: u64,
     in_flight: BTreeMap<OpId, Purpose>,
     outputs: VecDeque<Output>,
@@ -191,6 +204,7 @@ impl Archive {
                 {
                     self.found.insert(file, bytes);
                 }
+                FileId::Bookmark(_) => self.load_bookmark(),
                 FileId::Kept(_) => drop(self.found.insert(file, bytes)),
                 FileId::Archive { .. } | FileId::ArchiveTemporary { .. } | FileId::Compacted { .. } => {
                     self.doomed.insert(file, false);
@@ -344,6 +358,15 @@ impl Archive {
         }
     }
 
+    /// Makes the next read verify the index on the disk, if a file begins with entry `first`.
+    pub fn uncache_index(&mut self, group: GroupId, first: u64) {
+        if let Some(stored) = self.replicas.get(&group)
+            && let Some(segment) = stored.segments.iter().find(|segment| segment.first == first)
+        {
+            self.reads.forget(segment.file(group, stored.replica));
+        }
+    }
+
     fn go_on_reading(&mut self, mut reading: Reading) {
         let read = self.reads.next(&mut reading);
         self.issue(read, Purpose::Read(Box::new(reading)));
@@ -385,6 +408,7 @@ impl Archive {
             self.doomed.extend(files);
         }
         self.doom_found(group);
+        self.resume_mendings();
         self.removing.insert(group);
         self.report_removed(group);
         self.advance();
@@ -403,6 +427,8 @@ impl Archive {
         let purpose = self.in_flight.remove(&op).unwrap_or_else(|| panic!("{op:?} is not under way"));
         match (purpose, result) {
             (Purpose::Draft(group, file), result) => self.draft_step_done(group, file, result.err()),
+            (Purpose::Mend(mending, step), result) => self.mend_step_done(mending, step, result),
+            (Purpose::Bookmark, result) => self.bookmark_step_done(result),
             (Purpose::Trim, result) => self.trim_step_done(result),
             (Purpose::Write, Ok(_)) => self.step_done(),
             (Purpose::Write, Err(DiskError::Full)) => {
@@ -440,8 +466,10 @@ impl Archive {
             (Purpose::Read(reading), result) => {
                 self.reads.release(reading.file);
                 self.advance();
-                let reason = format!("reading {}: {result:?}", reading.file.name());
-                self.unreadable(reading.token, reading.range.group, reason);
+                let reason = result.map_or_else(|error| error.to_string(), |_| "the disk returned no data".into());
+                let lost = Some(LostRecords::all_of(&reading.segment));
+                let group = reading.range.group;
+                self.outputs.push_back(Output::Unreadable { token: reading.token, group, reason, lost, flaw: None });
             }
             (Purpose::Write | Purpose::Remove(_), Err(error)) => {
                 self.outputs.push_back(Output::Failed(error.to_string()));
@@ -503,17 +531,17 @@ impl Archive {
                 self.advance();
             }
             Ok(None) => self.go_on_reading(reading),
-            Err(Damage { file, at, reason, lost }) => {
+            Err(Damage { file, at, reason, lost, flaw }) => {
                 self.advance();
                 let reason = format!("{} is damaged at byte {at}: {reason}", file.name());
                 let (token, group) = (reading.token, reading.range.group);
-                self.outputs.push_back(Output::Unreadable { token, group, reason, lost: Some(lost) });
+                self.outputs.push_back(Output::Unreadable { token, group, reason, lost: Some(lost), flaw });
             }
         }
     }
 
     fn unreadable(&mut self, token: u64, group: GroupId, reason: String) {
-        self.outputs.push_back(Output::Unreadable { token, group, reason, lost: None });
+        self.outputs.push_back(Output::Unreadable { token, group, reason, lost: None, flaw: None });
     }
 
     fn issue(&mut self, kind: DiskOpKind, purpose: Purpose) {

@@ -13,7 +13,10 @@ use minicbor::{Decode, Encode};
 use stream::{BatchHeader, Seek};
 use wire::{Entry, EntryKind};
 
-use crate::segment::{HEAD_BYTES, Index, Parsed, SLOT_BYTES, Segment, Slot, check, parse, parse_index, seed};
+use crate::Flaw;
+use crate::segment::{
+    HEAD_BYTES, Index, Parsed, SLOT_BYTES, Segment, Slot, check, claimed_index, parse, parse_index, seed,
+};
 
 /// Indexes of segments that are kept in memory, ...
 const INDEXES_MAX: usize = 256;
@@ -45,6 +48,8 @@ pub(crate) struct Reading {
     index: Option<Arc<Index>>,
     /// Where the read of a segment's own records begins, and its length.
     data: Option<(u64, usize)>,
+    /// The entry that is expected there. A compacted file may have a later one.
+    expected: u64,
     progress: indexed::Progress,
     /// All records so far were verified where they were read.
     pub verified: bool,
@@ -77,6 +82,7 @@ impl Reading {
             seed,
             segment,
             data: None,
+            expected: 0,
             index: None,
             progress: indexed::Progress::default(),
             verified: true,
@@ -119,6 +125,7 @@ pub(crate) struct Damage {
     pub at: u64,
     pub reason: &'static str,
     pub lost: LostRecords,
+    pub flaw: Option<Flaw>,
 }
 
 /// Records that cannot be read.
@@ -156,6 +163,10 @@ impl Reads {
         self.under_way.contains_key(&file)
     }
 
+    pub(crate) fn cached_index(&self, file: FileId) -> Option<&Index> {
+        self.indexes.get(&file).map(Arc::as_ref)
+    }
+
     pub(crate) fn forget(&mut self, file: FileId) {
         self.indexes.remove(&file);
         self.order.retain(|kept| *kept != file);
@@ -173,7 +184,8 @@ impl Reads {
             }
             Some(Index::Extents(slots)) => reading.next_stretch(slots),
             Some(Index::Places(slots)) => {
-                let at = slots.get(reading.begin(slots)).map_or(HEAD_BYTES, |slot| slot.at);
+                let (at, first) = slots.get(reading.begin(slots)).map_or((HEAD_BYTES, 0), |slot| (slot.at, slot.index));
+                reading.expected = reading.expected.max(first);
                 let len = bounded(&reading.segment, at, reading.range.bytes_max + SLOT_BYTES as usize);
                 let (offset, len) = *reading.data.get_or_insert((at, len));
                 DiskOpKind::ReadRecords { file, offset, len, check: check(reading.seed, len) }
@@ -198,6 +210,7 @@ impl Reads {
                         at: segment.index_at,
                         reason: "the index has a wrong checksum",
                         lost: LostRecords::all_of(segment),
+                        flaw: Some(Flaw::Index(segment.first)),
                     });
                 };
                 reading.index = Some(index.clone());
@@ -213,16 +226,20 @@ impl Reads {
         let (mut rest, mut entries, mut bytes) = (data.clone(), Vec::new(), 0);
         // Offset after the last record that is sound.
         let (mut position, mut sound) = (at, segment.base_offset);
-        let damaged = |at, sound, reason| {
+        let damaged = |at, sound, flaw, reason| {
             let next = slots.get(slots.partition_point(|slot| slot.at <= at));
             let begins =
                 slots.iter().rev().find(|slot| slot.at <= at).map_or(sound, |slot| slot.base_offset.max(sound));
             let segment_end = segment.next_offset;
             let next = next.map_or(segment_end, |slot| slot.base_offset);
-            Err(Damage { file: reading.file, at, reason, lost: LostRecords { first: begins, next, segment_end } })
+            Err(Damage { file: reading.file, at, reason, flaw, lost: LostRecords { first: begins, next, segment_end } })
+        };
+        let flaw = |expected: u64, record: &[u8]| {
+            let index = if segment.is_compacted() { claimed_index(record)? } else { expected };
+            (expected..=segment.last).contains(&index).then_some(Flaw::Entry(index))
         };
         if data.len() < len {
-            return damaged(at + data.len() as u64, sound, "the file ends before its length");
+            return damaged(at + data.len() as u64, sound, None, "the file ends before its length");
         }
         while position < reading.segment.index_at {
             let (taken, parsed) = parse(reading.seed, &rest, reading.verified);
@@ -231,6 +248,9 @@ impl Reads {
                 && let Ok(header) = BatchHeader::read(&entry.data)
             {
                 sound = header.last_offset() + 1;
+            }
+            if let Parsed::Entry(entry) = &parsed {
+                reading.expected = entry.index + 1;
             }
             match parsed {
                 Parsed::Entry(entry) if entries.is_empty() && reading.passes(&entry) => {}
@@ -247,19 +267,26 @@ impl Reads {
                 Parsed::Short(needed) => {
                     let len = bounded(&reading.segment, position, needed.max(SLOT_BYTES as usize));
                     if len < needed {
-                        return damaged(position, sound, "an entry is longer than the file");
+                        return damaged(
+                            position,
+                            sound,
+                            flaw(reading.expected, &rest),
+                            "an entry is longer than the file",
+                        );
                     }
                     reading.data = Some((position, len));
                     return Ok(None);
                 }
-                Parsed::Index | Parsed::Damaged => return damaged(position, sound, "an entry has a wrong checksum"),
+                Parsed::Index | Parsed::Damaged => {
+                    return damaged(position, sound, flaw(reading.expected, &rest), "an entry has a wrong checksum");
+                }
             }
             rest = rest.slice(taken..);
             position += taken as u64;
         }
         let by_time = matches!(reading.range.seek, Some(Seek::Timestamp(..)));
         if entries.is_empty() && !by_time {
-            return damaged(position, sound, "it does not hold what its index says");
+            return damaged(position, sound, None, "it does not hold what its index says");
         }
         Ok(Some(entries))
     }

@@ -229,6 +229,16 @@ fn record_head(seed: u32, (index, term, kind): (u64, u64, u8), payload: &[u8]) -
     head
 }
 
+/// The whole record of an entry.
+pub(crate) fn record(seed: u32, entry: &Entry) -> Bytes {
+    [&record_head(seed, (entry.index, entry.term, code(entry.kind)), &entry.data), &entry.data[..]].concat().into()
+}
+
+/// The index in a record's head, which may be damaged.
+pub(crate) fn claimed_index(record: &[u8]) -> Option<u64> {
+    record.get(..RECORD_HEAD_BYTES).map(|head| u64_at(head, 8))
+}
+
 pub(crate) fn crc(seed: u32, head: &[u8], payload: &[u8]) -> u32 {
     record_crc(seed, &head[..RECORD_HEAD_BYTES], payload)
 }
@@ -382,8 +392,6 @@ impl Builder {
                 parts.push(buffer.split().freeze());
                 parts.push(entry.data.clone());
             }
-            self.segment.last = entry.index;
-            self.segment.bytes += (RECORD_HEAD_BYTES + entry.data.len()) as u64;
         }
         if last {
             let index = self.index();
@@ -398,12 +406,15 @@ impl Builder {
         (at, parts)
     }
 
-    fn note(&mut self, entry: &Entry) {
+    /// Enters the next record into the index.
+    pub(crate) fn note(&mut self, entry: &Entry) {
         let segment = &mut self.segment;
         if self.slots.last().is_none_or(|slot| segment.bytes - slot.at >= SLOT_BYTES) {
             let (index, base_offset, at) = (entry.index, segment.next_offset, segment.bytes);
             self.slots.push(Slot { index, base_offset, max_timestamp: i64::MIN, at });
         }
+        self.segment.last = entry.index;
+        self.segment.bytes += (RECORD_HEAD_BYTES + entry.data.len()) as u64;
         let max_timestamp = self.count(header_of(entry));
         if let Some(slot) = self.slots.last_mut() {
             slot.max_timestamp = slot.max_timestamp.max(max_timestamp);
@@ -422,7 +433,7 @@ impl Builder {
         header.max_timestamp
     }
 
-    fn index(&self) -> Vec<u8> {
+    pub(crate) fn index(&self) -> Vec<u8> {
         let mut payload = Vec::new();
         for slot in &self.slots {
             slot.put(&mut payload);

@@ -2,6 +2,8 @@
 
 #[path = "archive/kept.rs"]
 mod kept;
+#[path = "archive/mend.rs"]
+mod mend;
 #[path = "../../journal/tests/support/mod.rs"]
 mod support;
 

@@ -138,7 +138,7 @@ impl NodeCore {
         self.replicas.stirred |= !is_routine(&event);
         match event {
             Event::Tick => self.tick(),
-            Event::Disk { op, result } => self.replicas.disk_done(op, result),
+            Event::Disk { op, result } => self.with_replicas(|replicas, now| replicas.disk_done(op, result, now.mono)),
             Event::DiskSpace { free_bytes } => self.replicas.journal.set_free_bytes(free_bytes),
             Event::Peer { from, messages } => self.on_messages(from, messages),
             Event::PeerUp { node, incarnation } => self.peer_up(node, incarnation),
@@ -243,7 +243,7 @@ impl NodeCore {
     }
 
     fn tick(&mut self) {
-        self.replicas.journal.tick(self.now.mono);
+        self.with_replicas(|replicas, now| replicas.disk_tick(now.mono));
         self.compare_clocks();
         self.watch_disk();
         self.replicas.raft.tick(self.now);
@@ -388,7 +388,7 @@ impl NodeCore {
     /// Handles all outputs of the journal and the archive. Returns whether there were any.
     fn pump_journal(&mut self) -> bool {
         let mut any = false;
-        while self.replicas.next_from_journal(self.now) || self.replicas.next_from_archive(self.now.mono) {
+        while self.replicas.next_from_journal(self.now) || self.replicas.next_from_archive(self.now) {
             any = true;
             self.take_news();
             if self.stage == Stage::Stopped || !self.take_steps() {

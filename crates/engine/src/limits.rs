@@ -16,10 +16,12 @@ pub const EARLY_VOTES_MAX: usize = 1_024;
 pub const ARCHIVE_BACKLOG_SEGMENTS_MAX: u64 = 2;
 /// ... each by this long at most.
 pub const PRODUCE_DELAY_MAX: Millis = Millis(500);
-/// Bytes that the scrubber reads at once, ...
+/// The scrubber reads so many bytes at once.
 pub const SCRUB_PIECE_BYTES: usize = 1 << 20;
-/// ... and its pause after each piece.
-pub const SCRUB_PAUSE: Millis = Millis(250);
+/// It reads so many pieces between two checks of retention (10 s).
+pub const SCRUB_PIECES_PER_CHECK: u64 = 40;
+/// It rests for so many checks after it has read everything.
+pub const SCRUB_REST_CHECKS: std::ops::Range<u64> = 6..360;
 /// Bytes that compaction reads at once, ...
 pub const COMPACTION_PIECE_BYTES: u64 = 1 << 20;
 /// ... and per millisecond, at most. It writes no more than it reads.

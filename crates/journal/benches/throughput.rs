@@ -40,7 +40,9 @@ impl Memory {
             DiskOpKind::ReadRecords { file, offset, len, check } => {
                 return check.run(Bytes::copy_from_slice(&self.files[&file][offset as usize..][..len]));
             }
-            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } => unreachable!("nothing is archived"),
+            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } | DiskOpKind::Patch { .. } => {
+                unreachable!("nothing is archived")
+            }
             DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {
                 drop(self.files.insert(file, vec![0; len as usize]))
             }

@@ -34,6 +34,8 @@ pub enum FileId {
     Kept(u64),
     /// See [`FileId::WITNESS`].
     Witness(u64),
+    /// The place of the scrubber, which the archive keeps.
+    Bookmark(u64),
 }
 
 impl FileId {
@@ -47,6 +49,7 @@ impl FileId {
             FileId::Wal(sequence) => format!("wal-{sequence:020}"),
             FileId::Kept(sequence) => format!("kept-{sequence:020}"),
             FileId::Witness(number) => format!("end-{number}"),
+            FileId::Bookmark(number) => format!("scrub-{number}"),
             FileId::Spare(number) => format!("spare-{number:020}"),
             FileId::Checkpoint { group, index } => format!("checkpoint-{group}-{index}"),
             FileId::CheckpointTemporary { group, index } => format!("checkpoint-{group}-{index}.tmp"),
@@ -64,6 +67,7 @@ impl FileId {
             "wal" => FileId::Wal(rest.parse().ok()?),
             "kept" => FileId::Kept(rest.parse().ok()?),
             "end" => FileId::Witness(rest.parse().ok()?),
+            "scrub" => FileId::Bookmark(rest.parse().ok()?),
             "spare" => FileId::Spare(rest.parse().ok()?),
             "checkpoint" => {
                 let (group, index) = rest.split_once('-')?;
@@ -120,6 +124,8 @@ pub enum DiskOpKind {
     /// Writes `data` (in order, one after the other) at `offset` of an existing file, making it longer if need be.
     /// With `sync` it is durable on completion.
     Write { file: FileId, offset: u64, data: Vec<Bytes>, sync: bool },
+    /// Puts back bytes that were damaged, even in a block that cannot be read; durable on completion. They may be read meanwhile.
+    Patch { file: FileId, offset: u64, data: Bytes },
     /// Renames, replacing; durable on completion.
     Rename { from: FileId, to: FileId },
     /// Gives a file that no longer changes a second name; durable on completion.
@@ -152,6 +158,7 @@ impl std::fmt::Display for DiskOpKind {
                 let len: usize = data.iter().map(Bytes::len).sum();
                 write!(f, "writing {len} bytes of {} at {offset}", file.name())
             }
+            DiskOpKind::Patch { file, offset, .. } => write!(f, "repairing {} at {offset}", file.name()),
             DiskOpKind::Rename { from, to } => write!(f, "renaming {} to {}", from.name(), to.name()),
             DiskOpKind::Link { from, to } => write!(f, "linking {} to {}", from.name(), to.name()),
             DiskOpKind::Punch { file, .. } => write!(f, "trimming {}", file.name()),
@@ -180,7 +187,13 @@ pub enum DiskError {
     /// No space left (or a quota, or the configured reserve). The file is as it was, or longer with zeros.
     #[error("no space left on the disk")]
     Full,
-    /// Anything else; fatal for the node.
+    /// The process lacks descriptors or memory for a read or a patch, which says nothing about the disk.
+    #[error("{0}")]
+    Exhausted(String),
+    /// The device could not read some of the bytes.
+    #[error("{0}")]
+    BadSector(String),
+    /// Anything else.
     #[error("{0}")]
     Io(String),
 }

@@ -101,7 +101,7 @@ pub(crate) struct About {
 }
 
 /// Encodes a record's head; returns it with its checksum.
-fn encode_head(seed: u32, lsn: u64, about: About, payload: &[u8]) -> ([u8; RECORD_HEAD_BYTES], u32) {
+pub(crate) fn encode_head(seed: u32, lsn: u64, about: About, payload: &[u8]) -> ([u8; RECORD_HEAD_BYTES], u32) {
     let mut head = [0u8; RECORD_HEAD_BYTES];
     let length = u32::try_from(payload.len()).expect("a payload fits a segment, and a segment is below 4 GiB");
     head[..4].copy_from_slice(&length.to_le_bytes());

@@ -108,7 +108,9 @@ impl Io {
             {
                 Ok(Some((op.purpose, DiskDone::Done)))
             }
-            Err(DiskError::Io(reason)) => Err(failed(reason)),
+            Err(DiskError::Io(reason) | DiskError::Exhausted(reason) | DiskError::BadSector(reason)) => {
+                Err(failed(reason))
+            }
             Err(DiskError::Full) => {
                 mark(Mark::OperationWaitedForSpace);
                 op.starved = true;

@@ -65,6 +65,7 @@ mod reader;
 mod recovery;
 mod relocation;
 mod running;
+mod salvage;
 mod scan;
 mod segment;
 mod table;
@@ -77,6 +78,7 @@ pub use check::{RecordCheck, RecordFormat, record_crc};
 pub use contents::{Found, LogRecord, RecordContent, SegmentSummary, read_segment};
 pub use framing::{BLOCK_BYTES, segment_check, take_entry};
 pub use layout::{Extent, Occupancy};
+pub use salvage::{Salvaged, restored_record, salvage};
 pub use witness::LogEnd;
 
 use base::{GroupId, Mono};
@@ -152,6 +154,13 @@ impl Journal {
     pub fn read(&mut self, token: u64, group: GroupId, low: u64, high: u64, bytes_max: usize) {
         self.run(|running, io| {
             running.begin_read(Range { by: Reads::Caller(token), group, low, high, bytes_max }, io);
+        });
+    }
+
+    /// Like [`Journal::read`], for entries that this node does not need now. A damaged record then does not stop the journal.
+    pub fn probe(&mut self, token: u64, group: GroupId, low: u64, high: u64, bytes_max: usize) {
+        self.run(|running, io| {
+            running.begin_read(Range { by: Reads::Probe(token), group, low, high, bytes_max }, io);
         });
     }
 

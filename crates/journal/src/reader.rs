@@ -48,6 +48,8 @@ pub(crate) struct Part {
 pub(crate) enum Reads {
     /// A caller, with its token.
     Caller(u64),
+    /// The same, but a damaged record only ends the read.
+    Probe(u64),
     /// The journal itself, to move a log.
     Relocation,
 }
@@ -108,7 +110,7 @@ impl Reader {
     /// Begins a read. Returns the segments it reads, which must stay until their stretches are done.
     pub(crate) fn read(&mut self, range: Range, view: Option<&View>, table: &Table, io: &mut Io) -> Vec<u64> {
         let answer = |result, io: &mut Io| {
-            if let Reads::Caller(token) = range.by {
+            if let Reads::Caller(token) | Reads::Probe(token) = range.by {
                 io.output(Output::Read { token, result, verified: false });
             }
         };
@@ -195,6 +197,9 @@ impl Reader {
         for &(slot, index, place) in &stretch.wanted {
             let mut span = data.slice_ref(data.get(stretch.span(place)).unwrap_or_default());
             let Some(mut entry) = take_entry(&mut span, stretch.segment, (job.group, index), verified) else {
+                if let Reads::Probe(_) = job.by {
+                    break;
+                }
                 return Err(corrupt(FileId::Wal(stretch.segment), place.offset.into(), "an entry cannot be read back"));
             };
             // A small entry that is kept must not keep the whole stretch in memory.
@@ -208,10 +213,16 @@ impl Reader {
             return Ok(None);
         }
         let job = self.jobs.remove(&stretch.job).expect("it was just there");
-        let entries = job.slots.into_iter().flatten().collect();
+        let entries: Vec<_> = job.slots.into_iter().map_while(|entry| entry).collect();
         match job.by {
             Reads::Relocation => return Ok(Some(entries)),
-            Reads::Caller(token) => io.output(Output::Read { token, result: Ok(entries), verified: job.verified }),
+            Reads::Probe(token) if entries.is_empty() => {
+                let result = Err(ReadError::Damaged("a record of the WAL cannot be read back".into()));
+                io.output(Output::Read { token, result, verified: false });
+            }
+            Reads::Caller(token) | Reads::Probe(token) => {
+                io.output(Output::Read { token, result: Ok(entries), verified: job.verified })
+            }
         }
         Ok(None)
     }

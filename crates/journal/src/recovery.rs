@@ -180,6 +180,7 @@ impl Recovery {
                 FileId::Archive { .. }
                 | FileId::ArchiveTemporary { .. }
                 | FileId::Compacted { .. }
+                | FileId::Bookmark(_)
                 | FileId::Kept(_) => self.archive.push((file, bytes)),
             }
         }
@@ -264,10 +265,15 @@ impl Recovery {
                     self.last_lsn = head.last_lsn;
                     self.apply_frame(offset, records)?;
                 }
-                Scanned::End if self.headers.contains_key(&(self.at + 1)) && self.scan.retry_as_durable() => {}
+                Scanned::End if self.was_next_frame_durable() && self.scan.retry_as_durable() => {}
                 Scanned::End => return self.frames_end(io),
             }
         }
+    }
+
+    /// Whether a later segment or the witness says so. A later frame may too, which is found out afterwards.
+    fn was_next_frame_durable(&self) -> bool {
+        self.headers.contains_key(&(self.at + 1)) || self.witnessed.lsn > self.last_lsn
     }
 
     fn apply_frame(&mut self, offset: u64, records: Vec<(u64, Record)>) -> Result<(), JournalError> {

@@ -48,8 +48,9 @@ fn print_report(log: &LogInspection, format: Format) -> anyhow::Result<()> {
         _ => render::document(&serde_json::to_value(&report)?, format),
     })?;
     let Some(problem) = report.problem else { return Ok(()) };
-    let hint = "If other nodes have the data, remove this one and let it join again with an empty data directory; keep \
-                its `volumes/`. `--records GROUP` prints what can still be read of a group";
+    let hint = "Start the node: it repairs damaged records from other replicas. If it does not start and other nodes have \
+                the data, remove this one and let it join again with an empty data directory; keep its `volumes/`. \
+                `--records GROUP` prints what can still be read of a group";
     Err(OpError::new(ErrorCode::Corrupt, format!("the log is damaged: {problem}")).hint(hint).into())
 }
 

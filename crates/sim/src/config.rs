@@ -244,6 +244,8 @@ pub struct SimConfig {
     pub background: bool,
     /// The run is the life of a [large cluster](crate::scale). Only the seed, the nodes and the mistake count.
     pub scale: bool,
+    /// Bits flip in the records of all nodes at once, at different places.
+    pub rot: bool,
     pub plant: Option<Mistake>,
     /// Keep the trace.
     pub trace: bool,
@@ -276,6 +278,7 @@ impl SimConfig {
             queries: false,
             background: false,
             scale: false,
+            rot: false,
             plant: None,
             trace: false,
         }

@@ -9,7 +9,7 @@
 //! Where only the process ends, the operating system goes on, and shows the next process what was written, synced or not.
 //! A later crash can still take what was not. A write to the WAL can also outlive its process, as with io_uring, and land later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::SplitMix64;
 use bytes::Bytes;
@@ -54,6 +54,9 @@ impl DiskMood {
 pub struct VirtualDisk {
     /// A bit of it has flipped at some time.
     pub has_rotted: bool,
+    /// Every so many operations, a read fails once for no lasting reason. With 0, none does.
+    pub read_fails_every: u64,
+    failed_reads: BTreeSet<OpId>,
     files: BTreeMap<FileId, File>,
     /// Pairs of names of one file. Both have a copy, and a write goes to both.
     links: Vec<[FileId; 2]>,
@@ -122,6 +125,8 @@ impl VirtualDisk {
             operations: 0,
             torn: 0,
             has_rotted: false,
+            read_fails_every: 0,
+            failed_reads: BTreeSet::new(),
             recovered_at: 0,
         }
     }
@@ -188,6 +193,9 @@ impl VirtualDisk {
             self.crash_under_way(kind);
             return Some(Err(DiskError::Io(BROKEN.into())));
         }
+        if kind.only_reads() && self.operations.is_multiple_of(self.read_fails_every) && self.failed_reads.insert(id) {
+            return Some(Err(DiskError::Io("the controller was reset".into())));
+        }
         Some(self.carry_out(kind))
     }
 
@@ -215,6 +223,9 @@ impl VirtualDisk {
             }
             DiskOpKind::Read { file, offset, len } => self.read(file, offset, len).map(DiskDone::Data),
             DiskOpKind::ReadRecords { file, offset, len, check } => Ok(check.run(self.read(file, offset, len)?)),
+            DiskOpKind::Patch { file, offset, data } => {
+                self.carry_out(DiskOpKind::Write { file, offset, data: vec![data], sync: true })
+            }
             DiskOpKind::Link { from, to } => self.link(from, to),
             DiskOpKind::Punch { file, holes } => {
                 zeroing(file, holes).try_fold(DiskDone::Done, |_, write| self.carry_out(write))
@@ -314,6 +325,9 @@ impl VirtualDisk {
                     target.unsynced.push((offset, data.concat()));
                 }
             }
+            DiskOpKind::Patch { file, offset, data } => {
+                self.crash_under_way(DiskOpKind::Write { file, offset, data: vec![data], sync: true });
+            }
             DiskOpKind::Punch { file, holes } => zeroing(file, holes).for_each(|write| self.crash_under_way(write)),
             DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } if self.random.chance(500_000) => {
                 let durable = Durable::zeros(usize::try_from(self.random.between(0, len)).unwrap_or(0));
@@ -380,12 +394,29 @@ impl VirtualDisk {
         true
     }
 
+    /// Another disk with the same files.
+    pub(crate) fn snapshot(&self) -> VirtualDisk {
+        VirtualDisk { files: self.files.clone(), ..VirtualDisk::new(0) }
+    }
+
+    /// The durable bytes of each file.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = (FileId, Vec<u8>)> {
+        self.files.iter().map(|(id, file)| (*id, file.durable.read(0, file.durable.len)))
+    }
+
+    /// Flips a bit that the node has to repair. Unlike [`VirtualDisk::flip`], this gives it no right to stop.
+    pub(crate) fn spoil(&mut self, file: FileId, offset: usize) {
+        let durable = &mut self.files.get_mut(&file).expect("it was listed").durable;
+        durable.put(offset, &[durable.read(offset, offset + 1)[0] ^ 0x10]);
+        self.has_rotted = true;
+    }
+
     /// Whether a bit has flipped that is still there, in whatever its file is now. In a spare or a witness it does no harm.
     #[must_use]
     pub fn is_rotten(&self) -> bool {
-        self.files
-            .iter()
-            .any(|(id, file)| !matches!(id, FileId::Spare(_) | FileId::Witness(_)) && file.durable.flipped.is_some())
+        self.files.iter().any(|(id, file)| {
+            !matches!(id, FileId::Spare(_) | FileId::Witness(_) | FileId::Bookmark(_)) && file.durable.flipped.is_some()
+        })
     }
 
     /// What flipped is again as it was.
@@ -526,6 +557,7 @@ fn files_of(kind: &DiskOpKind) -> Vec<FileId> {
         | DiskOpKind::Read { file, .. }
         | DiskOpKind::ReadRecords { file, .. }
         | DiskOpKind::Punch { file, .. }
+        | DiskOpKind::Patch { file, .. }
         | DiskOpKind::Write { file, .. }
         | DiskOpKind::Remove { file } => vec![*file],
         DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => vec![*from, *to],
@@ -550,7 +582,14 @@ fn conflict(one: &DiskOpKind, other: &DiskOpKind) -> bool {
     let spares_readers =
         |kind: &DiskOpKind| kind.only_reads() || matches!(kind, DiskOpKind::Link { .. } | DiskOpKind::Punch { .. });
     let is_harmless = one.only_reads() && spares_readers(other) || other.only_reads() && spares_readers(one);
-    if is_harmless || !files_of(one).iter().any(|file| files_of(other).contains(file)) {
+    // A patch only puts back what was there, so it merely needs its file.
+    let keeps_file =
+        |kind: &DiskOpKind| spares_readers(kind) || matches!(kind, DiskOpKind::Patch { .. } | DiskOpKind::Write { .. });
+    let is_patch = [one, other].iter().any(|kind| matches!(kind, DiskOpKind::Patch { .. }));
+    if is_harmless
+        || is_patch && keeps_file(one) && keeps_file(other)
+        || !files_of(one).iter().any(|file| files_of(other).contains(file))
+    {
         return false;
     }
     match (range_of(one), range_of(other)) {
@@ -572,6 +611,7 @@ pub fn name(kind: &DiskOpKind) -> &'static str {
         DiskOpKind::Allocate { .. } => "allocate",
         DiskOpKind::Link { .. } => "link",
         DiskOpKind::Punch { .. } => "punch",
+        DiskOpKind::Patch { .. } => "patch",
         DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => "read",
         DiskOpKind::Write { sync: true, .. } => "write+sync",
         DiskOpKind::Write { .. } => "write",

@@ -199,7 +199,10 @@ impl World {
 
     /// Repairs must not hide damage that the node has done itself.
     fn warned(&mut self, node: NodeIx, what: &str) {
-        let damage = what.contains("is built anew") || what.contains("are lost");
+        let damage = ["is built anew", "are lost", "was repaired"].iter().any(|words| what.contains(words));
+        if self.cfg.rot && (what.contains("are lost") || what.contains("does not fit")) {
+            self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
+        }
         if damage && !self.nodes[node].disk.has_rotted {
             self.fail("sound disks show no damage", format!("n{node}: {what}"));
         }
@@ -336,7 +339,7 @@ impl World {
     /// A leader of a new term: in a healthy run every group has one, once.
     fn elected(&mut self, group: GroupId) {
         let (won, (_, term)) = (self.checks.elections.won(group), self.checks.elections.highest_term());
-        if self.cfg.faults.0.is_empty() && !self.cfg.breaks(Seam::LyingDisk) && (won > 1 || term > 2) {
+        if self.cfg.faults.0.is_empty() && !self.cfg.rot && !self.cfg.breaks(Seam::LyingDisk) && (won > 1 || term > 2) {
             let what = format!("election number {won} in group {group}, highest term {term}, and nothing is wrong");
             self.fail("no elections in a healthy cluster", what);
         }

@@ -36,7 +36,12 @@ pub(crate) fn untagged(number: u64) -> (u64, EngineId) {
 
 /// A file of an engine as the disk calls it. Those of groups have one engine anyway.
 fn on_disk(file: &mut FileId, engine: EngineId) {
-    if let FileId::Wal(number) | FileId::Kept(number) | FileId::Spare(number) | FileId::Witness(number) = file {
+    if let FileId::Wal(number)
+    | FileId::Kept(number)
+    | FileId::Spare(number)
+    | FileId::Witness(number)
+    | FileId::Bookmark(number) = file
+    {
         *number = tagged(*number, engine);
     }
 }
@@ -50,6 +55,7 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
         | DiskOpKind::Read { file, .. }
         | DiskOpKind::ReadRecords { file, .. }
         | DiskOpKind::Punch { file, .. }
+        | DiskOpKind::Patch { file, .. }
         | DiskOpKind::Write { file, .. }
         | DiskOpKind::Remove { file } => on_disk(file, engine),
         DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => {
@@ -63,7 +69,11 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
 pub fn for_engine(done: DiskDone, engines: Engines, engine: EngineId) -> DiskDone {
     let DiskDone::Listed(mut files) = done else { return done };
     files.retain_mut(|(file, _)| match file {
-        FileId::Wal(number) | FileId::Kept(number) | FileId::Spare(number) | FileId::Witness(number) => {
+        FileId::Wal(number)
+        | FileId::Kept(number)
+        | FileId::Spare(number)
+        | FileId::Witness(number)
+        | FileId::Bookmark(number) => {
             let (own, owner) = untagged(*number);
             *number = own;
             owner == engine

@@ -68,6 +68,7 @@ mod reassignments;
 pub mod records;
 mod recovery;
 mod requests;
+mod rot;
 mod run;
 pub mod scale;
 mod schedule;

@@ -167,6 +167,9 @@ struct WorldArgs {
     /// Runs the life of a large cluster instead, as the command `scale` does.
     #[arg(long)]
     scale: bool,
+    /// Bits flip in the records of all nodes at once, at different places.
+    #[arg(long)]
+    rot: bool,
     /// Plants a mistake (`muster-sim plants` names them).
     #[arg(long)]
     plant: Option<Mistake>,
@@ -193,6 +196,7 @@ impl WorldArgs {
             queries,
             background,
             scale,
+            rot,
             plant,
         } = self;
         let only = only.map(|only| only.0);
@@ -215,6 +219,7 @@ impl WorldArgs {
             queries,
             background,
             scale,
+            rot,
             plant,
             trace,
         }

@@ -236,6 +236,15 @@ impl SimConfig {
         if matches!(mistake, Mistake::Code(plant) if crate::scale::invariant_against(plant).is_some()) {
             return SimConfig { nodes: 30, scale: true, plant: Some(mistake), ..SimConfig::new(seed) };
         }
+        if mistake == Mistake::Code(Plant::RepairAtStartOfSlot) {
+            return SimConfig {
+                seconds: 10,
+                faults: FaultSet([Fault::Transfer].into()),
+                rot: true,
+                plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
+        }
         if matches!(mistake, Mistake::Code(plant) if OF_FAILOVER.contains(&plant)) {
             // Such runs bring their own outages.
             let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));

@@ -437,7 +437,7 @@ impl World {
             return; // The next scan or round of compaction comes across it.
         }
         if let FileId::Archive { group, first, .. } = bit.file {
-            // A reader comes across it. The node goes on, and its replica is built anew.
+            // A reader comes across it. The node goes on, and repairs it.
             for index in first..first + READ_FOR_DAMAGE {
                 let request = Request::ReadLog(ReadLog { group, low: index, high: index, bytes_max: 0, seek: None });
                 self.ask(Owner::Nemesis, node, Target::Here, request, What::Other, ms(2_000));

@@ -300,7 +300,7 @@ fn check_again(found: &Survivor, again: &Survivor, state: &Metadata) -> Result<(
 }
 
 /// For each engine, what it is to see of the disk.
-fn hands<'a, 'd>(
+pub(crate) fn hands<'a, 'd>(
     disk: &'a RefCell<Direct<'d>>,
     engines: Engines,
     carry_out: fn(&mut Direct<'d>, DiskOpKind) -> Result<DiskDone, DiskError>,
@@ -314,13 +314,13 @@ fn hands<'a, 'd>(
 }
 
 /// Carries out one operation after the other, at once.
-struct Direct<'a> {
+pub(crate) struct Direct<'a> {
     disk: &'a mut VirtualDisk,
     next: u64,
 }
 
 impl<'a> Direct<'a> {
-    fn to(disk: &'a mut VirtualDisk) -> RefCell<Direct<'a>> {
+    pub fn to(disk: &'a mut VirtualDisk) -> RefCell<Direct<'a>> {
         disk.mood = DiskMood::default();
         RefCell::new(Direct { disk, next: 0 })
     }
@@ -332,7 +332,7 @@ impl<'a> Direct<'a> {
         self.disk.complete(id).unwrap_or_else(|| Err(DiskError::Io("it was lost".into())))
     }
 
-    fn only_read(&mut self, kind: DiskOpKind) -> Result<DiskDone, DiskError> {
+    pub fn only_read(&mut self, kind: DiskOpKind) -> Result<DiskDone, DiskError> {
         match kind {
             kind if kind.only_reads() => self.carry_out(kind),
             _ => Ok(DiskDone::Done),

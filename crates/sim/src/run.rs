@@ -41,7 +41,13 @@ pub fn run(cfg: &SimConfig) -> Outcome {
     }
     let mut world = World::new(cfg.clone());
     let ended = catch_unwind(AssertUnwindSafe(|| {
+        if cfg.rot {
+            world.rot_everywhere();
+        }
         world.run();
+        if cfg.rot {
+            world.await_healing();
+        }
         world.restore_onto_new_cluster();
     }));
     if let Err(cause) = ended {
@@ -140,6 +146,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         queries,
         background,
         scale,
+        rot,
         plant,
         trace: _,
     } = cfg;
@@ -182,6 +189,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *reassignments {
         command += " --reassignments";
+    }
+    if *rot {
+        command += " --rot";
     }
     if *scale {
         command += " --scale";

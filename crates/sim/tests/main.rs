@@ -14,6 +14,7 @@ mod locks;
 mod reassignments;
 mod recover;
 mod rest;
+mod rot;
 mod seeds;
 mod sharpness;
 mod shrinking;

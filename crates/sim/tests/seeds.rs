@@ -65,13 +65,13 @@ fn five_hundred_seeds_with_every_fault_break_no_invariant() {
 
 #[test]
 #[ignore = "part of make test-long"]
-fn flipped_bits_cost_a_replica_or_stop_their_node() {
+fn flipped_bits_are_repaired_or_stop_their_node() {
     // Among other faults, a cluster can seldom spare a node, so few bits flip.
     let cfg = SimConfig { seconds: 8, faults: FaultSet([Fault::BitRot].into()), ..SimConfig::new(1) };
     let sweep = sweep(&cfg, 40, cores(), false);
     assert_clean(&cfg, &sweep);
     let stats = &sweep.stats;
-    assert!(stats.marks.contains_key(&Mark::ReplicaDamaged), "no replica was rebuilt:\n{stats}");
+    assert!(stats.marks.contains_key(&Mark::DamageRepaired), "nothing was repaired:\n{stats}");
     assert!(stats.retired > 0 && stats.faults.contains_key("bit-rot-undone"), "no node stopped:\n{stats}");
 }
 

@@ -116,6 +116,31 @@ fn the_scrubber_finds_damage_that_no_consumer_reads() {
     assert_eq!(node.warnings, [""; 0]);
     let ops = produce(&mut node, 40);
     assert!(ops.contains(&DiskOpKind::Link { from: FileId::Wal(1), to: FileId::Kept(1) }));
-    node.pass(5_000);
+    node.pass(10_000);
     assert!(matches!(&node.warnings[..], [warning] if warning.contains("are lost")), "{:?}", node.warnings);
+}
+
+/// The pinned segments that are read within so many milliseconds.
+fn scrubbed_within(node: &mut LoneNode, ms: u64) -> Vec<u64> {
+    node.disk_ops.clear();
+    node.pass(ms);
+    let pinned =
+        |op: &DiskOpKind| if let DiskOpKind::ReadRecords { file: FileId::Kept(n), .. } = op { Some(*n) } else { None };
+    node.disk_ops.iter().filter_map(pinned).collect()
+}
+
+fn restarted(node: LoneNode, incarnation: u64) -> LoneNode {
+    let mut founder = of_founder(Formation::Restart, incarnation);
+    founder.me.versions = VersionRange::BINARY;
+    LoneNode::run(founder, node.disk)
+}
+
+#[test]
+fn the_scrubber_continues_after_a_restart_and_starts_over() {
+    let mut node = with_topic(1, &[]);
+    produce(&mut node, 1_000);
+    let mut node = restarted(node, 2);
+    assert_eq!(scrubbed_within(&mut node, 28_000).first(), Some(&1));
+    let later = scrubbed_within(&mut restarted(node, 3), 30_000);
+    assert!(later[0] > 30 && later.contains(&1), "{later:?}");
 }

@@ -239,7 +239,8 @@ pub fn approximate_bytes(message: &PeerMessage) -> usize {
         PeerMessage::Gossip(gossip) => gossip.leaders.len() * 32,
         PeerMessage::Forward(forward) => forward.body.len(),
         PeerMessage::ForwardReply(reply) => reply.body.len(),
-        PeerMessage::CheckpointPull(_) | PeerMessage::RecordsPull(_) => 0,
+        PeerMessage::CheckpointPull(_) | PeerMessage::RecordsPull(_) | PeerMessage::EntryPull(_) => 0,
+        PeerMessage::EntryCopy(copy) => copy.entry.as_ref().map_or(0, |entry| 32 + entry.data.len()),
         PeerMessage::RecordsPart(part) => part.batches.iter().map(|batch| 32 + batch.data.len()).sum(),
         PeerMessage::CheckpointChunk(chunk) => chunk.data.len(),
         PeerMessage::Members(news) => {

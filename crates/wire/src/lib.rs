@@ -30,8 +30,8 @@ pub use hello::{
 pub use member::{Capabilities, Member, NodeAddress};
 pub use news::{KnownLeader, News, NewsCursor, NewsRequest, Relay};
 pub use peer::{
-    Channel, CheckpointChunk, CheckpointPull, Forward, ForwardReply, Gossip, LeaderClaim, Members, PeerMessage,
-    RaftTiming, RecordsPart, RecordsPull,
+    Channel, CheckpointChunk, CheckpointPull, EntryCopy, EntryPull, Forward, ForwardReply, Gossip, LeaderClaim,
+    Members, PeerMessage, RaftTiming, RecordsPart, RecordsPull,
 };
 pub use raft::{
     Entry, EntryKind, GroupAppend, HardState, Membership, MembershipChange, MembershipOp, MembershipStep, RaftMessage,

@@ -54,6 +54,11 @@ pub enum PeerMessage {
     /// Such a part.
     #[n(8)]
     RecordsPart(#[n(0)] RecordsPart),
+    /// Asks for an entry that is damaged on the sender's disk.
+    #[n(9)]
+    EntryPull(#[n(0)] EntryPull),
+    #[n(10)]
+    EntryCopy(#[n(0)] EntryCopy),
 }
 
 impl PeerMessage {
@@ -93,6 +98,7 @@ impl PeerMessage {
             | PeerMessage::CheckpointChunk(_)
             | PeerMessage::Members(_) => ClusterVersion::V1,
             PeerMessage::RecordsPull(_) | PeerMessage::RecordsPart(_) => ClusterVersion::V3,
+            PeerMessage::EntryPull(_) | PeerMessage::EntryCopy(_) => ClusterVersion::V5,
         }
     }
 }
@@ -190,6 +196,32 @@ pub struct RecordsPart {
     /// Records below this offset are deleted by now.
     #[n(3)]
     pub first_offset: i64,
+}
+
+/// Asks any replica for one entry, whether it leads or not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct EntryPull {
+    #[n(0)]
+    pub group: GroupId,
+    #[n(1)]
+    pub index: u64,
+    /// `None` if the sender has compacted the entry. Only then may the answer be compacted too.
+    #[n(2)]
+    pub term: Option<u64>,
+}
+
+/// The answer.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[cbor(context_bound = "crate::blob::Source")]
+pub struct EntryCopy {
+    #[n(0)]
+    pub pull: EntryPull,
+    /// `None` if the sender has no sound copy.
+    #[n(1)]
+    pub entry: Option<Entry>,
+    /// The sender has deleted or compacted the entry.
+    #[n(2)]
+    pub is_superseded: bool,
 }
 
 /// "I lead this group in this term."

@@ -111,6 +111,7 @@ fn messages() -> Vec<PeerMessage> {
     let members = Members { meta_applied: 12, members: vec![member()], meta_replicas: vec![ReplicaId(2)] };
     let body = Bytes::from_static(b"request");
     let pull = RecordsPull { group: GroupId(7), index: 12, round: 5, from: 6 };
+    let damaged = wire::EntryPull { group: GroupId(7), index: 12, term: Some(3) };
     vec![
         PeerMessage::Raft { group: GroupId(1), message: raft_message(RaftMessageKind::Append) },
         PeerMessage::Gossip(gossip),
@@ -125,6 +126,12 @@ fn messages() -> Vec<PeerMessage> {
             batches: vec![entry(EntryKind::Batch)],
             last: true,
             first_offset: 3,
+        }),
+        PeerMessage::EntryPull(damaged),
+        PeerMessage::EntryCopy(wire::EntryCopy {
+            pull: damaged,
+            entry: Some(entry(EntryKind::Batch)),
+            is_superseded: false,
         }),
     ]
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use journal::{BLOCK_BYTES, DiskDone, DiskError, DiskOpKind, Extent, FileId};
 
 use crate::segment::{Index, Slot, parse_index};
-use crate::{Archive, Output, Purpose, group_of};
+use crate::{Archive, Output, Purpose};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -117,18 +117,20 @@ impl Archive {
         self.trim_on(trim, Step::Punching, punch);
     }
 
-    /// Without one of its indexes, a segment stays as it is until that owner goes.
+    /// Without one of its indexes, a segment stays as it is until that index is mended or goes.
     fn index_was_read(&mut self, mut trim: Trim, file: FileId, data: &[u8]) {
         if let Some(Index::Extents(slots)) = parse_index(self.kept.owners[&file].seed, data) {
             trim.protect(&slots);
             self.read_next_index(trim);
-        } else if let Some(group) = group_of(file).filter(|_| !self.doomed.contains_key(&file)) {
+        } else if let FileId::Archive { group, first, .. } = file
+            && !self.doomed.contains_key(&file)
+        {
             let reason = format!(
                 "the index in {} is damaged, so {} keeps deleted data",
                 file.name(),
                 FileId::Kept(trim.segment).name()
             );
-            self.outputs.push_back(Output::IndexDamaged { group, reason });
+            self.outputs.push_back(Output::IndexDamaged { group, first, reason });
         }
     }
 }

@@ -10,6 +10,7 @@ use stream::Seek;
 use wire::Entry;
 
 use super::{Damage, LostRecords, Reading};
+use crate::Flaw;
 use crate::outline::header_of;
 use crate::segment::Slot;
 
@@ -85,7 +86,13 @@ impl Reading {
             let Some(entry) = take_entry(&mut records, slot.at.segment, (self.range.group, index), self.verified)
             else {
                 let (file, at) = (FileId::Kept(slot.at.segment), slot.at.range().end - records.len() as u64);
-                return Err(Damage { file, at, reason: "an entry is missing or has a wrong checksum", lost });
+                return Err(Damage {
+                    file,
+                    at,
+                    reason: "an entry is missing or has a wrong checksum",
+                    lost,
+                    flaw: Some(Flaw::Entry(index)),
+                });
             };
             lost.first =
                 header_of(&entry).map_or(lost.first, |header| header.last_offset().saturating_add(1).min(next));
@@ -107,7 +114,7 @@ impl Reading {
     fn finish(&mut self) -> Result<Option<Vec<Entry>>, Damage> {
         if self.progress.entries.is_empty() && !matches!(self.range.seek, Some(Seek::Timestamp(..))) {
             let (reason, lost) = ("it does not hold what its index says", LostRecords::all_of(&self.segment));
-            return Err(Damage { file: self.file, at: self.segment.index_at, reason, lost });
+            return Err(Damage { file: self.file, at: self.segment.index_at, reason, lost, flaw: None });
         }
         Ok(Some(std::mem::take(&mut self.progress.entries)))
     }

@@ -12,7 +12,7 @@ const SECRET: &[u8] = b"of another group";
 const DELAY: Millis = Millis(60_000);
 
 /// Entries 2 to 8 and 9 to 20, in the kept segments 1 and 2. Entries of another group lie between them, near and far.
-fn indexed() -> (Host, Vec<Segment>) {
+pub fn indexed() -> (Host, Vec<Segment>) {
     let mut log = support::Host::started(SEGMENT_BYTES);
     log.birth(GROUP.0, REPLICA.0);
     log.birth(8, 1);
@@ -43,12 +43,12 @@ fn indexed() -> (Host, Vec<Segment>) {
 }
 
 impl Host {
-    fn retire(&mut self) {
+    pub fn retire(&mut self) {
         [1, 2].into_iter().for_each(|segment| self.archive.retired(segment, SEGMENT_BYTES));
     }
 
     /// Lets enough time pass for all trims.
-    fn tend(&mut self) -> Vec<Output> {
+    pub fn tend(&mut self) -> Vec<Output> {
         let turn = |turn| {
             self.archive.tend_kept(Mono(0).plus(Millis(turn * DELAY.0)), DELAY, false);
             self.run()

@@ -204,6 +204,8 @@ super::table! {
             "A replica that lacked compacted entries fetched what is left of them.",
         PartitionInstalled "partition-installed"
             "A replica that lacked deleted entries began with the state behind them.",
+        DamageRepaired "damage-repaired"
+            "A damaged entry or index was repaired in place.",
         ReplicaDamaged "replica-damaged"
             "A replica could not read what it had archived, and was built anew from the others.",
         ArchivingWithoutRoom "archiving-without-room"

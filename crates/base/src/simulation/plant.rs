@@ -75,6 +75,8 @@ super::table! {
             "A kept segment is trimmed to the entries of only one of its partitions.",
         RunsSpanOtherGroups "runs-span-other-groups"
             "Trimming leaves the entries of other groups that lie between those of a partition.",
+        RepairAtStartOfSlot "repair-at-start-of-slot"
+            "A repaired record is written over the first record of its slot.",
         DamagedReadPassed "damaged-read-passed"
             "The check beside the core calls everything sound that the disk returns.",
         ArchiveForgetsSegment "archive-forgets-segment"

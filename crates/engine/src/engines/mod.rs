@@ -74,6 +74,8 @@ impl Engines {
                 PeerMessage::CheckpointPull(pull) => pull.group,
                 PeerMessage::CheckpointChunk(chunk) => chunk.group,
                 PeerMessage::RecordsPull(pull) => pull.group,
+                PeerMessage::EntryPull(pull) => pull.group,
+                PeerMessage::EntryCopy(copy) => copy.pull.group,
                 PeerMessage::RecordsPart(part) => part.pull.group,
                 PeerMessage::Forward(_) | PeerMessage::ForwardReply(_) | PeerMessage::Members(_) => GroupId::META,
                 PeerMessage::Gossip(_) => {

@@ -41,6 +41,10 @@ impl NodeCore {
                 PeerMessage::RecordsPart(part) => {
                     self.with_replicas(|replicas, now| replicas.on_records(from, &part, now.mono))
                 }
+                PeerMessage::EntryPull(pull) => self.with_replicas(|replicas, _| replicas.on_entry_pull(from, pull)),
+                PeerMessage::EntryCopy(copy) => {
+                    self.with_replicas(|replicas, now| replicas.on_entry_copy(from, copy, now))
+                }
                 PeerMessage::Members(members) => self.on_members(members),
             }
         }

@@ -81,7 +81,8 @@ pub(crate) struct Archived {
     pub origin: Origin,
     /// Index, term and members as of that entry.
     pub meta: SnapshotMeta,
-    terms: Vec<(u64, u64)>,
+    /// The first entry and the number of each term in the archive.
+    pub terms: Vec<(u64, u64)>,
     pub basis: u64,
     pub partition: Partition,
 }
@@ -127,6 +128,12 @@ impl Archived {
         if !self.terms.last().is_some_and(|(_, last)| *last == term || planted(Plant::ArchiveForgetsTerms)) {
             self.terms.push((index, term));
         }
+    }
+
+    /// The term of an entry in the archive, unless it is compacted.
+    pub fn term(&self, index: u64) -> Option<u64> {
+        let (_, term) = self.terms.iter().rfind(|(first, _)| *first <= index)?;
+        (self.origin.meta.index + 1..=self.meta.index).contains(&index).then_some(*term)
     }
 
     /// The partition at this point, for replicas that begin with it.

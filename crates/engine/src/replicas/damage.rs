@@ -1,12 +1,14 @@
-//! Records that cannot be read as they were written. If others have the partition, this replica is rebuilt from them. Otherwise
-//! only reads of those records fail, and the node's status names them.
+//! Decides what follows when a read meets damage: for the replica, and for whoever wanted the entries.
+//!
+//! Damage is [repaired](super::repairs) where that is possible. Otherwise the replica is rebuilt from the others. If they have
+//! no sound copy either, only reads of those records fail, and the node's status names them.
 //!
 //! The journal passes on batches that are damaged within, and copies keep that damage. So a batch's own checksum is verified
 //! here, wherever it was read.
 
-use archive::LostRecords;
+use archive::{Flaw, LostRecords};
 use base::simulation::{Mark, mark};
-use base::{ErrorCode, GroupId};
+use base::{ClusterVersion, ErrorCode, GroupId};
 use journal::ReadError;
 use metadata::Command;
 use stream::BatchHeader;
@@ -14,8 +16,8 @@ use wire::{Entry, EntryKind};
 
 use super::journal_io::ReadFor;
 use super::partition::Health;
+use super::upkeep::{Damage, Scrubbed};
 use super::{News, Replicas};
-use crate::Effect;
 use crate::errors::{EntryError, error};
 
 /// A batch whose checksum is wrong. Of its header, only the first offset is certain.
@@ -36,36 +38,85 @@ impl DamagedBatch {
         self.0.record_count.checked_sub(1) == Some(self.0.last_offset_delta) && !self.0.is_control()
     }
 
-    fn lost(&self) -> LostRecords {
+    fn damage(&self, group: GroupId, entry: &Entry) -> Damage {
         let next = self.0.last_offset().max(self.0.base_offset).saturating_add(1);
-        LostRecords { first: self.0.base_offset, next, segment_end: next }
+        let lost = Some(LostRecords { first: self.0.base_offset, next, segment_end: next });
+        Damage {
+            group,
+            reason: self.error().to_string(),
+            lost,
+            flaw: Some(Flaw::Entry(entry.index)),
+            term: Some(entry.term),
+        }
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    Repairing,
+    /// The replica is rebuilt from the others.
+    Retired,
+    Lost,
+}
+
 impl Replicas {
-    /// Takes note of damage; whether the replica is rebuilt.
-    pub(super) fn found_damage(&mut self, group: GroupId, reason: &str, lost: Option<LostRecords>) -> bool {
-        let shared = self.other_voters(group) > 0;
-        let Some(entry) = self.groups.get_mut(&group) else { return false };
-        let replica = entry.replica;
-        let Some(entry) = entry.as_partition_mut() else { return false };
-        let warning = if shared && std::mem::replace(&mut entry.health, Health::Retired) != Health::Retired {
+    pub(super) fn found_damage(&mut self, damage: &Damage) -> Verdict {
+        let group = damage.group;
+        let can_ask = self.metadata.cluster_version >= ClusterVersion::V5 && !self.other_holders(group).is_empty();
+        let partition = self.groups.get_mut(&group).and_then(|group| group.as_partition_mut());
+        let flaw = damage.flaw.filter(|flaw| can_ask || matches!(flaw, Flaw::Index(_)));
+        let (Some(partition), Some(flaw)) = (partition.filter(|it| it.health != Health::Retired), flaw) else {
+            return self.give_up_replica(damage);
+        };
+        let repair = self.upkeep.repairs.entry(group).or_default();
+        if !repair.on_damage(flaw, damage) {
+            self.lose(damage);
+            return Verdict::Lost;
+        }
+        partition.health = repair.health(self.journal.first_index(group).unwrap_or(0));
+        Verdict::Repairing
+    }
+
+    /// Has the replica rebuilt, unless it is the only voter.
+    pub(super) fn give_up_replica(&mut self, damage: &Damage) -> Verdict {
+        let Damage { group, ref reason, .. } = *damage;
+        if self.other_voters(group) == 0 {
+            self.lose(damage);
+            return Verdict::Lost;
+        }
+        let replica = self.groups[&group].replica;
+        if let Some(partition) = self.partition_mut(group).filter(|it| it.health != Health::Retired) {
+            partition.health = Health::Retired;
             mark(Mark::ReplicaDamaged);
             let waits = self.metadata.cluster_version < Command::ReplaceReplica { group, replica }.since();
             let when = if waits { " once the cluster version has risen (see `muster cluster version`)" } else { "" };
-            Some(format!("the replica of group {group} is built anew from the others{when}: {reason}"))
-        } else if !shared && lost.is_some_and(|lost| entry.lost.insert(lost.first, lost).is_none()) {
-            Some(format!("some records of group {group} are lost, and there is no other replica: {reason}"))
-        } else {
-            None
-        };
-        self.news.extend(warning.map(|warning| News::Effect(Effect::Warning(warning))));
-        self.news.extend(shared.then_some(News::Damaged(group, replica)));
-        shared
+            self.warn(format!("the replica of group {group} is built anew from the others{when}: {reason}"));
+        }
+        self.tell(News::Damaged(group, replica));
+        Verdict::Retired
+    }
+
+    pub(super) fn lose(&mut self, damage: &Damage) {
+        let Some(partition) = self.partition_mut(damage.group) else { return };
+        let Some(lost) = damage.lost.filter(|lost| lost.first < lost.next) else { return };
+        if lost.next > partition.start_offset() && partition.lost.insert(lost.first, lost).is_none() {
+            let name = self.name_of(damage.group);
+            self.warn(format!(
+                "some records of {name} are lost, unless another replica turns up with them: {}",
+                damage.reason
+            ));
+        }
+    }
+
+    pub(super) fn name_of(&self, group: GroupId) -> String {
+        self.metadata
+            .partitions
+            .get(&group)
+            .map_or_else(|| format!("group {group}"), |it| format!("{}/{}", it.topic, it.partition))
     }
 
     /// While a replica is replayed, its own membership is one of the past.
-    fn other_voters(&self, group: GroupId) -> usize {
+    pub(super) fn other_voters(&self, group: GroupId) -> usize {
         let Some(entry) = self.groups.get(&group) else { return 0 };
         if entry.running() {
             return entry.membership.voters.iter().filter(|voter| **voter != entry.replica).count();
@@ -74,27 +125,75 @@ impl Replicas {
         replicas.filter(|other| other.voter && other.replica != entry.replica).count()
     }
 
-    /// A read has met damage.
-    pub(super) fn read_failed(&mut self, token: u64, group: GroupId, reason: String, lost: Option<LostRecords>) {
-        if !self.found_damage(group, &reason, lost) {
-            return self.log_was_read(token, Err(ReadError::Damaged(reason)), false);
-        }
-        match self.reads.end(token) {
-            Some(ReadFor::Raft { group, token }) => self.raft.entries_fetched(group, token, None),
-            Some(ReadFor::Cleaner(_)) => self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, None)),
-            Some(ReadFor::Consumer(origin, _)) => {
-                let message = "these records are damaged on this node: another one is about to lead the partition";
+    pub(super) fn read_failed(&mut self, token: u64, damage: Damage) {
+        // Until entries can be repaired, the scrubbers could retire all replicas for damage that no reader has met.
+        let can_wait = self.metadata.cluster_version < ClusterVersion::V5
+            && self.reads.is_probe(token)
+            && matches!(damage.flaw, Some(Flaw::Entry(_)))
+            && self.other_voters(damage.group) > 0;
+        let verdict = if can_wait {
+            self.warn(format!(
+                "{} will be repaired at cluster version 5: {}",
+                self.name_of(damage.group),
+                damage.reason
+            ));
+            Verdict::Lost
+        } else {
+            self.found_damage(&damage)
+        };
+        match (self.reads.end(token), verdict) {
+            (Some(ReadFor::Raft { group, token }), _) => self.raft.entries_fetched(group, token, None),
+            (Some(ReadFor::Cleaner(_)), _) => self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, None)),
+            (Some(ReadFor::Scrubber(group)), _) => {
+                let outcome = if verdict == Verdict::Repairing { Scrubbed::Repairing } else { Scrubbed::Unreadable };
+                let (upkeep, cx) = self.split();
+                upkeep.scrubber.on_read(&cx, token, group, outcome(damage.flaw));
+            }
+            (Some(ReadFor::Consumer(origin, _)), Verdict::Lost) => {
+                self.consumer_read(origin, Err(ReadError::Damaged(damage.reason)))
+            }
+            // All clients try again after this error.
+            (Some(ReadFor::Consumer(origin, _)), _) => {
+                let message = "these records are damaged on this node, and are being repaired: try again";
                 self.answer(origin, Err(error(ErrorCode::NotLeader, message)));
+            }
+            // The wanted entry may be sound behind that damage, so the other node has to ask again.
+            (Some(ReadFor::ServeEntry { pull, .. }), Verdict::Repairing)
+                if damage.flaw != Some(Flaw::Entry(pull.index)) => {}
+            (Some(ReadFor::ServeEntry { to, pull }), _) => {
+                self.serve_entry(to, pull, Err(ReadError::Damaged(damage.reason)))
             }
             _ => {}
         }
     }
 
-    /// Consumers, compaction and other replicas get what comes before a damaged batch. `false`: that is nothing, and the read has failed.
+    pub(super) fn on_scrubbed(&mut self, token: u64, group: GroupId, result: Result<Vec<Entry>, ReadError>) {
+        if let Err(ReadError::Damaged(reason)) = &result {
+            self.warn(format!("{}: {reason}, so this node may stop or fail to start: replace it", self.name_of(group)));
+        }
+        let sound = result.unwrap_or_default();
+        // Records that a failing disk has withheld for a while are not lost after all.
+        let batches = sound.iter().filter(|entry| entry.kind == EntryKind::Batch);
+        if let Some(partition) = self.partition_mut(group).filter(|partition| !partition.lost.is_empty()) {
+            for header in batches.filter_map(|entry| BatchHeader::read(&entry.data).ok()) {
+                partition.lost.retain(|_, lost| {
+                    if (header.base_offset..=header.last_offset()).contains(&lost.first) {
+                        lost.first = header.last_offset() + 1;
+                    }
+                    lost.first < lost.next
+                });
+            }
+        }
+        let outcome = sound.last().map_or(Scrubbed::Unreadable(None), |last| Scrubbed::SoundThrough(last.index));
+        let (upkeep, cx) = self.split();
+        upkeep.scrubber.on_read(&cx, token, group, outcome);
+    }
+
+    /// Cuts off a read before its first damaged batch. If nothing is left, the read fails and this returns `false`.
     pub(super) fn keep_sound(&mut self, token: u64, group: GroupId, entries: &mut Vec<Entry>) -> bool {
         match entries.iter().enumerate().find_map(|(at, entry)| Some((at, DamagedBatch::of(entry)?))) {
             Some((0, damaged)) => {
-                self.read_failed(token, group, damaged.error().to_string(), Some(damaged.lost()));
+                self.read_failed(token, damaged.damage(group, &entries[0]));
                 return false;
             }
             Some((at, _)) => entries.truncate(at),
@@ -103,27 +202,43 @@ impl Replicas {
         true
     }
 
-    /// Whether entries may leave the log. The only copy of a damaged batch is archived as it is.
+    /// Whether entries may leave the WAL. A batch that is lost is archived as it is.
     pub(super) fn may_archive(&mut self, group: GroupId, entries: &[Entry]) -> bool {
-        entries.iter().filter_map(DamagedBatch::of).all(|damaged| self.goes_on_alone(group, &damaged))
+        let mut damaged = entries.iter().filter_map(|entry| Some((entry, DamagedBatch::of(entry)?)));
+        damaged.all(|(entry, batch)| {
+            self.found_in_wal(group, entry, &batch, true) == Verdict::Lost && batch.can_be_applied()
+        })
     }
 
-    /// Whether a replica goes on with this entry at a start. If not, it stays out of its group until the others have replaced it.
+    /// Whether a replica goes on with this entry at a start. If not, it stays out of its group until it is repaired or replaced.
     pub(super) fn may_replay(&mut self, group: GroupId, entry: &Entry, committed: bool) -> bool {
-        let Some(damaged) = DamagedBatch::of(entry) else { return true };
-        if let Some(replica) = self.partition_mut(group) {
-            // Only what comes from the disk is verified.
-            replica.evict(entry.index);
+        let Some(batch) = DamagedBatch::of(entry) else { return true };
+        let verdict = self.found_in_wal(group, entry, &batch, committed);
+        if let Some(partition) = self.partition_mut(group) {
+            partition.is_replay_stalled = verdict == Verdict::Repairing;
+            if !partition.is_replay_stalled {
+                // Only what comes from the disk is verified.
+                partition.evict(entry.index);
+            }
         }
-        // One other voter is no majority: it cannot replace this one without its help.
-        self.goes_on_alone(group, &damaged) || self.other_voters(group) == 1 && committed && damaged.can_be_applied()
+        match verdict {
+            Verdict::Repairing => false,
+            Verdict::Lost => batch.can_be_applied(),
+            // One other voter is no majority: it cannot replace this one without its help.
+            Verdict::Retired => self.other_voters(group) == 1 && committed && batch.can_be_applied(),
+        }
     }
 
-    fn goes_on_alone(&mut self, group: GroupId, damaged: &DamagedBatch) -> bool {
-        let alone = !self.found_damage(group, &damaged.error().to_string(), Some(damaged.lost()));
-        if alone && !damaged.can_be_applied() {
-            self.fatal(format!("group {group}: {}, and the partition cannot continue behind it", damaged.error()));
+    /// A lost batch has to be applied all the same. Raft would send an uncommitted one to the other replicas.
+    fn found_in_wal(&mut self, group: GroupId, entry: &Entry, batch: &DamagedBatch, committed: bool) -> Verdict {
+        let damage = batch.damage(group, entry);
+        let verdict = match self.found_damage(&damage) {
+            Verdict::Lost if !committed || !batch.can_be_applied() => self.give_up_replica(&damage),
+            verdict => verdict,
+        };
+        if verdict == Verdict::Lost && !batch.can_be_applied() {
+            self.fatal(format!("group {group}: {}, and the partition cannot continue behind it", batch.error()));
         }
-        alone && damaged.can_be_applied()
+        verdict
     }
 }

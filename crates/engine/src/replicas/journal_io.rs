@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use base::simulation::{Mark, mark};
-use base::{GroupId, NodeId, Now};
-use journal::{CheckpointPart, Output, ReadError};
+use base::{GroupId, Mono, NodeId, Now};
+use journal::{CheckpointPart, DiskDone, DiskError, DiskOp, OpId, Output, ReadError};
 use stream::Seek;
-use wire::{Entry, RecordsPull};
+use wire::{Entry, EntryPull, RecordsPull};
 
+use super::disk_retries::Completion;
 use super::raft_io::Step;
 use super::{News, Replicas};
 use crate::Effect;
@@ -24,7 +25,12 @@ pub(crate) enum ReadFor {
         token: u64,
     },
     /// The archiver.
-    Archive,
+    Archive(GroupId),
+    /// One entry, for a replica in which it is damaged.
+    ServeEntry {
+        to: NodeId,
+        pull: EntryPull,
+    },
     Scrubber(GroupId),
     /// Compaction.
     Cleaner(GroupId),
@@ -52,7 +58,25 @@ impl ReadFor {
     /// Whether a client or another node has asked for the read. Only those reads need a limit: the others are bounded
     /// by the groups on this node.
     fn is_for_others(&self) -> bool {
-        matches!(self, ReadFor::Consumer(..) | ReadFor::Serve { .. } | ReadFor::ServeRecords { .. })
+        matches!(
+            self,
+            ReadFor::Consumer(..) | ReadFor::Serve { .. } | ReadFor::ServeRecords { .. } | ReadFor::ServeEntry { .. }
+        )
+    }
+
+    fn group(&self) -> GroupId {
+        match *self {
+            ReadFor::Replay(group)
+            | ReadFor::Archive(group)
+            | ReadFor::Scrubber(group)
+            | ReadFor::Cleaner(group)
+            | ReadFor::Consumer(_, group)
+            | ReadFor::Raft { group, .. }
+            | ReadFor::Load { group, .. }
+            | ReadFor::Serve { group, .. } => group,
+            ReadFor::ServeRecords { pull, .. } => pull.group,
+            ReadFor::ServeEntry { pull, .. } => pull.group,
+        }
     }
 }
 
@@ -79,8 +103,9 @@ impl Reads {
         (self.for_others < LOG_READS_FOR_OTHERS_MAX).then(|| self.begin(what))
     }
 
-    pub fn is_under_way(&self, token: u64) -> bool {
-        self.under_way.contains_key(&token)
+    /// Whether this node can do without the result.
+    pub fn is_probe(&self, token: u64) -> bool {
+        matches!(self.under_way.get(&token), Some(ReadFor::Scrubber(_) | ReadFor::ServeEntry { .. }))
     }
 
     /// How many there are.
@@ -109,13 +134,33 @@ fn with_remedy(error: &journal::JournalError) -> String {
 }
 
 impl Replicas {
+    pub(super) fn submit(&mut self, op: DiskOp) {
+        self.retries.watch(&op);
+        self.tell(News::Effect(Effect::Disk(op)));
+    }
+
+    /// The disk has carried out an operation.
+    pub fn disk_done(&mut self, id: OpId, result: Result<DiskDone, DiskError>, now: Mono) {
+        match self.retries.complete(id, result, now) {
+            Completion::Final(result) if id.0 >= archive::FIRST_OP => self.archive.complete(id, result),
+            Completion::Final(result) => self.journal.complete(id, result),
+            Completion::Continue(kind) => self.tell(News::Effect(Effect::Disk(DiskOp { id, kind }))),
+            Completion::Postponed => {}
+        }
+    }
+
+    pub fn disk_tick(&mut self, now: Mono) {
+        self.journal.tick(now);
+        self.news.extend(self.retries.take_due(now).map(|op| News::Effect(Effect::Disk(op))));
+    }
+
     /// Handles the journal's next output, and returns whether there was one. The resulting steps and news must be taken
     /// before the next call.
     pub fn next_from_journal(&mut self, now: Now) -> bool {
         let Some(output) = self.journal.poll() else { return false };
         self.stirred |= !matches!(output, Output::Disk(_) | Output::Persisted { .. });
         match output {
-            Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
+            Output::Disk(op) => self.submit(op),
             Output::Recovered(groups) => {
                 // The process before may have ended between a deletion and its sweep.
                 if !groups.is_empty() {
@@ -180,27 +225,23 @@ impl Replicas {
         seek: Option<Seek>,
         bytes_max: usize,
     ) {
-        let first = self.journal.first_index(group).unwrap_or(0);
-        if low < first && !self.archive.segments(group).is_empty() {
-            mark(Mark::ArchiveRead);
-            let high = high.min(first - 1);
-            return self.archive.read(token, archive::Range { group, low, high, seek, bytes_max });
-        }
-        self.journal.read(token, group, low, high, bytes_max);
+        self.split().1.read(token, archive::Range { group, low, high, seek, bytes_max });
     }
 
     pub(super) fn log_was_read(&mut self, token: u64, mut result: Result<Vec<Entry>, ReadError>, verified: bool) {
-        if let Some(
-            &(ReadFor::Consumer(_, group)
-            | ReadFor::Cleaner(group)
-            | ReadFor::Scrubber(group)
-            | ReadFor::Raft { group, .. }),
-        ) = self.reads.under_way.get(&token)
+        if !verified
+            && let Some(reader) = self.reads.under_way.get(&token)
             && let Ok(entries) = &mut result
-            && !verified
-            && !self.keep_sound(token, group, entries)
         {
-            return;
+            let group = reader.group();
+            if let Some(repair) = self.upkeep.repairs.get(&group) {
+                repair.substitute(entries);
+            }
+            // These two have to get past a batch that is lost.
+            let decides_itself = matches!(reader, ReadFor::Replay(_) | ReadFor::Archive(_));
+            if !decides_itself && !self.keep_sound(token, group, entries) {
+                return;
+            }
         }
         match (self.reads.end(token), result) {
             (Some(ReadFor::Replay(group)), Ok(entries)) => self.steps.push_back(Step::Replay(group, entries.into())),
@@ -210,8 +251,9 @@ impl Replicas {
             (Some(ReadFor::Raft { group, token }), result) => {
                 self.raft.entries_fetched(group, token, result.ok());
             }
-            (Some(ReadFor::Archive), Ok(entries)) => self.on_read_for_archiver(token, entries, verified),
-            (Some(ReadFor::Scrubber(group)), Ok(entries)) => self.upkeep.scrubber.on_read(group, &entries),
+            (Some(ReadFor::Archive(_)), Ok(entries)) => self.on_read_for_archiver(token, entries, verified),
+            (Some(ReadFor::Scrubber(group)), result) => self.on_scrubbed(token, group, result),
+            (Some(ReadFor::ServeEntry { to, pull }), result) => self.serve_entry(to, pull, result),
             (Some(ReadFor::Cleaner(_)), result) => {
                 self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, result.ok()))
             }

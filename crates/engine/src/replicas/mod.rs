@@ -10,6 +10,7 @@ mod checkpoints;
 mod compacted;
 mod coordinating;
 mod damage;
+mod disk_retries;
 mod group;
 mod journal_io;
 mod lifecycle;
@@ -20,6 +21,7 @@ mod partition;
 mod produce;
 mod pulls;
 mod raft_io;
+mod repairs;
 mod replay;
 mod retention;
 mod spans;
@@ -31,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use archive::Archive;
 use base::{GroupId, Millis, NodeId, Now, ReplicaId};
 use coordinator::Marker;
-use journal::{DiskDone, DiskError, Journal, JournalConfig, OpId, RecoveredGroup};
+use journal::{Journal, JournalConfig, RecoveredGroup};
 use metadata::{CommandResult, NodeRecord};
 use multiraft::{MultiRaft, MultiRaftConfig, Outgoing, ReadState, RoleChange};
 use wire::{Entry, PeerMessage, RaftMessage};
@@ -40,6 +42,7 @@ pub(crate) use self::archived::{Archived, checkpoint_from, partition_from};
 use self::cache::CacheBudget;
 use self::checkpoints::Checkpoints;
 pub(crate) use self::damage::DamagedBatch;
+use self::disk_retries::DiskRetries;
 pub(crate) use self::group::{Group, GroupStage};
 use self::journal_io::Reads;
 pub(crate) use self::machine::Machine;
@@ -178,6 +181,7 @@ pub(crate) struct Replicas {
     /// Requests for votes to replicas that do not run yet.
     early_votes: BTreeMap<GroupId, RaftMessage>,
     pub reads: Reads,
+    retries: DiskRetries,
     checkpoints: Checkpoints,
     pulls: Pulls,
     pub clocks: Clocks,
@@ -223,6 +227,7 @@ impl Replicas {
             removing: BTreeSet::new(),
             early_votes: BTreeMap::new(),
             reads: Reads::default(),
+            retries: DiskRetries::default(),
             checkpoints: Checkpoints::default(),
             pulls: Pulls::default(),
             clocks: Clocks::default(),
@@ -236,15 +241,6 @@ impl Replicas {
             steps: VecDeque::new(),
             news: Vec::new(),
             config: config.clone(),
-        }
-    }
-
-    /// The disk has carried out an operation.
-    pub fn disk_done(&mut self, op: OpId, result: Result<DiskDone, DiskError>) {
-        if op.0 >= archive::FIRST_OP {
-            self.archive.complete(op, result);
-        } else {
-            self.journal.complete(op, result);
         }
     }
 

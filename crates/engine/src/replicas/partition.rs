@@ -15,8 +15,22 @@ use crate::machines::coordinators::Coordinating;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Health {
     Sound,
+    /// The cleaner would stumble over the damage. So would the archiver, if it is in the WAL.
+    Repairing {
+        in_wal: bool,
+    },
     /// The replica is damaged, and waits to be rebuilt from the others under a new id.
     Retired,
+}
+
+impl Health {
+    pub fn is_repairing(self) -> bool {
+        matches!(self, Health::Repairing { .. })
+    }
+
+    pub fn is_wal_sound(self) -> bool {
+        matches!(self, Health::Sound | Health::Repairing { in_wal: false })
+    }
 }
 
 pub(crate) struct PartitionReplica {
@@ -28,6 +42,8 @@ pub(crate) struct PartitionReplica {
     pub spans: Spans,
     pub outlines: Outlines,
     pub health: Health,
+    /// Replay has met a damaged batch, and continues after its repair.
+    pub is_replay_stalled: bool,
     /// The records that no replica can read, by their first offset.
     pub lost: BTreeMap<i64, LostRecords>,
     /// On the leader: the time of the last search for idle producers, and the partition's end at that time.
@@ -46,6 +62,7 @@ impl PartitionReplica {
             spans,
             outlines: Outlines::default(),
             health: Health::Sound,
+            is_replay_stalled: false,
             lost: BTreeMap::new(),
             looked: None,
             coordinating: None,
@@ -66,6 +83,10 @@ impl PartitionReplica {
     /// The records below this offset have left the WAL.
     pub fn archived_offset(&self) -> i64 {
         self.archived.as_ref().map_or(0, |archived| archived.partition.next_offset())
+    }
+
+    pub fn archived_term(&self, index: u64) -> Option<u64> {
+        self.archived.as_ref()?.term(index)
     }
 
     pub fn has_deleted_entries_in_wal(&self) -> bool {
@@ -94,7 +115,10 @@ impl PartitionReplica {
     }
 
     pub fn on_committed(&mut self, batch: CommittedBatch) {
-        self.spans.add(Span::of_batch(batch.base_offset, batch.last_offset, batch.max_timestamp, batch.data.len()));
+        self.spans.add(
+            batch.index,
+            Span::of_batch(batch.base_offset, batch.last_offset, batch.max_timestamp, batch.data.len()),
+        );
         self.update.committed.push(batch);
     }
 

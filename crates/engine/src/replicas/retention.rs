@@ -245,7 +245,7 @@ mod tests {
         for (offset, time) in [(0, 1_000), (1, 1_100), (2, 0)] {
             assert!(!needs_date(&entry, &retention, Wall(time), &[]));
             write(&mut entry, 7, offset);
-            entry.spans.add(Span::of_batch(offset.into(), offset.into(), -1, 100));
+            entry.spans.add(1, Span::of_batch(offset.into(), offset.into(), -1, 100));
             assert!(needs_date(&entry, &retention, Wall(time), &[]));
             let partition = &mut entry.state;
             partition.apply(9, 1, EntryKind::Command, &PartitionCommand::Date(time).encode()).expect("known");

@@ -8,6 +8,11 @@ use minicbor::{Decode, Encode};
 /// Of one, unless [`Spans::limit`] says less.
 const SPAN_BYTES: u64 = 1 << 20;
 
+/// Producers choose the timestamps, and each archive file costs several syncs. So a file covers at least this many
+/// milliseconds, and at least this part of a partition's spans in the WAL.
+const FILE_TIME_MIN: i64 = 1_000;
+const FILE_SHARE_MIN: usize = 64;
+
 /// Some records that lie together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct Span {
@@ -58,7 +63,8 @@ impl Span {
 pub(crate) struct Spans {
     /// A piece is complete when it has so many bytes.
     bytes_max: u64,
-    spans: VecDeque<Span>,
+    /// Each with the index of its first entry.
+    spans: VecDeque<(u64, Span)>,
     /// The last one takes no more.
     closed: bool,
     /// No span covers more time than this, in milliseconds.
@@ -73,14 +79,14 @@ impl Default for Spans {
 
 impl Spans {
     /// Adds the next records.
-    pub fn add(&mut self, next: Span) {
+    pub fn add(&mut self, index: u64, next: Span) {
         let closed = std::mem::take(&mut self.closed);
         let long = |since| self.time_max.is_some_and(|max| next.max_timestamp.saturating_sub(since) >= max);
         match self.spans.back_mut() {
-            Some(last) if last.bytes < self.bytes_max && !long(last.first_timestamp) && !closed => {
+            Some((_, last)) if last.bytes < self.bytes_max && !long(last.first_timestamp) && !closed => {
                 *last = last.and(next)
             }
-            _ => self.spans.push_back(next),
+            _ => self.spans.push_back((index, next)),
         }
     }
 
@@ -98,16 +104,24 @@ impl Spans {
 
     /// Records below `offset` have left the log.
     pub fn forget_below(&mut self, offset: i64) {
-        let gone = self.spans.partition_point(|span| span.next_offset <= offset);
+        let gone = self.spans.partition_point(|(_, span)| span.next_offset <= offset);
         self.spans.drain(..gone);
-        if let Some(first) = self.spans.front_mut().filter(|first| first.base_offset < offset) {
+        if let Some((_, first)) = self.spans.front_mut().filter(|(_, first)| first.base_offset < offset) {
             // How much of it is left is not known: counted as nothing, it makes nobody delete too much.
             (first.base_offset, first.bytes) = (offset, 0);
         }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Span> {
-        self.spans.iter()
+        self.spans.iter().map(|(_, span)| span)
+    }
+
+    /// The last entry of an archive file that begins with entry `first`, if time limits it.
+    pub fn last_of_file(&self, first: u64) -> Option<u64> {
+        let at = self.spans.partition_point(|(index, _)| *index <= first).saturating_sub(1);
+        let until = self.spans.get(at)?.1.first_timestamp.saturating_add(self.time_max?.max(FILE_TIME_MIN));
+        let mut later = self.spans.iter().skip(at + self.spans.len().div_ceil(FILE_SHARE_MIN));
+        later.find(|(_, span)| span.max_timestamp >= until).map(|(index, _)| index - 1)
     }
 
     pub fn clear(&mut self) {
@@ -116,6 +130,27 @@ impl Spans {
 
     /// Bytes of records below `offset`.
     pub fn bytes_below(&self, offset: i64) -> u64 {
-        self.spans.iter().take_while(|span| span.next_offset <= offset).map(|span| span.bytes).sum()
+        self.iter().take_while(|span| span.next_offset <= offset).map(|span| span.bytes).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The entries from 10 on, one for each second.
+    fn spans(seconds: i64, time_max: Option<u64>) -> Spans {
+        let mut spans = Spans::default();
+        spans.limit(SPAN_BYTES, time_max);
+        (0..seconds).for_each(|n| spans.add(10 + n as u64, Span::of_batch(n, n, n * 1_000, 100)));
+        spans
+    }
+
+    #[test]
+    fn archive_files_are_cut_by_time_but_not_into_crumbs() {
+        let cut = spans(15, Some(5_000));
+        assert_eq!([2, 14, 15, 20].map(|first| cut.last_of_file(first)), [Some(14), Some(14), Some(19), None]);
+        assert_eq!(spans(15, None).last_of_file(10), None);
+        assert_eq!(spans(6_400, Some(1)).last_of_file(10), Some(109));
     }
 }

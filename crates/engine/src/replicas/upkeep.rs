@@ -6,6 +6,7 @@
 //! | [`cleaner`] | A compacted topic needs only the last record of each key. |
 //! | [`sweep`] | Deleted bytes would stay in idle and recycled WAL segments. |
 //! | [`scrubber`] | Damage in records that nobody reads would go unnoticed. |
+//! | [`repair`] | A damaged entry must not cost its replica. [`super::repairs`] carries out its effects. |
 //!
 //! Each part owns its state. It reads the replicas and queues disk work through a [`Context`]. What it needs to know of another
 //! part is in its input, and what it wants from another part or a replica is among the effects that it returns.
@@ -14,9 +15,15 @@ mod archiver;
 mod cleaner;
 mod context;
 mod density;
+mod repair;
 mod scrubber;
 mod sweep;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeMap;
+
+use archive::Flaw;
 use base::simulation::{Plant, planted};
 use base::{ClusterVersion, GroupId, Millis, Mono, Now};
 use bytes::Bytes;
@@ -28,6 +35,8 @@ use self::archiver::{Archiver, ArchiverEffect};
 use self::cleaner::{Cleaner, CleanerEffect, CleanerInput};
 use self::context::Context;
 pub use self::density::Density;
+pub(super) use self::repair::{Damage, Repair, RepairEffect, RepairInput};
+pub(super) use self::scrubber::Scrubbed;
 use self::scrubber::Scrubber;
 use self::sweep::{Sweep, SweepEffect, SweepInput};
 use super::archived::Archived;
@@ -43,6 +52,10 @@ pub(super) struct Upkeep {
     pub cleaner: Cleaner,
     pub sweep: Sweep,
     pub scrubber: Scrubber,
+    /// Only for replicas that have had damage.
+    pub repairs: BTreeMap<GroupId, Repair>,
+    /// The token of the last mending.
+    pub mendings: u64,
 }
 
 impl Replicas {
@@ -53,6 +66,7 @@ impl Replicas {
 
     /// Lets each part take its next step. Their delays are multiples of `check`, the interval of retention.
     pub fn drive_upkeep(&mut self, peers: &Peers, check: Millis, now: Now) {
+        self.drive_repairs(now);
         self.drive_cleaner(peers, check, now);
         self.archive.tend_kept(now.mono, Millis(check.0 * ERASURE_DELAY_CHECKS), self.journal.is_short_of_space());
         // Release 0.1.0 knows no checkpoints of partitions.
@@ -61,7 +75,7 @@ impl Replicas {
         }
         self.drive_sweep(check, now.mono);
         let (upkeep, mut cx) = self.split();
-        upkeep.scrubber.drive(&mut cx, now.mono);
+        upkeep.scrubber.drive(&mut cx, check, now.mono);
         let compacting = upkeep.cleaner.compacting();
         self.with_archiver(|archiver, cx| archiver.drive(cx, compacting, now.mono));
     }
@@ -159,9 +173,7 @@ impl Replicas {
 
     pub(super) fn set_archived(&mut self, group: GroupId, archived: Archived) {
         let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { return };
-        let files = self.archive.segments(group);
-        self.upkeep.scrubber.on_archived(group, files);
-        partition.on_archived(archived, files);
+        partition.on_archived(archived, self.archive.segments(group));
         self.unpublished.insert(group);
     }
 
@@ -169,20 +181,20 @@ impl Replicas {
     pub(super) fn stop_upkeep(&mut self, group: GroupId) {
         self.upkeep.archiver.stop(&mut self.archive, group);
         self.with_cleaner(|cleaner, cx| cleaner.forget(cx, group));
-        self.upkeep.scrubber.forget(group);
+        self.upkeep.repairs.remove(&group);
         self.upkeep.sweep.on_replica_removed(group);
     }
 
     /// Handles the archive's next output, and returns whether there was one.
-    pub fn next_from_archive(&mut self, now: Mono) -> bool {
+    pub fn next_from_archive(&mut self, now: Now) -> bool {
         let Some(output) = self.archive.poll() else { return false };
         self.stirred = true;
         match output {
-            archive::Output::Disk(op) => self.tell(News::Effect(Effect::Disk(op))),
+            archive::Output::Disk(op) => self.submit(op),
             archive::Output::Written => self.with_archiver(Archiver::on_piece_written),
             archive::Output::Stored(_) => self.with_archiver(Archiver::on_file_durable),
             archive::Output::NoRoom => {
-                self.upkeep.archiver.on_disk_full(now);
+                self.upkeep.archiver.on_disk_full(now.mono);
                 self.upkeep.sweep.request();
             }
             archive::Output::Unused(segment) => {
@@ -190,12 +202,12 @@ impl Replicas {
                 self.upkeep.sweep.request();
                 self.journal.free_kept(segment);
             }
-            archive::Output::IndexDamaged { group, reason } => {
-                if !self.found_damage(group, &reason, None) {
-                    self.warn(reason);
-                }
+            archive::Output::IndexDamaged { group, first, reason } => {
+                self.found_damage(&Damage { group, reason, lost: None, flaw: Some(Flaw::Index(first)), term: None });
             }
-            archive::Output::Drafted(group) => self.drafted(group, now),
+            archive::Output::Mended { token, group, result } => self.on_mended(group, token, &result, now),
+            archive::Output::RenewalWanted => self.upkeep.sweep.request(),
+            archive::Output::Drafted(group) => self.drafted(group, now.mono),
             archive::Output::Read { token, entries, verified } => self.log_was_read(token, Ok(entries), verified),
             archive::Output::Deleted { token, low } => self.log_was_read(token, Err(ReadError::Compacted(low)), false),
             archive::Output::State { token, state } => self.on_state_read(token, state),
@@ -204,7 +216,13 @@ impl Replicas {
                 self.reads.end(token);
                 self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, token, Err(reason)));
             }
-            archive::Output::Unreadable { token, group, reason, lost } => self.read_failed(token, group, reason, lost),
+            archive::Output::Unreadable { token, group, reason, lost, flaw } => {
+                let term = match (flaw, self.partition(group)) {
+                    (Some(Flaw::Entry(index)), Some(partition)) => partition.archived_term(index),
+                    _ => None,
+                };
+                self.read_failed(token, Damage { group, reason, lost, flaw, term });
+            }
             archive::Output::Failed(reason) => self.fatal(format!("the archive cannot be written: {reason}")),
         }
         true

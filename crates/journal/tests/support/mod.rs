@@ -119,6 +119,8 @@ impl FakeDisk {
                 let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
                 self.run(&DiskOpKind::Write { file: *file, offset: hole.start, data, sync: true }, random)
             }),
+            DiskOpKind::Patch { file, offset, data } => self
+                .run(&DiskOpKind::Write { file: *file, offset: *offset, data: vec![data.clone()], sync: true }, random),
             DiskOpKind::Write { file, offset, data, sync } => {
                 let id = *self.visible.get(file).ok_or_else(|| missing(file))?;
                 let data = data.concat();
@@ -165,6 +167,7 @@ impl FakeDisk {
                     }
                 }
             }
+            DiskOpKind::Patch { .. } => unreachable!("the journal patches nothing"),
             DiskOpKind::Write { file, offset, data, .. } => {
                 let Some(id) = self.visible.get(file).copied() else { return };
                 let stored = self.files.get_mut(&id).expect("a name has a file");

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, IoSlice};
 use std::num::NonZero;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,6 +25,9 @@ const OPEN_FILES_MAX: usize = 384;
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 /// Smaller reads of a segment go through the page cache, because their blocks hold other records too.
 const DIRECT_READ_BYTES_MIN: usize = 64 << 10;
+
+/// A block is given up only if it cannot be read after any of these pauses.
+const PROBE_PAUSES_MS: [u64; 4] = [0, 50, 200, 800];
 
 /// A way to open a file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -75,6 +78,7 @@ impl Files {
                 return Ok(check.run(self.read_records(*file, *offset, *len, check)?));
             }
             DiskOpKind::Write { file, offset, data, sync } => self.write(*file, *offset, data, *sync)?,
+            DiskOpKind::Patch { file, offset, data } => self.patch(*file, *offset, data)?,
             DiskOpKind::Create { file, len } => self.create(*file, *len, true)?,
             DiskOpKind::Allocate { file, len } => self.create(*file, *len, false)?,
             DiskOpKind::Rename { from, to } => self.rename(*from, *to)?,
@@ -91,7 +95,16 @@ impl Files {
             ErrorKind::PermissionDenied => "; give the data directory to the node's user with `chown -R`",
             _ => "",
         };
-        DiskError::Io(format!("{kind} in {}: {error}{remedy}", self.dir.display()))
+        let message = format!("{kind} in {}: {error}{remedy}", self.dir.display());
+        match error.raw_os_error() {
+            Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM)
+                if kind.only_reads() || matches!(kind, DiskOpKind::Patch { .. }) =>
+            {
+                DiskError::Exhausted(message)
+            }
+            _ if kind.only_reads() && is_bad_sector(error) => DiskError::BadSector(message),
+            _ => DiskError::Io(message),
+        }
     }
 
     pub(super) fn path(&self, file: FileId) -> PathBuf {
@@ -153,12 +166,42 @@ impl Files {
         let result = self.opened(file, access).and_then(|open| with(&open));
         let refused = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidInput);
         if refused && !self.only_cached.swap(true, Ordering::Relaxed) {
-            tracing::info!(dir = %self.dir.display(), "the file system refuses direct I/O: using the page cache");
+            tracing::warn!(dir = %self.dir.display(), "the file system refuses direct I/O: using the page cache");
         }
         (!refused).then_some(result)
     }
 
     fn read(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
+        match self.read_cached(file, offset, len) {
+            // A large page of the cache fails as a whole, even if its bad sector lies elsewhere.
+            Err(error) if is_bad_sector(&error) => {
+                self.directly(file, Access::Direct, |open| direct::read(open, offset, len)).unwrap_or(Err(error))
+            }
+            read => read,
+        }
+    }
+
+    /// The kernel cannot change a part of a block that it cannot read. Such a block is first replaced by zeros, which also makes
+    /// the disk replace its sector. The other records in it are then repaired like this one.
+    fn patch(&self, file: FileId, offset: u64, data: &Bytes) -> io::Result<()> {
+        let cached = self.opened(file, Access::Cached)?;
+        let zeros = [Bytes::from_static(&[0; BLOCK])];
+        for block in (offset - offset % BLOCK as u64..offset + data.len() as u64).step_by(BLOCK) {
+            let stays_unreadable = PROBE_PAUSES_MS.into_iter().all(|pause| {
+                std::thread::sleep(std::time::Duration::from_millis(pause));
+                self.read(file, block, BLOCK).is_err_and(|error| is_bad_sector(&error))
+            });
+            // Recovery may still read a segment that has its first name, and would take zeros for its end.
+            if stays_unreadable && cached.metadata()?.nlink() == 1 {
+                let write = |direct: &File| direct::write((&cached, direct), block, &zeros, BLOCK, || ());
+                self.directly(file, Access::Direct, write).unwrap_or_else(|| write_cached(&cached, block, &zeros))?;
+            }
+        }
+        write_cached(&cached, offset, std::slice::from_ref(data))?;
+        cached.sync_data()
+    }
+
+    fn read_cached(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
         let open = self.opened(file, Access::Cached)?;
         let mut buffer = Vec::with_capacity(len);
         while buffer.len() < len {
@@ -216,6 +259,11 @@ impl Files {
         written.flatten().unwrap_or_else(|| write_cached(&cached, offset, data))?;
         if sync { cached.sync_data() } else { Ok(()) }
     }
+}
+
+/// A direct read reports a medium error as `ENODATA`.
+fn is_bad_sector(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EIO | libc::ENODATA))
 }
 
 fn write_cached(file: &File, mut offset: u64, data: &[Bytes]) -> io::Result<()> {

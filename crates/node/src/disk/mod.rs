@@ -1,5 +1,6 @@
 //! Carries out the journal's disk operations, on a few threads of its own: a slow disk never holds up the core.
 
+mod copy_on_write;
 mod direct;
 mod files;
 mod late_writes;
@@ -23,6 +24,7 @@ use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
 
 use tokio::sync::mpsc;
 
+pub(crate) use self::copy_on_write::is_btrfs;
 pub(crate) use self::files::Files;
 pub(crate) use self::late_writes::wait_for_late_writes;
 use crate::error::NodeError;
@@ -120,6 +122,12 @@ impl Disk {
     /// Starts the threads; completions go to `done`.
     pub fn start(dir: &Path, done: mpsc::Sender<Event>, registry: &Registry) -> Result<Disk, NodeError> {
         std::fs::create_dir_all(dir).map_err(NodeError::file("make the directory", dir))?;
+        if is_btrfs(dir)
+            && let Err(error) = copy_on_write::overwrite_in_place(dir)
+        {
+            tracing::warn!(%error, dir = %dir.display(), "cannot turn copy-on-write off: run `chattr +C` on this directory");
+        }
+        copy_on_write::take_reserve(dir);
         let files = Arc::new(Files::of(dir));
         let disk = Disk {
             rings: Arc::default(),
@@ -229,6 +237,18 @@ impl Lane {
         while let Some(op) = self.next(hosts) {
             let began = Instant::now();
             let result = self.files.carry_out(&op.kind);
+            match (&op.kind, &result) {
+                (
+                    DiskOpKind::Write { file: FileId::Wal(_) | FileId::WITNESS, .. } | DiskOpKind::Remove { .. },
+                    Err(DiskError::Full),
+                ) => {
+                    copy_on_write::release_reserve(&self.files.dir);
+                }
+                (DiskOpKind::Create { file: FileId::Spare(_), .. } | DiskOpKind::Allocate { .. }, Ok(_)) => {
+                    copy_on_write::take_reserve(&self.files.dir)
+                }
+                _ => {}
+            }
             // Only a core that has ended takes no events.
             if let Some(space) = self.space_after(&op.kind) {
                 let _ = self.done.blocking_send(space);

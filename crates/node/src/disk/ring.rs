@@ -82,7 +82,7 @@ async fn write(
     files: &Files,
     kind: &DiskOpKind,
 ) -> std::io::Result<Option<Result<DiskDone, DiskError>>> {
-    use std::io::ErrorKind::{Interrupted, InvalidInput, Unsupported, WouldBlock};
+    use std::io::ErrorKind::{Interrupted, InvalidInput, StorageFull, Unsupported, WouldBlock};
 
     let DiskOpKind::Write { file, offset, data, .. } = kind else { return Ok(None) };
     let open = files.if_open(*file, Access::Durable).filter(|_| !files.only_cached.load(Ordering::Relaxed));
@@ -91,7 +91,9 @@ async fn write(
     let len = buffer.len();
     Ok(match ring.write(open, *offset, buffer).await? {
         Ok(written) => (written == len).then_some(Ok(DiskDone::Done)),
-        Err(error) if matches!(error.kind(), Interrupted | InvalidInput | Unsupported | WouldBlock) => None,
+        Err(error) if matches!(error.kind(), Interrupted | InvalidInput | StorageFull | Unsupported | WouldBlock) => {
+            None
+        }
         Err(error) => Some(Err(files.describe(kind, &error))),
     })
 }

@@ -86,6 +86,10 @@ impl Files {
     }
 
     pub(super) fn rename(&self, from: FileId, to: FileId) -> io::Result<()> {
+        if !self.path(from).try_exists()? && self.path(to).try_exists()? {
+            // An earlier attempt has got this far before the disk was full.
+            return self.sync_dir();
+        }
         if let FileId::Kept(_) = from {
             // A spare is the log's reserve, so it gets the space of its holes back.
             let kept = self.opened(from, Access::Cached)?;

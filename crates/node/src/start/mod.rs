@@ -430,7 +430,10 @@ fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfi
         incarnation: record.incarnation,
         seed: record.seed,
         segment_bytes: WAL_SEGMENT_BYTES,
-        density: engine::Density::of(WAL_SEGMENT_BYTES),
+        density: match crate::disk::is_btrfs(&config.data_dir) {
+            true => engine::Density::never_pinning(WAL_SEGMENT_BYTES),
+            false => engine::Density::of(WAL_SEGMENT_BYTES),
+        },
         election_timeout: config.election_timeout,
         heartbeat_interval: config.heartbeat_interval,
         checkpoint_entries: META_CHECKPOINT_ENTRIES,

@@ -151,7 +151,7 @@ pub(super) fn damaged_records(facts: &Facts<'_>) -> Vec<Alert> {
         for partition in report.damaged.iter().filter_map(|group| facts.metadata.partitions.get(group)) {
             let subject = format!("{}/{}", partition.topic, partition.partition);
             let summary = format!(
-                "the only copy of some records of {subject} is damaged on {}",
+                "some records of {subject} are damaged on {}, and no sound copy is available",
                 node_name(facts.metadata, *node)
             );
             let remedy = "`muster status` names their offsets; check the disk, and restore them from a backup";

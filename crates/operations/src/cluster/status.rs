@@ -265,9 +265,9 @@ fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -
             let next_offset = lost.last().map_or(0, |range| range.next);
             let segment_end = lost.last().map_or(0, |range| range.segment_end);
             warnings.push(format!(
-                "{}/{}: the records at offsets {} are damaged on {}, and there is no other replica. None can be \
-                 added until the records below {segment_end} are deleted. Until then, let consumers continue at \
-                 {next_offset}",
+                "{}/{}: the records at offsets {} are damaged on {}, and no replica that answers has them. Start \
+                 any node that is down. Otherwise no replica can be added until the records below {segment_end} are \
+                 deleted, and consumers have to continue at {next_offset}",
                 partition.topic,
                 partition.partition,
                 ranges.join(", "),

@@ -222,7 +222,7 @@ fn damage_in_the_archive_of_the_only_replica_costs_some_records_and_is_reported(
 
 #[test]
 #[ignore = "part of make test-long"]
-fn a_replica_with_damage_in_its_archive_is_built_anew_from_the_others() {
+fn a_bit_costs_one_batch_and_a_file_its_replica() {
     Folder::scenario("corrupt-replica", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
@@ -234,9 +234,17 @@ fn a_replica_with_damage_in_its_archive_is_built_anew_from_the_others() {
         let ids: Vec<i64> = cluster.nodes.iter().map(Node::id).collect::<anyhow::Result<_>>()?;
         let at = ids.iter().position(|id| *id == leader).context("nobody leads")?;
         let file = damage_archive(&cluster.nodes[at], marked)?;
+        let before = received_from_peers(&cluster.nodes[at])?;
 
         // Readers notice nothing.
         ensure_exactly(&cluster.kcat().with_limit(PATIENCE).consume("t")?, &records)?;
+        let transferred = received_from_peers(&cluster.nodes[at])? - before;
+        ensure!(transferred <= 2 << 20, "{transferred} bytes were transferred");
+        ensure!(std::fs::read(&file)?.windows(marked.len()).any(|it| it == marked), "the file is not mended");
+
+        cluster.nodes[at].stop()?;
+        std::fs::write(&file, "")?;
+        cluster.nodes[at].start(&Start::Up)?;
         wait_until(PATIENCE, "the damaged replica is gone", || {
             ensure!(!file.exists(), "{} is there", file.display());
             Ok(())
@@ -248,6 +256,15 @@ fn a_replica_with_damage_in_its_archive_is_built_anew_from_the_others() {
     });
 }
 
+fn received_from_peers(node: &Node) -> anyhow::Result<u64> {
+    let metrics = node.api().text("/metrics")?.body;
+    let samples = metrics.lines().filter(|line| line.starts_with("muster_peer_bytes_received_total"));
+    samples
+        .filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok())
+        .reduce(|sum, next| sum + next)
+        .context("no such metric")
+}
+
 /// Writes 21 records, of which the one in the middle is a batch by itself, and easy to find.
 fn produce_around(cluster: &Cluster, marked: &[u8]) -> anyhow::Result<Vec<Pair>> {
     let parts = [numbered("before", 0..10), vec![(b"k".to_vec(), marked.to_vec())], numbered("after", 0..10)];
@@ -255,9 +272,8 @@ fn produce_around(cluster: &Cluster, marked: &[u8]) -> anyhow::Result<Vec<Pair>>
     Ok(parts.concat())
 }
 
-/// Stops a node and overwrites a value in its log.
-fn damage_log(node: &mut Node, marked: &[u8]) -> anyhow::Result<()> {
-    node.stop()?;
+/// Overwrites a value in the log of a stopped node.
+fn damage_log(node: &Node, marked: &[u8]) -> anyhow::Result<()> {
     let (file, offset) = find(&node.data_dir, marked)?.context("no file holds the record")?;
     let opened = std::fs::File::options().write(true).open(&file)?;
     Ok(opened.write_all_at(&vec![0; marked.len()], u64::try_from(offset)?)?)
@@ -270,6 +286,7 @@ fn a_damaged_batch_in_the_only_log_costs_that_batch() {
         let marked = b"a value that is easy to find in a file";
         let records = produce_around(&cluster, marked)?;
         let node = &mut cluster.nodes[0];
+        node.stop()?;
         damage_log(node, marked)?;
         let inspected = node.cli(&["log", "inspect", &node.data_dir.display().to_string()])?;
         let named = inspected.text().contains("batch at offset 10 is damaged");
@@ -292,29 +309,70 @@ fn a_damaged_batch_in_the_only_log_costs_that_batch() {
 
 #[test]
 #[ignore = "part of make test-long"]
-fn a_replica_with_a_damaged_batch_in_its_log_is_rebuilt() {
-    Folder::scenario("corrupt-log-replica", |folder| {
+fn one_sound_copy_of_each_batch_repairs_three_logs() {
+    Folder::scenario("corrupt-logs", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        wait_tolerant(&cluster.nodes[0])?;
+        cluster.nodes[0].cli_json(&["topic", "create", "t", "--replication-factor", "3"])?;
+        wait_voters(&cluster.nodes[0], "t", 3)?;
+        let marked = [0, 1, 2].map(|node| format!("a value that only node {node} keeps").into_bytes());
+        let mut records = Vec::new();
+        for value in &marked {
+            records.extend(produce_around(&cluster, value)?);
+        }
+        for node in &cluster.nodes {
+            wait_until(PATIENCE, "the node has the records", || {
+                find(&node.data_dir, &marked[2])?.context("it has not")
+            })?;
+            // A later write says that they were durable.
+            node.cli_json(&["kv", "put", "later", "1"])?;
+            node.cli_json(&["kv", "put", "later", "2"])?;
+        }
+        for (at, node) in cluster.nodes.iter_mut().enumerate() {
+            node.stop()?;
+            damage_log(node, &marked[(at + 1) % 3])?;
+            damage_log(node, &marked[(at + 2) % 3])?;
+        }
+
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up).map(drop))?;
+        cluster.wait_ready(PATIENCE)?;
+        ensure_exactly(&cluster.kcat().consume("t")?, &records)?;
+        for (node, value) in cluster.nodes.iter().flat_map(|node| marked.iter().map(move |value| (node, value))) {
+            wait_until(PATIENCE, "each disk has each record", || find(&node.data_dir, value)?.context("one has not"))?;
+        }
+        let events = cluster.kcat().consume("muster.events")?;
+        ensure!(!events.iter().any(|event| event.text().contains("replica.damaged")), "a replica was rebuilt");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn replay_waits_for_the_last_sound_copy_until_it_is_given_up() {
+    Folder::scenario("corrupt-waiting", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         wait_tolerant(&cluster.nodes[0])?;
         cluster.nodes[0].cli_json(&["topic", "create", "t", "--replication-factor", "3"])?;
         wait_voters(&cluster.nodes[0], "t", 3)?;
         let marked = b"a value that is easy to find in a file";
         let records = produce_around(&cluster, marked)?;
-        let has_record = |node: &Node| {
-            wait_until(PATIENCE, "the node has the record", || find(&node.data_dir, marked)?.context("it has not"))
-        };
-        has_record(&cluster.nodes[1])?;
-        // A later write says that it was durable.
-        cluster.nodes[1].cli_json(&["kv", "put", "later", "1"])?;
-        cluster.nodes[1].cli_json(&["kv", "put", "later", "2"])?;
-        damage_log(&mut cluster.nodes[1], marked)?;
-
-        cluster.nodes[1].start(&Start::Up)?;
-        cluster.wait_ready(PATIENCE)?;
-        has_record(&cluster.nodes[1])?;
-        wait_voters(&cluster.nodes[1], "t", 3)?;
-        let events = cluster.kcat().consume("muster.events")?;
-        ensure!(events.iter().any(|event| event.text().contains("replica.damaged")), "no event says so");
-        ensure_exactly(&cluster.kcat().consume("t")?, &records)
+        cluster.nodes[2].stop()?;
+        cluster.nodes[0].kcat().produce("t", borrowed(&records[..1]), &[], &[])?;
+        for node in &mut cluster.nodes[..2] {
+            node.stop()?;
+            damage_log(node, marked)?;
+        }
+        cluster.nodes[..2].iter_mut().try_for_each(|node| node.start(&Start::Up).map(drop))?;
+        let node = &cluster.nodes[0];
+        wait_until(PATIENCE, "the status names the damage", || {
+            let warnings = node.api().get("/v1/status")?.ok()?["warnings"].to_string();
+            ensure!(warnings.contains("offsets 10 to 10") && warnings.contains("Start any node"), "{warnings}");
+            Ok(())
+        })?;
+        node.cli_json(&["node", "remove", "node3"])?;
+        let read = wait_until(PATIENCE, "the others are read", || {
+            node.kcat().consume_with("t", &["-o", "beginning", "-c", "10"])
+        })?;
+        ensure_exactly(&read, &records[..10])
     });
 }

@@ -99,7 +99,11 @@ fn damage_is_repaired_without_a_consumer_and_a_backup_has_everything() {
         let kept = wait_kept(&shell)?;
         shell.run(&format!("dd if=/dev/zero of={kept} bs=1M seek=3 count=2 conv=notrunc"))?;
         restart(&mut cluster.nodes[2])?;
-        wait_until(4 * PATIENCE, "the damaged replica is replaced", || shell.run(&format!("test ! -e {kept}")))?;
+        wait_until(4 * PATIENCE, "the scrubber has had the records repaired", || {
+            shell.run(&format!(
+                "test $(dd if={kept} bs=1M skip=3 count=2 status=none | tr -d '\\0' | wc -c) -gt 2000000"
+            ))
+        })?;
         wait_tolerant(&cluster.nodes[2])?;
         cluster.nodes[0].kill()?;
         shell.run(COMPARE)?;

@@ -10,6 +10,7 @@ use wire::{CheckpointPull, Entry, EntryKind, SnapshotMeta, WireError};
 use super::StateMachine;
 use crate::replicas::archived::{Archived, Origin, checkpoint_from, compacted_in};
 use crate::replicas::pulls::Pull;
+use crate::replicas::upkeep::Damage;
 use crate::replicas::{AppliedCommand, Group, GroupStage, Replicas};
 
 pub(super) struct PartitionMachine;
@@ -66,7 +67,7 @@ impl StateMachine for PartitionMachine {
         **recovered = archived.join(recovered);
         *begins = archived.origin.meta.clone();
         for (reason, lost) in replicas.archive.adopt(group, entry.replica, files) {
-            replicas.found_damage(group, &reason, Some(lost).filter(|lost| lost.first < lost.next));
+            replicas.found_damage(&Damage { group, reason, lost: Some(lost), flaw: None, term: None });
         }
         continue_from(replicas, group, archived);
         replicas.replay_next(group, now);

@@ -21,7 +21,6 @@ use wire::Entry;
 use self::job::{Goal, Job, Step, Stop, Written, is_deleted};
 use super::Context;
 use crate::replicas::archived::Archived;
-use crate::replicas::partition::Health;
 
 /// The pause after the disk was full.
 const RETRY: Millis = Millis(10_000);
@@ -146,7 +145,7 @@ impl Archiver {
     fn next_to_drop(&mut self, cx: &Context<'_>, compacting: Option<GroupId>) -> Option<GroupId> {
         let is_ready = |id: &GroupId| {
             compacting != Some(*id)
-                && cx.partition(*id).is_none_or(|(group, it)| group.running() || it.health != Health::Sound)
+                && cx.partition(*id).is_none_or(|(group, it)| group.running() || !it.health.is_wal_sound())
         };
         let id = self.to_drop.extract_if(.., is_ready).next()?;
         cx.partition(id)?.1.has_deleted_entries_in_wal().then_some(id)

@@ -307,7 +307,7 @@ fn abandon(cx: &mut Context<'_>, group: GroupId) -> CleanerEffect {
 
 /// A replica of a compacted topic with nothing in the way of a pass.
 fn compactable<'a>(cx: &Context<'a>, group: GroupId) -> Option<(&'a PartitionReplica, Compaction)> {
-    let (_, partition) = cx.sound_partition(group)?;
+    let (_, partition) = cx.archivable(group).filter(|(_, it)| !it.health.is_repairing())?;
     if !partition.lost.is_empty() || cx.pulls.is_replacing(group) || cx.archive.has_other_files(group) {
         return None;
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use archive::{Archive, Cuts};
 use base::GroupId;
+use base::simulation::{Mark, mark};
 use journal::Journal;
 use metadata::Metadata;
 use stream::topic::Retention;
@@ -12,7 +13,7 @@ use stream::topic::Retention;
 use crate::CoreConfig;
 use crate::replicas::Group;
 use crate::replicas::journal_io::Reads;
-use crate::replicas::partition::{Health, PartitionReplica};
+use crate::replicas::partition::PartitionReplica;
 use crate::replicas::pulls::Pulls;
 
 pub(crate) struct Context<'a> {
@@ -31,9 +32,20 @@ impl<'a> Context<'a> {
         Some((group, group.as_partition()?))
     }
 
-    /// The same, if the replica has been replayed and its records can be read.
-    pub fn sound_partition(&self, id: GroupId) -> Option<(&'a Group, &'a PartitionReplica)> {
-        self.partition(id).filter(|(group, partition)| group.running() && partition.health == Health::Sound)
+    /// The same, if the replica has been replayed and its entries in the WAL can be read.
+    pub fn archivable(&self, id: GroupId) -> Option<(&'a Group, &'a PartitionReplica)> {
+        self.partition(id).filter(|(group, partition)| group.running() && partition.health.is_wal_sound())
+    }
+
+    /// Reads entries from the WAL or, if they have left it, from the archive.
+    pub fn read(&mut self, token: u64, range: archive::Range) {
+        let first = self.journal.first_index(range.group).unwrap_or(0);
+        if range.low < first && !self.archive.segments(range.group).is_empty() {
+            mark(Mark::ArchiveRead);
+            return self.archive.read(token, archive::Range { high: range.high.min(first - 1), ..range });
+        }
+        let read = if self.reads.is_probe(token) { Journal::probe } else { Journal::read };
+        read(self.journal, token, range.group, range.low, range.high, range.bytes_max);
     }
 
     /// The settings of a partition's topic.

@@ -34,6 +34,12 @@ impl Density {
         }
     }
 
+    /// Thresholds that no partition reaches, for a file system on which trimming frees no space.
+    #[must_use]
+    pub fn never_pinning(segment_bytes: u64) -> Density {
+        Density { dense_bytes: u64::MAX, run_bytes: u64::MAX, ..Density::of(segment_bytes) }
+    }
+
     fn is_dense(&self, occupancy: &Occupancy) -> bool {
         occupancy.run_bytes() >= if occupancy.bytes >= self.dense_bytes { self.run_bytes / 4 } else { self.run_bytes }
     }

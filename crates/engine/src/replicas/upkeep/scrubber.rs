@@ -1,72 +1,158 @@
-//! Reads indexed records slowly, once in each process. Nothing else reads them back after they were written, so damage
-//! could otherwise stay unnoticed until the other replicas are gone too.
+//! Reads the entries of all partitions slowly, again and again.
+//!
+//! Old records are seldom read, and those of a follower never. Their damage would otherwise stay unnoticed until the other
+//! copies are gone too. The scrubber only reads: whoever finds damage starts its repair in the same way.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use base::{GroupId, Mono};
-use stream::{BatchHeader, Seek};
-use wire::{Entry, EntryKind};
+use archive::{Bookmark, Flaw};
+use base::{ClusterVersion, GroupId, Millis, Mono};
 
 use super::Context;
-use crate::limits::{SCRUB_PAUSE, SCRUB_PIECE_BYTES};
+use crate::limits::{SCRUB_PIECE_BYTES, SCRUB_PIECES_PER_CHECK, SCRUB_REST_CHECKS};
 use crate::replicas::journal_io::ReadFor;
 use crate::replicas::partition::Health;
 
+/// The bookmark is saved after so many pieces.
+const PIECES_PER_BOOKMARK: u64 = 64;
+/// Within its limits, the rest after a tour is so many times as long as the tour. A node with little data then stays idle.
+const REST_FACTOR: u64 = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Step {
+    #[default]
+    Starting,
+    /// The next tour begins at the bookmark.
+    Resting {
+        until: Mono,
+    },
+    Pausing {
+        until: Mono,
+    },
+    Reading {
+        token: u64,
+        next_at: Mono,
+    },
+    /// The piece is read again once it is repaired, because more may be damaged behind it.
+    AwaitingRepair {
+        flaw: Option<Flaw>,
+        until: Mono,
+    },
+}
+
+/// How the read of a piece has ended.
+#[derive(Clone, Copy)]
+pub(crate) enum Scrubbed {
+    SoundThrough(u64),
+    Repairing(Option<Flaw>),
+    Unreadable(Option<Flaw>),
+}
+
 #[derive(Default)]
 pub(crate) struct Scrubber {
-    /// The partitions that may have records which it has not read.
-    waiting: BTreeSet<GroupId>,
-    /// The partition and the token of its last read.
-    last: Option<(GroupId, u64)>,
-    not_before: Mono,
-    /// The indexed records below these offsets have been verified.
-    scrubbed_below: BTreeMap<GroupId, i64>,
+    step: Step,
+    next: Bookmark,
+    /// The tour leaves the partition behind this entry. It could never catch up with a busy one.
+    through: Option<u64>,
+    /// `None` if the tour has continued that of an earlier process.
+    began: Option<Mono>,
+    pieces: u64,
 }
 
 impl Scrubber {
-    pub fn on_archived(&mut self, group: GroupId, files: &[archive::Segment]) {
-        self.waiting.extend(files.iter().any(|file| file.kept.is_some()).then_some(group));
-    }
-
-    pub fn forget(&mut self, group: GroupId) {
-        self.scrubbed_below.remove(&group);
-    }
-
-    /// Reads the next piece if it is due. The partitions take turns.
-    pub fn drive(&mut self, cx: &mut Context<'_>, now: Mono) {
-        let Scrubber { waiting, last, not_before, .. } = &*self;
-        if now < *not_before || last.is_some_and(|(_, token)| cx.reads.is_under_way(token)) {
-            return;
+    /// Reads the next piece if it is due. All pauses are proportional to `check`.
+    pub fn drive(&mut self, cx: &mut Context<'_>, check: Millis, now: Mono) {
+        let is_repairing = || cx.partition(self.next.group).is_some_and(|(_, it)| it.health.is_repairing());
+        match self.step {
+            Step::Starting => return self.step = Step::Resting { until: now.plus(check) },
+            Step::Resting { until } if until <= now => {
+                self.next = cx.archive.bookmark();
+                self.began = (self.next == Bookmark::default()).then_some(now);
+                self.pieces = 0;
+            }
+            Step::Pausing { until } if until <= now => {}
+            Step::AwaitingRepair { .. } if !is_repairing() => {}
+            Step::AwaitingRepair { flaw, until } if until <= now => self.skip(cx, flaw),
+            _ => return,
         }
-        let after = last.and_then(|(last, _)| waiting.range(GroupId(last.0 + 1)..).next());
-        let Some(group) = after.or(waiting.first()).copied() else { return };
-        let Some(range) = self.next_unscrubbed(cx, group) else {
-            self.waiting.remove(&group);
-            return;
+        self.step = match self.seek(cx) {
+            Some(through) => {
+                let next_at = now.plus(Millis(check.0 / SCRUB_PIECES_PER_CHECK));
+                Step::Reading { token: self.read(cx, through), next_at }
+            }
+            None => {
+                save(cx, Bookmark::default());
+                let rest = |began| {
+                    let proportional = now.since(began).0 * REST_FACTOR;
+                    Millis(proportional.clamp(check.0 * SCRUB_REST_CHECKS.start, check.0 * SCRUB_REST_CHECKS.end))
+                };
+                Step::Resting { until: now.plus(self.began.map_or(Millis(0), rest)) }
+            }
         };
-        let token = cx.reads.begin(ReadFor::Scrubber(group));
-        self.last = Some((group, token));
-        self.not_before = now.plus(SCRUB_PAUSE);
-        cx.archive.read(token, range);
     }
 
-    fn next_unscrubbed(&mut self, cx: &Context<'_>, group: GroupId) -> Option<archive::Range> {
-        let (_, replica) = cx.partition(group).filter(|(_, it)| it.health == Health::Sound)?;
-        let below = self.scrubbed_below.entry(group).or_default();
-        let from = (*below).max(replica.start_offset());
-        let is_next = |it: &&archive::Segment| it.kept.is_some() && it.next_offset > from.max(it.base_offset);
-        let segment = cx.archive.segments(group).iter().find(is_next)?;
-        // If the read fails, the scrubber goes on with the next segment.
-        *below = segment.next_offset;
-        let seek = Some(Seek::Offset(from.max(segment.base_offset)));
-        Some(archive::Range { group, low: segment.first, high: segment.last, seek, bytes_max: SCRUB_PIECE_BYTES })
-    }
-
-    pub fn on_read(&mut self, group: GroupId, sound: &[Entry]) {
-        let last =
-            sound.iter().rfind(|entry| entry.kind == EntryKind::Batch).map(|entry| BatchHeader::read(&entry.data));
-        if let (Some(below), Some(Ok(header))) = (self.scrubbed_below.get_mut(&group), last) {
-            *below = header.last_offset() + 1;
+    /// Moves on to the next entry that is stored, and returns the last one of its partition.
+    fn seek(&mut self, cx: &Context<'_>) -> Option<u64> {
+        for (id, group) in cx.groups.range(self.next.group..) {
+            if *id != self.next.group {
+                self.next = Bookmark { group: *id, index: 0 };
+                self.through = None;
+            }
+            let first = cx.archive.segments(*id).first().map(|file| file.first).or(cx.journal.first_index(*id));
+            let is_readable = group.running() && group.as_partition().is_some_and(|it| it.health != Health::Retired);
+            let Some(first) = first.filter(|_| is_readable) else { continue };
+            self.next.index = self.next.index.max(first);
+            // Compaction may have left a gap behind its files.
+            if let Some(file) = cx.archive.segments(*id).iter().find(|file| file.last >= self.next.index) {
+                self.next.index = self.next.index.max(file.first);
+            } else {
+                self.next.index = self.next.index.max(cx.journal.first_index(*id).unwrap_or(0));
+            }
+            let through = (*self.through.get_or_insert(group.applied)).min(group.applied);
+            if self.next.index <= through {
+                return Some(through);
+            }
         }
+        self.through = None;
+        None
+    }
+
+    fn read(&mut self, cx: &mut Context<'_>, through: u64) -> u64 {
+        self.pieces += 1;
+        if self.pieces.is_multiple_of(PIECES_PER_BOOKMARK) {
+            save(cx, self.next);
+        }
+        let Bookmark { group, index } = self.next;
+        cx.archive.uncache_index(group, index);
+        let token = cx.reads.begin(ReadFor::Scrubber(group));
+        cx.read(token, archive::Range { group, low: index, high: through, seek: None, bytes_max: SCRUB_PIECE_BYTES });
+        token
+    }
+
+    pub fn on_read(&mut self, cx: &Context<'_>, read: u64, group: GroupId, outcome: Scrubbed) {
+        let Step::Reading { token, next_at } = self.step else { unreachable!("no piece is being read") };
+        assert_eq!((token, self.next.group), (read, group), "one piece is read at a time");
+        self.step = Step::Pausing { until: next_at };
+        match outcome {
+            Scrubbed::SoundThrough(index) => self.next.index = index + 1,
+            Scrubbed::Repairing(flaw) => {
+                self.step = Step::AwaitingRepair { flaw, until: next_at.plus(cx.config.retention_check) }
+            }
+            Scrubbed::Unreadable(flaw) => self.skip(cx, flaw),
+        }
+    }
+
+    /// Goes on behind the damaged entry, or else behind its file.
+    fn skip(&mut self, cx: &Context<'_>, flaw: Option<Flaw>) {
+        let at = self.next.index;
+        let file = cx.archive.segments(self.next.group).iter().find(|file| file.last >= at);
+        self.next.index = 1 + match flaw {
+            Some(Flaw::Entry(index)) => index.max(at),
+            _ => file.map_or(at, |file| file.last),
+        };
+    }
+}
+
+fn save(cx: &mut Context<'_>, bookmark: Bookmark) {
+    if cx.metadata.cluster_version >= ClusterVersion::V5 && cx.archive.bookmark() != bookmark {
+        cx.archive.save_bookmark(bookmark);
     }
 }

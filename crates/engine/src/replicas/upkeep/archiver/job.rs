@@ -117,7 +117,7 @@ impl Job {
     /// `None` if nothing of the partition can leave the WAL now.
     pub fn plan(cx: &Context<'_>, id: GroupId, goal: Goal, may_delete: bool, halvings: u32) -> Option<Job> {
         let record = cx.metadata.partitions.get(&id)?;
-        let (group, partition) = cx.sound_partition(id)?;
+        let (group, partition) = cx.archivable(id)?;
         let archived = match &partition.archived {
             Some(archived) => (**archived).clone(),
             None => Archived::nothing(cx.journal.checkpoint_of(id)?, record.epoch_base),
@@ -162,7 +162,7 @@ impl Job {
             if deleted > 0 && oldest.is_compacted() {
                 self.archived.delete_compacted_below(oldest.base_offset)?;
             } else if deleted > 0 {
-                let read = cx.reads.begin(ReadFor::Archive);
+                let read = cx.reads.begin(ReadFor::Archive(self.group));
                 cx.archive.read_state(read, self.group, self.retain_from);
                 return Ok(Step::ReadingBaseState { read });
             }
@@ -208,7 +208,7 @@ impl Job {
 
     fn read(&self, cx: &mut Context<'_>) -> u64 {
         assert!(self.next_index() <= self.target, "a job reads only up to its target");
-        let token = cx.reads.begin(ReadFor::Archive);
+        let token = cx.reads.begin(ReadFor::Archive(self.group));
         cx.journal.read(token, self.group, self.next_index(), self.target, LOG_READ_BYTES_MAX);
         token
     }
@@ -250,6 +250,9 @@ impl Job {
         if !cx.archive.can_begin(self.group, self.replica, first) {
             return Err(Stop::NameTaken);
         }
+        // Retention deletes whole files, so the young records of a file would keep its old ones.
+        let last_in_time = cx.partition(self.group).and_then(|(_, partition)| partition.spans.last_of_file(first));
+        self.target = self.target.min(last_in_time.unwrap_or(u64::MAX));
         let begins = (first, self.archived.partition.next_offset());
         Ok(match self.form(cx) {
             Form::Indexed(extents) if pin(cx, &extents) => {

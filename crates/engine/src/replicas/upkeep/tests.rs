@@ -1,0 +1,187 @@
+//! The archiver and the cleaner on one partition, with a journal on a disk in memory and without Raft.
+
+#[path = "../../../../journal/tests/support/mod.rs"]
+mod support;
+
+use archive::{Archive, Output};
+use base::{ClusterId, ReplicaId, TopicId, VersionRange, Wall};
+use metadata::{Metadata, TopicRecord};
+use stream::{PartitionCommand, Record};
+use wire::{EntryKind, Member};
+
+use super::*;
+use crate::replicas::journal_io::Reads;
+use crate::replicas::pulls::Pulls;
+use crate::replicas::{GroupStage, Machine, PartitionReplica};
+use crate::{CoreConfig, Worked};
+
+const ID: GroupId = GroupId(7);
+
+struct Bench {
+    wal: support::Host,
+    archive: Archive,
+    reads: Reads,
+    config: CoreConfig,
+    metadata: Metadata,
+    groups: BTreeMap<GroupId, Group>,
+    pulls: Pulls,
+}
+
+impl Bench {
+    /// A compacted partition whose entries 2 to 11 have one record each, all with the same key.
+    fn new() -> Bench {
+        let config = crate::requests::tests::core().config;
+        let mut wal = support::Host::started(config.segment_bytes);
+        wal.birth(ID.0, 1);
+        wal.journal.use_format(base::version::SEGMENT_FORMAT);
+        wal.journal.close_outdated_segment();
+        let member = Member { versions: VersionRange::BINARY, ..Member::default() };
+        let mut metadata = Metadata::bootstrap(ClusterId([1; 16]), member, Wall(0));
+        let any = metadata.partitions.values().next().expect("the events have one").clone();
+        metadata.partitions.insert(ID, metadata::PartitionRecord { group: ID, topic: "t".into(), ..any });
+        let settings = [("cleanup.policy", "compact"), ("segment.bytes", "500")];
+        let topic = TopicRecord {
+            name: "t".into(),
+            topic_id: TopicId([2; 16]),
+            partitions: vec![ID],
+            replication_factor: None,
+            config: settings.map(|(key, value)| (key.into(), value.into())).into(),
+            created: Wall(0),
+        };
+        metadata.topics.insert("t".into(), topic);
+        let machine = Machine::Partition(Box::new(PartitionReplica::new(0, Default::default())));
+        let groups = [(ID, Group { applied: 1, ..Group::new(ReplicaId(1), machine, GroupStage::Running) })].into();
+        let mut bench = Bench {
+            wal,
+            archive: Archive::default(),
+            reads: Reads::default(),
+            config,
+            metadata,
+            groups,
+            pulls: Pulls::default(),
+        };
+        let record = Record { key: Some("key".into()), value: Some("value".into()), ..Record::default() };
+        let batch = stream::encode_batch(&[record], None).unwrap();
+        (0..10).for_each(|offset| bench.append(EntryKind::Batch, stream::batch::patch(&batch, offset, 1).unwrap()));
+        bench
+    }
+
+    fn cx(&mut self) -> Context<'_> {
+        let Bench { wal, archive, reads, config, metadata, groups, pulls } = self;
+        Context { journal: &mut wal.journal, archive, reads, config, metadata, groups, pulls }
+    }
+
+    fn append(&mut self, kind: EntryKind, data: Bytes) {
+        let group = self.groups.get_mut(&ID).unwrap();
+        group.applied += 1;
+        let entry = Entry { index: group.applied, term: 1, kind, data };
+        let partition = group.as_partition_mut().unwrap();
+        if let Some(batch) = partition.state.apply(entry.index, 1, kind, &entry.data).unwrap() {
+            partition.on_committed(batch);
+        }
+        self.wal.append(vec![support::entries(ID.0, vec![entry])]);
+        self.wal.settle();
+    }
+
+    fn next_from_archive(&mut self) -> Option<Output> {
+        loop {
+            match self.archive.poll()? {
+                Output::Disk(op) => self.archive.complete(op.id, self.wal.disk.run(&op.kind, &mut self.wal.random)),
+                other => return Some(other),
+            }
+        }
+    }
+
+    /// Runs a job to its end, and returns the entries of each archive file.
+    fn archive(&mut self, archiver: &mut Archiver, compacting: Option<GroupId>) -> Vec<(u64, u64)> {
+        let mut effects = archiver.drive(&mut self.cx(), compacting, Mono(0));
+        while archiver.archiving().is_some() {
+            self.wal.collect();
+            self.wal.settle();
+            effects.extend(match self.next_from_archive() {
+                Some(Output::Written) => archiver.on_piece_written(&mut self.cx()),
+                Some(Output::Stored(_)) => archiver.on_file_durable(&mut self.cx()),
+                Some(other) => panic!("{other:?}"),
+                None => match self.wal.outputs.pop_front().expect("the job waits for something") {
+                    journal::Output::Read { result, .. } => archiver.on_entries_read(&mut self.cx(), result.unwrap()),
+                    journal::Output::CheckpointDone { group, index } => {
+                        archiver.on_checkpoint_durable(&mut self.cx(), group, index)
+                    }
+                    _ => Vec::new(),
+                },
+            });
+        }
+        let files = self.archive.segments(ID);
+        if let Some(ArchiverEffect::Finished(_, archived)) = effects.pop() {
+            self.groups.get_mut(&ID).and_then(Group::as_partition_mut).unwrap().on_archived(*archived, files);
+        }
+        files.iter().map(|file| (file.first, file.last)).collect()
+    }
+
+    /// Drives the cleaner until it wants something other than work.
+    fn clean(&mut self, cleaner: &mut Cleaner, input: &CleanerInput) -> Option<CleanerEffect> {
+        (0..20).find_map(|_| {
+            if let Some(Output::Read { token, entries, .. }) = self.next_from_archive()
+                && let Some(CleanerEffect::Work(work)) =
+                    cleaner.on_piece_read(&mut self.cx(), token, Some(entries)).pop()
+                && let Worked::Cleaned { token, piece } = work.carry_out()
+            {
+                assert!(cleaner.on_piece_cleaned(&mut self.cx(), token, piece).is_empty());
+            }
+            cleaner.drive(&mut self.cx(), input).into_iter().next()
+        })
+    }
+}
+
+fn requested() -> Archiver {
+    let mut archiver = Archiver::default();
+    archiver.request(ID);
+    archiver
+}
+
+#[test]
+fn deleted_entries_are_skipped_unless_a_pass_reads_them() {
+    for (compacting, first) in [(None, 6), (Some(ID), 2)] {
+        let mut bench = Bench::new();
+        bench.append(EntryKind::Command, PartitionCommand::StartAt(4).encode());
+        assert_eq!(bench.archive(&mut Archiver::default(), compacting), [], "the WAL is short");
+        assert_eq!(bench.archive(&mut requested(), compacting), [(first, 12)]);
+        assert_eq!(bench.wal.journal.first_index(ID), Some(13));
+    }
+}
+
+#[test]
+fn a_sweep_copies_nothing_and_survives_a_late_full_disk() {
+    let mut bench = Bench::new();
+    bench.append(EntryKind::Command, PartitionCommand::StartAt(4).encode());
+    let mut archiver = Archiver::default();
+    archiver.drop_deleted(vec![ID]);
+    archiver.drive(&mut bench.cx(), None, Mono(0));
+    // This job has no file, so the error belongs to one that was stopped.
+    archiver.on_disk_full(Mono(0));
+    assert!(archiver.is_dropping() && archiver.is_paused(Mono(0)));
+    assert_eq!(bench.archive(&mut archiver, None), []);
+    assert_eq!((bench.wal.journal.first_index(ID), archiver.is_dropping()), (Some(6), false));
+}
+
+#[test]
+fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
+    let mut bench = Bench::new();
+    let mut cleaner = Cleaner::default();
+    let ready = CleanerInput {
+        now: Now::default(),
+        check: Millis(0),
+        is_clock_confirmed: true,
+        archiving: None,
+        is_archiver_paused: false,
+        replicated_through: Some(11),
+    };
+    assert!(bench.clean(&mut cleaner, &CleanerInput { is_clock_confirmed: false, ..ready }).is_none());
+    assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Archive(ID))));
+    assert_eq!(bench.archive(&mut requested(), None), [(2, 11)]);
+    let bytes = bench.archive.segments(ID)[0].batch_bytes;
+    assert!(bench.clean(&mut cleaner, &CleanerInput { replicated_through: Some(10), ..ready }).is_none());
+    assert!(bench.clean(&mut cleaner, &CleanerInput { archiving: Some(ID), ..ready }).is_none());
+    assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Finished { .. })));
+    assert_eq!(bench.archive.segments(ID)[0].batch_bytes, bytes / 10);
+}

@@ -1,0 +1,48 @@
+//! Makes the journal work on file systems that never overwrite in place.
+//!
+//! On Btrfs, a hole frees nothing while any byte of its extent is in use, and overwriting needs free space. The first would let
+//! a few pinned records hold on to whole WAL segments, so nothing is pinned there. The second would keep a node with a full disk
+//! from logging the deletion that frees it. So its files are marked for overwriting in place. A snapshot undoes that, and older
+//! files lack the mark, so the node also holds a reserve that it gives up when the WAL cannot be written.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags};
+
+const BTRFS: u32 = 0x9123_683e;
+const RESERVE_BYTES: u64 = 32 << 20;
+
+pub(crate) fn is_btrfs(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|it| it.f_type as u32 == BTRFS)
+}
+
+/// Sets the attribute of `chattr +C`, which new files inherit from their directory.
+pub(super) fn overwrite_in_place(dir: &Path) -> std::io::Result<()> {
+    let dir = File::open(dir)?;
+    Ok(ioctl_setflags(&dir, ioctl_getflags(&dir)? | IFlags::NOCOW)?)
+}
+
+fn reserve_in(dir: &Path) -> PathBuf {
+    dir.join("reserve")
+}
+
+/// Takes the reserve if the disk has room for it twice. A node works without one too.
+pub(super) fn take_reserve(dir: &Path) {
+    let has_room =
+        || rustix::fs::statvfs(dir).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= 2 * RESERVE_BYTES);
+    let is_taken = || reserve_in(dir).metadata().is_ok_and(|it| it.len() == RESERVE_BYTES);
+    if is_btrfs(dir)
+        && !is_taken()
+        && has_room()
+        && let Ok(file) = File::create(reserve_in(dir))
+    {
+        let _ = fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES);
+    }
+}
+
+pub(super) fn release_reserve(dir: &Path) {
+    if std::fs::remove_file(reserve_in(dir)).is_ok() {
+        tracing::warn!(dir = %dir.display(), "the disk is full: the node gives up its reserve, so that data can be deleted");
+    }
+}

@@ -1,0 +1,108 @@
+//! Damages all nodes at once, each at other places, and checks that nothing is lost of which one copy was sound.
+//!
+//! The fault `bit-rot` flips any bit, so its node may stop, and it strikes only while the others are enough. Here bits flip only
+//! in record batches and, outside the WAL, in their records' heads. No node may stop for that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::hash64;
+use journal::FileId;
+use stream::BatchHeader;
+
+use crate::disk::VirtualDisk;
+use crate::node::segment_bytes;
+use crate::recovery::{Direct, hands};
+use crate::schedule::End;
+use crate::time::{Nanos, ms};
+use crate::world::World;
+
+pub(crate) const REPAIRED: &str = "damage with a sound copy is repaired";
+/// One batch in so many is damaged.
+const RARITY: u64 = 12;
+/// What has been on a disk for this long lies below a durable mark.
+const AT_REST: Nanos = ms(500);
+/// The scrubbers rest for at most six minutes.
+const HEALED_WITHIN: Nanos = ms(450_000);
+
+/// The bytes of each sound batch on a disk, by its file and offset.
+type Batches = BTreeMap<(FileId, usize), Vec<u8>>;
+
+fn batches_on(disk: &VirtualDisk) -> Batches {
+    let files =
+        disk.contents().filter(|(id, _)| matches!(id, FileId::Wal(_) | FileId::Kept(_) | FileId::Archive { .. }));
+    let mut batches = Batches::new();
+    for (file, bytes) in files {
+        for at in 0..bytes.len() {
+            if let Ok(header) = BatchHeader::read(&bytes[at..])
+                && let Some(batch) = bytes.get(at..at + header.bytes)
+                && stream::batch::check_crc(batch, &header).is_ok()
+            {
+                batches.insert((file, at), batch.to_vec());
+            }
+        }
+    }
+    batches
+}
+
+impl World {
+    /// Runs half of the load, and then flips the bits. With every second seed, all nodes also lose power.
+    pub(crate) fn rot_everywhere(&mut self) {
+        self.run_until(ms(self.cfg.seconds * 500));
+        let before: Vec<Batches> = self.nodes.iter().map(|node| batches_on(&node.disk)).collect();
+        let boots: Vec<_> = self.nodes.iter().map(|node| node.recovered.then_some(node.boot)).collect();
+        self.run_until(self.queue.now + AT_REST);
+        let held: Vec<BTreeSet<&Vec<u8>>> = before.iter().map(|batches| batches.values().collect()).collect();
+        let nodes = self.nodes.len() as u64;
+        for (node, before) in self.nodes.iter_mut().zip(&before) {
+            // Damage above the last durable mark cannot be told from a torn write.
+            if boots[node.ix] != Some(node.boot) || !node.runs() || !node.disk.quiet(self.queue.now) {
+                continue;
+            }
+            let wal = node.disk.journal_files();
+            for ((file, at), batch) in batches_on(&node.disk) {
+                let draw = |purpose| hash64(&[self.cfg.seed, purpose, crc32c::crc32c(&batch).into()]);
+                let is_everywhere =
+                    before.get(&(file, at)) == Some(&batch) && held.iter().all(|it| it.contains(&batch));
+                if !is_everywhere || !draw(1).is_multiple_of(RARITY) || draw(2) % nodes != node.ix as u64 {
+                    continue;
+                }
+                let is_in_wal =
+                    matches!(file, FileId::Wal(number) | FileId::Kept(number) if wal.contains(&FileId::Wal(number)));
+                // A batch's own checksum covers it from byte 21 on.
+                let first = if is_in_wal { at + 21 } else { at - 32 };
+                node.disk.spoil(file, first + draw(3) as usize % (at + batch.len() - first));
+                self.stats.fault("rot-everywhere");
+            }
+            node.disk.read_fails_every = 97;
+        }
+        if self.cfg.seed.is_multiple_of(2) {
+            for node in 0..self.nodes.len() {
+                self.crash(node, End { killed: false, back_in: ms(200), again: 0 });
+            }
+        }
+    }
+
+    /// Waits until every disk can be read as a whole, although nobody but the scrubbers reads any more.
+    pub(crate) fn await_healing(&mut self) {
+        let deadline = self.queue.now + HEALED_WITHIN;
+        while self.violation.is_none()
+            && let Some(problem) = (0..self.nodes.len()).find_map(|node| self.problem_on_disk(node))
+        {
+            if self.queue.now > deadline {
+                return self.fail(REPAIRED, problem);
+            }
+            self.run_until(self.queue.now + ms(5_000));
+        }
+    }
+
+    fn problem_on_disk(&self, node: usize) -> Option<String> {
+        let mut copy = self.nodes[node].disk.snapshot();
+        let disk = Direct::to(&mut copy);
+        let hands = hands(&disk, self.cfg.engines_of(node), Direct::only_read);
+        let problem = match engine::offline::contents(segment_bytes(self.cfg.seed), hands) {
+            Ok(contents) => contents.replicas.into_iter().find_map(|replica| replica.problem)?,
+            Err(error) => error.to_string(),
+        };
+        Some(format!("n{node}: {problem}"))
+    }
+}
