@@ -44,7 +44,7 @@ pub use exposition::{Labels, Scrape};
 pub use http::{Answer, Api, Text, nobody_listened};
 pub use kcat::{Kcat, Record};
 pub use load::{Acknowledged, Given, Load, LoadPlan, Outcome, Produced, ReadBack, Watched, Written};
-pub use loop_disk::{Frozen, LoopDisk};
+pub use loop_disk::{FileSystem, Frozen, LoopDisk};
 pub use network::{Cuts, enter_own_network, in_own_network, rerun_in_own_network};
 pub use node::{Node, Start};
 pub use ports::{free_port, tcp_is_closed};

@@ -23,26 +23,69 @@ echo frozen
 read -r line
 fsfreeze --unfreeze \"$1\"";
 
-/// An ext4 in a file, mounted, gone with this value. Needs root.
+/// The file systems that muster supports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FileSystem {
+    Ext4,
+    Xfs,
+    Btrfs,
+}
+
+impl FileSystem {
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            FileSystem::Ext4 => "ext4",
+            FileSystem::Xfs => "XFS",
+            FileSystem::Btrfs => "Btrfs",
+        }
+    }
+}
+
+/// A file system in a file, mounted, gone with this value. Needs root.
 #[derive(Debug)]
 pub struct LoopDisk {
     path: PathBuf,
 }
 
 impl LoopDisk {
-    /// Makes one in the file `path.image` and mounts it at `path`.
+    /// Makes an ext4 in the file `path.image` and mounts it at `path`.
     ///
     /// # Errors
     /// If the file cannot be made, or the mount is refused.
     pub fn mount(path: &Path, mebibytes: u64) -> anyhow::Result<Self> {
+        LoopDisk::mount_as(FileSystem::Ext4, path, mebibytes)
+    }
+
+    /// The same with any file system.
+    pub fn mount_as(file_system: FileSystem, path: &Path, mebibytes: u64) -> anyhow::Result<Self> {
         std::fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
         let image = path.with_extension("image");
         let file = File::create(&image).with_context(|| format!("cannot make {}", image.display()))?;
         file.set_len(mebibytes << 20)?;
         let (image, at) = (image.display().to_string(), path.display().to_string());
-        run_as_root(&["mkfs.ext4", "-q", "-F", "-m", "0", &image])?;
+        match file_system {
+            FileSystem::Ext4 => run_as_root(&["mkfs.ext4", "-q", "-F", "-m", "0", &image])?,
+            FileSystem::Xfs => run_as_root(&["mkfs.xfs", "-q", &image])?,
+            FileSystem::Btrfs => run_as_root(&["mkfs.btrfs", "-q", &image])?,
+        };
         run_as_root(&["mount", "-o", "loop", &image, &at])?;
         Ok(LoopDisk { path: path.to_owned() })
+    }
+
+    /// Loses whatever the file system has not handed to its device, and mounts it again. `kill` ends all that use it.
+    ///
+    /// Not every file system can be shut down without a sync, so this goes on with a copy of the device that is taken
+    /// before the unmount. The copy is repeated if the kernel has written meanwhile.
+    pub fn cut_power(&self, kill: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+        const COPY: &str = r#"device=/sys/block/$(basename "$(findmnt -no SOURCE "$1")"); before=$(cat $device/stat)
+            grep -q '^ *0 *0$' $device/inflight && cp --sparse=always "$1.image" "$1.cut" && test "$before" = "$(cat $device/stat)""#;
+        kill()?;
+        let at = self.path.display().to_string();
+        let run = |script: &str| run_as_root(&["sh", "-c", script, "sh", &at]);
+        wait_until(3 * LIMIT, "the device is copied", || run(COPY))?;
+        wait_until(LIMIT, "nobody uses the disk", || run(r#"umount "$1""#))?;
+        run(r#"mv "$1.cut" "$1.image" && mount -o loop "$1.image" "$1""#).map(drop)
     }
 
     /// Where it is mounted.

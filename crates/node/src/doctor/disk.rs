@@ -20,6 +20,7 @@ const BLOCK_BYTES: usize = 4 << 10;
 const MEASURE_FOR: Duration = Duration::from_secs(1);
 /// From statfs(2).
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+const TESTED: [(u32, &str); 3] = [(0xef53, "ext4"), (0x5846_5342, "XFS"), (0x9123_683e, "Btrfs")];
 /// NFS, SMB2 and CIFS.
 const REMOTE: [u32; 3] = [0x6969, 0xfe53_4d42, 0xff53_4d42];
 
@@ -60,8 +61,13 @@ fn space(dir: &Path) -> Option<Finding> {
         Finding::warning(check, format!("{dir} is on a network file system, whose syncs and locks may fail"), elsewhere)
     } else if percent >= DISK_ALERT_PERCENT {
         Finding::warning(check, message, more)
+    } else if let Some((_, name)) = TESTED.iter().find(|(magic, _)| *magic == kind) {
+        Finding::ok(check, format!("{message}; it is on {name}"))
     } else {
-        Finding::ok(check, message)
+        Finding::ok(
+            check,
+            format!("{message}; its file system is none of ext4, XFS and Btrfs, on which muster is tested"),
+        )
     })
 }
 

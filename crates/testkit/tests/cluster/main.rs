@@ -16,6 +16,7 @@ mod dev;
 mod engines;
 mod erasure;
 mod failover;
+mod file_systems;
 mod formation;
 mod full_disk;
 mod groups;
