@@ -234,12 +234,14 @@ plants:
 	$(CARGO) run -p sim --bin muster-sim -- plants --page crates/sim/tests/fixtures/plants.md
 
 ## make test-scale   30 and 100 real nodes, 512 simulated ones, and an upgrade of 15; NODES="30" for other real sizes
+# No query runs, so this takes a release build without the query engine, which takes longest to build.
+RELEASE := $(call binary,release)
 .PHONY: test-scale
-test-scale: test-programs simulator
-	$(BUILD_DIST)
-	failed=0; MUSTER_BIN=$(DIST) $(RUN_TESTS) --suite scale -p testkit || failed=1; \
-		$(SIMULATOR) scale --nodes 512 || failed=1; \
-		MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example scale -- $(NODES) && exit $$failed
+test-scale: test-programs
+	$(CARGO) build --release -p muster -p sim --bin muster --bin muster-sim
+	failed=0; MUSTER_BIN=$(RELEASE) $(RUN_TESTS) --suite scale -p testkit || failed=1; \
+		MUSTER_BIN=$(RELEASE) $(CARGO) run -p testkit --example scale -- $(NODES) || failed=1; \
+		$(RELEASE)-sim scale --nodes 512 && exit $$failed
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
 SOAK_SEED ?= 1

@@ -38,7 +38,7 @@ const SUITES: &[Suite] = &[
     Suite { target: "fuzz", shortened: &["FUZZ_SECONDS=10"] },
     Suite { target: "soak-sim", shortened: &["SOAK_SEEDS=200"] },
     Suite { target: "test-packages", shortened: &["QUICK=1"] },
-    Suite { target: "test-scale", shortened: &["QUICK=1"] },
+    Suite { target: "test-scale", shortened: &[] },
     Suite { target: "soak-consensus", shortened: &["QUICK=1", SHORT_SOAK] },
 ];
 
@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["fuzz", "soak-sim", "test-packages", "test-scale", "soak-consensus"];
+        let shortened = ["fuzz", "soak-sim", "test-packages", "soak-consensus"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
